@@ -23,18 +23,21 @@ type AuthFlags<S extends ServerName> =
   & Record<`${S}_rules`, { readonly type: "boolean"; readonly help: string }>;
 
 /** Returns the authentication flags of a server, for a command's `flags`. */
-export function authFlags<S extends ServerName>(server: S): AuthFlags<S> {
+export function authFlags<S extends ServerName>(serverName: S): AuthFlags<S> {
   return {
-    [`${server}_auth`]: {
+    [`${serverName}_auth`]: {
       type: "string",
-      help: `Who may call: ${credentialKinds(server)}`,
+      help: `Who may call: ${credentialKinds(serverName)}`,
     },
-    [`${server}_audience`]: { type: "string", help: "Audience that tokens must have in their claim aud" },
-    [`${server}_issuer`]: {
+    [`${serverName}_audience`]: { type: "string", help: "Audience that tokens must have in their claim aud" },
+    [`${serverName}_issuer`]: {
       type: "string",
       help: "With jwks: the issuer that tokens must have in their claim iss",
     },
-    [`${server}_rules`]: { type: "boolean", help: "Also apply the rules of allow() in the store of --kv" },
+    [`${serverName}_rules`]: {
+      type: "boolean",
+      help: "Also apply the rules of allow() in the store of --kv",
+    },
   } as AuthFlags<S>;
 }
 
@@ -48,10 +51,10 @@ export const API_AUTH_FLAGS: AuthFlags<"api"> = authFlags("api");
  * @throws {CommandError | OptionError} If a flag is wrong.
  */
 export function apiAuthorize(
-  line: CommandLine<typeof API_AUTH_FLAGS>,
+  commandLine: CommandLine<typeof API_AUTH_FLAGS>,
   mesh: Mesh,
 ): Promise<Authorize | undefined> {
-  const { flags: { api_auth: authSetting }, variables, log } = line;
+  const { flags: { api_auth: authSetting }, variables, log } = commandLine;
   if (authSetting === undefined && variables.MUON_AUTH !== undefined) {
     log.warn(
       "--auth does not guard the gateway, so everyone may call; to require its tokens, add --api_auth auth:",
@@ -69,23 +72,23 @@ export function apiAuthorize(
       );
     }, () => {});
   }
-  return authorizeBy(authSetting ?? "none", optionsOf(line, { server: "api", mesh }));
+  return authorizeBy(authSetting ?? "none", authorizeOptionsOf(commandLine, { server: "api", mesh }));
 }
 
 /**
  * Returns a "did you mean" hint if a value that was read as a service name looks like another kind of credentials, such
  * as a key file.
  */
-function credentialsHint(name: string): string {
-  const lowerCaseName = name.toLowerCase();
-  const intendedKind =
+function credentialsHint(authSetting: string): string {
+  const lowerCaseName = authSetting.toLowerCase();
+  const suggestedAuthSetting =
     ["auth:", "keys:FILE", "jwks:URL", "none"].find((kind) => kind.split(":")[0] === lowerCaseName) ??
       (/\.(?:txt|keys)$/.test(lowerCaseName)
-        ? `keys:${name}`
-        : name.includes(".")
-        ? `https://${name}`
+        ? `keys:${authSetting}`
+        : authSetting.includes(".")
+        ? `https://${authSetting}`
         : undefined);
-  return intendedKind === undefined ? "" : `; did you mean ${intendedKind}?`;
+  return suggestedAuthSetting === undefined ? "" : `; did you mean ${suggestedAuthSetting}?`;
 }
 
 /**
@@ -95,32 +98,38 @@ function credentialsHint(name: string): string {
  * @throws {CommandError | OptionError} If a flag is wrong.
  */
 export function serverIdentify(
-  line: CommandLine,
-  { server, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: "mcp" | "sidecar" },
+  commandLine: CommandLine,
+  { server: serverName, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: "mcp" | "sidecar" },
 ): Promise<Identify | undefined> {
-  const { [`${server}_auth`]: authSetting, [`${server}_token`]: token, [`${server}_rules`]: usesRules } =
-    line.flags;
+  const {
+    [`${serverName}_auth`]: authSetting,
+    [`${serverName}_token`]: token,
+    [`${serverName}_rules`]: usesRules,
+  } = commandLine.flags;
   if (token !== undefined && (authSetting !== undefined || usesRules === true)) {
     throw wrongUse(
-      `With --${server}_token all callers are the same, so --${server}_auth and --${server}_rules cannot apply`,
-      `make the token a key: --${server}_auth keys:FILE`,
+      `With --${serverName}_token all callers are the same, so --${serverName}_auth and --${serverName}_rules cannot apply`,
+      `make the token a key: --${serverName}_auth keys:FILE`,
     );
   }
-  return identifyBy(String(authSetting ?? "none"), optionsOf(line, { server, mesh }));
+  return identifyBy(
+    String(authSetting ?? "none"),
+    authorizeOptionsOf(commandLine, { server: serverName, mesh }),
+  );
 }
 
-function optionsOf(
-  { flags, log, system, setting }: CommandLine,
-  { server, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: ServerName },
+function authorizeOptionsOf(
+  { flags, log, system, setting: readSetting }: CommandLine,
+  { server: serverName, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: ServerName },
 ): AuthorizeByOptions {
-  const readStringFlag = (name: string) => flags[`${server}_${name}`] as string | undefined;
-  const usesRules = flags[`${server}_rules`] === true;
+  const readStringFlag = (flagSuffix: string) => flags[`${serverName}_${flagSuffix}`] as string | undefined;
+  const usesRules = flags[`${serverName}_rules`] === true;
   return {
     mesh,
     system,
     log,
-    setting,
-    server,
+    setting: readSetting,
+    server: serverName,
     rules: usesRules,
     audience: readStringFlag("audience"),
     issuer: readStringFlag("issuer"),

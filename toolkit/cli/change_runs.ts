@@ -42,76 +42,93 @@ interface BulkChangeSummary extends BulkOutcome {
  */
 export async function changeManyRuns(
   io: Io,
-  change: BulkChange,
+  bulkChange: BulkChange,
   { isConfirmed, clock }: { readonly isConfirmed: boolean; readonly clock: Clock },
 ): Promise<number> {
-  const { action } = change;
+  const { action } = bulkChange;
   let lastProgressAt = clock.now();
-  const reportProgress = (text: string): void => {
+  const reportProgress = (progressText: string): void => {
     if (clock.now() - lastProgressAt < PROGRESS_INTERVAL) return;
     lastProgressAt = clock.now();
-    writeNote(io, text);
+    writeNote(io, progressText);
   };
-  const runs = await change.select((count) => reportProgress(`Searching: ${runsText(count)} so far`));
-  if (runs.length > 0 && !isConfirmed) await confirmBulkChange(io, change, runs.length);
+  const selectedRuns = await bulkChange.select((runCount) =>
+    reportProgress(`Searching: ${runCountText(runCount)} so far`)
+  );
+  if (selectedRuns.length > 0 && !isConfirmed) await confirmBulkChange(io, bulkChange, selectedRuns.length);
   let summary: BulkChangeSummary = {
     action,
-    selected: runs.length,
+    selected: selectedRuns.length,
     ...EMPTY_BULK_OUTCOME,
-    left: runs.length,
+    left: selectedRuns.length,
   };
   try {
-    for await (const outcome of change.apply(runs)) {
+    for await (const outcome of bulkChange.apply(selectedRuns)) {
       summary = { ...summary, ...outcome };
-      if (outcome.left > 0) reportProgress(`${runs.length - outcome.left} of ${runsText(runs.length)}`);
+      if (outcome.left > 0) {
+        reportProgress(`${selectedRuns.length - outcome.left} of ${runCountText(selectedRuns.length)}`);
+      }
     }
   } finally {
     io.out(io.json ? `${jsonLine(summary)}\n` : summaryText(summary));
-    for (const { reason, count, ids } of io.json ? [] : summary.warned ?? []) {
-      writeNote(io, `Warning for ${runsText(count)} (${idsText(ids, count)}): ${reason}`);
+    for (const { reason, count: runCount, ids: runIds } of io.json ? [] : summary.warned ?? []) {
+      writeNote(io, `Warning for ${runCountText(runCount)} (${runIdListText(runIds, runCount)}): ${reason}`);
     }
   }
   return summary.refused.length === 0 ? 0 : 1;
 }
 
-async function confirmBulkChange(io: Io, { action, noEffect }: BulkChange, count: number): Promise<void> {
+async function confirmBulkChange(
+  io: Io,
+  { action, noEffect: repeatsWithNewKeys }: BulkChange,
+  runCount: number,
+): Promise<void> {
   const effectText = action === "cancel"
     ? " and undo their steps"
     : action === "delete"
     ? " for good"
-    : noEffect
+    : repeatsWithNewKeys
     ? " and repeat their calls with new keys"
     : "";
-  const description = `${action} ${runsText(count)}${effectText}`;
+  const changeDescription = `${action} ${runCountText(runCount)}${effectText}`;
   if (!io.terminal || io.json) {
-    throw wrongUse(`This would ${description}. Nothing is changed`, "add --yes to confirm");
+    throw wrongUse(`This would ${changeDescription}. Nothing is changed`, "add --yes to confirm");
   }
-  io.err(`This will ${description}. Go on? [y/N] `);
-  const lines = linesOf(io.input());
-  const { value: answer = "" } = await Promise.race([lines.next(), untilInterrupted(io)]);
-  await lines.return(undefined);
-  if (!/^y(?:es)?$/i.test(answer.trim())) {
+  io.err(`This will ${changeDescription}. Go on? [y/N] `);
+  const stdinLines = linesOf(io.input());
+  const { value: typedAnswer = "" } = await Promise.race([stdinLines.next(), untilInterrupted(io)]);
+  await stdinLines.return(undefined);
+  if (!/^y(?:es)?$/i.test(typedAnswer.trim())) {
     throw new CommandError("Nothing is changed", { next: "answer y, or add --yes", status: "canceled" });
   }
 }
 
-function summaryText({ action, selected, done, skipped, refused, left }: BulkChangeSummary): string {
-  if (selected === 0) return `There is no run to ${action} that fits the filter.\n`;
+function summaryText(
+  {
+    action,
+    selected: selectedCount,
+    done: doneCount,
+    skipped: skippedCount,
+    refused: refusalGroups,
+    left: remainingCount,
+  }: BulkChangeSummary,
+): string {
+  if (selectedCount === 0) return `There is no run to ${action} that fits the filter.\n`;
   return [
-    `${ACTION_PAST_TENSE[action]} ${done} of ${runsText(selected)}`,
-    ...skipped === 0 ? [] : [`${skipped} skipped: no longer what was counted`],
-    ...refused.flatMap(({ reason, count, ids }) => [
-      `${count} refused: ${reason}`,
-      `  ${idsText(ids, count)}`,
+    `${ACTION_PAST_TENSE[action]} ${doneCount} of ${runCountText(selectedCount)}`,
+    ...skippedCount === 0 ? [] : [`${skippedCount} skipped: no longer what was counted`],
+    ...refusalGroups.flatMap(({ reason, count: runCount, ids: runIds }) => [
+      `${runCount} refused: ${reason}`,
+      `  ${runIdListText(runIds, runCount)}`,
     ]),
-    ...left === 0 ? [] : [`${left} left: repeat the command to go on`],
+    ...remainingCount === 0 ? [] : [`${remainingCount} left: repeat the command to go on`],
   ].map((line) => `${sanitize(line)}\n`).join("");
 }
 
-function idsText(ids: readonly string[], count: number): string {
-  return `${ids.join(", ")}${count > ids.length ? ", …" : ""}`;
+function runIdListText(runIds: readonly string[], runCount: number): string {
+  return `${runIds.join(", ")}${runCount > runIds.length ? ", …" : ""}`;
 }
 
-function runsText(count: number): string {
-  return `${count} ${count === 1 ? "run" : "runs"}`;
+function runCountText(runCount: number): string {
+  return `${runCount} ${runCount === 1 ? "run" : "runs"}`;
 }

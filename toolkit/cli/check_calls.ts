@@ -27,7 +27,7 @@ const REFUSAL_THRESHOLDS = { once: { share: 0.05, least: 1 }, watching: { share:
  * Failures are blamed on particular nodes only if the other nodes fail this many times less often. The other nodes must
  * also have served enough calls to expect this many failures at the bad nodes' failure rate.
  */
-const BAD_NODE_FACTOR = 5;
+const BAD_NODE_FAILURE_RATE_RATIO = 5;
 
 /** The counters of one node for one method or topic. */
 interface NodeCounters extends RecentTotals {
@@ -42,28 +42,28 @@ export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
     ? REFUSAL_THRESHOLDS.once
     : REFUSAL_THRESHOLDS.watching;
   return counterGroupsOf(snapshot, "calls").flatMap((nodeCounters): Finding | [] => {
-    const { name, answer: { record } } = nodeCounters[0]!;
-    const { requests, refused: refusedCount, slow: slowCount } = sumOfTotals(nodeCounters);
+    const { name: endpointName, answer: { record } } = nodeCounters[0]!;
+    const { requests: requestCount, refused: refusedCount, slow: slowCount } = sumOfTotals(nodeCounters);
     const failureFinding = failureFindingOf(nodeCounters, { survey: snapshot, noun: "calls" });
-    const isRefusing = refusedCount >= Math.max(minRefusedCount, minRefusedFraction * requests);
+    const hasManyRefusedCalls = refusedCount >= Math.max(minRefusedCount, minRefusedFraction * requestCount);
     if (
-      failureFinding === undefined && !isRefusing &&
-      slowCount < Math.max(MIN_SLOW_CALLS, MIN_FAILURE_RATE * requests)
+      failureFinding === undefined && !hasManyRefusedCalls &&
+      slowCount < Math.max(MIN_SLOW_CALLS, MIN_FAILURE_RATE * requestCount)
     ) return [];
-    const method = methodsOf([record]).find((candidate) => candidate.name === name);
-    const methodLabel = `${record.name} ${method === undefined ? name : memberOf(method)}`;
-    const findingSubject = { kind: "failure", service: record.name, name } as const;
+    const method = methodsOf([record]).find((candidate) => candidate.name === endpointName);
+    const methodLabel = `${record.name} ${method === undefined ? endpointName : memberOf(method)}`;
+    const findingSubject = { kind: "failure", service: record.name, name: endpointName } as const;
     if (failureFinding !== undefined) {
       return { ...failureFinding, what: `${methodLabel}: ${failureFinding.what}`, about: findingSubject };
     }
-    const [count, problem] = isRefusing
+    const [affectedCallCount, problemText] = hasManyRefusedCalls
       ? [refusedCount, "failed through mistakes of their callers"]
       : [slowCount, `took ${SLOW_CALL_THRESHOLD / 1_000} s or longer`];
     return {
       ok: "warn",
-      what: `${methodLabel}: ${count} of ${requests} calls ${problem} in the last minute`,
+      what: `${methodLabel}: ${affectedCallCount} of ${requestCount} calls ${problemText} in the last minute`,
       next: "muon trace",
-      about: isRefusing ? findingSubject : { ...findingSubject, kind: "service" },
+      about: hasManyRefusedCalls ? findingSubject : { ...findingSubject, kind: "service" },
     };
   });
 }
@@ -73,84 +73,103 @@ export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
  * a page.
  */
 export function checkSites(snapshot: MeshSnapshot): readonly Finding[] {
-  const nodeCounters = snapshot.answers.flatMap((answer): NodeCounters | [] => {
-    const siteStats = answer.value?.site;
+  const nodeCounters = snapshot.answers.flatMap((nodeResponse): NodeCounters | [] => {
+    const siteStats = nodeResponse.value?.site;
     if (siteStats === undefined) return [];
     return {
       ...siteStats.recent,
       requests: siteStats.recent.requests + siteStats.recentCalls,
-      answer,
+      answer: nodeResponse,
       name: "site",
     };
   });
-  return [...Map.groupBy(nodeCounters, ({ answer }) => answer.record.name)].flatMap(([service, group]) => {
-    const failureFinding = failureFindingOf(group, { survey: snapshot, noun: "requests" });
-    return failureFinding === undefined ? [] : {
-      ...failureFinding,
-      what: `the site of ${service}: ${failureFinding.what}`,
-      next: `muon logs ${service} --level error`,
-      about: { kind: "service", service } as const,
-    };
-  });
+  return [...Map.groupBy(nodeCounters, ({ answer: nodeResponse }) => nodeResponse.record.name)].flatMap(
+    ([serviceName, counterGroup]) => {
+      const failureFinding = failureFindingOf(counterGroup, { survey: snapshot, noun: "requests" });
+      return failureFinding === undefined ? [] : {
+        ...failureFinding,
+        what: `the site of ${serviceName}: ${failureFinding.what}`,
+        next: `muon logs ${serviceName} --level error`,
+        about: { kind: "service", service: serviceName } as const,
+      };
+    },
+  );
 }
 
 /** Returns a finding for each subscription whose handler fails. */
 export function checkDeliveries(snapshot: MeshSnapshot): readonly Finding[] {
   return counterGroupsOf(snapshot, "events").flatMap((nodeCounters): Finding | [] => {
-    const { name, answer: { record } } = nodeCounters[0]!;
+    const { name: topic, answer: { record } } = nodeCounters[0]!;
     const failureFinding = failureFindingOf(nodeCounters, { survey: snapshot, noun: "deliveries" });
     return failureFinding === undefined ? [] : {
       ...failureFinding,
-      what: `${record.name} on ${name}: ${failureFinding.what}`,
-      about: { kind: "failure", service: record.name, name },
+      what: `${record.name} on ${topic}: ${failureFinding.what}`,
+      about: { kind: "failure", service: record.name, name: topic },
     };
   });
 }
 
 /** Returns a finding for each service that has no node, and to which calls have failed. */
-export function checkMissingServices({ registered, answers, watching }: MeshSnapshot): readonly Finding[] {
-  const registeredNames = new Set(registered.map(({ name }) => name));
+export function checkMissingServices(
+  { registered: registeredRecords, answers: nodeResponses, watching: dashboardState }: MeshSnapshot,
+): readonly Finding[] {
+  const registeredNames = new Set(registeredRecords.map(({ name }) => name));
   // Use one response per process, because all services of a process report the same calls.
-  const responsesByProcess = new Map(answers.map((answer) => [processKey(answer), answer]));
-  const countFailedCalls = (stats: NodeStatistics | undefined, missingService: string): number =>
+  const responsesByProcess = new Map(
+    nodeResponses.map((nodeResponse) => [processKey(nodeResponse), nodeResponse]),
+  );
+  const countFailedCalls = (stats: NodeStatistics | undefined, missingServiceName: string): number =>
     (stats?.calls ?? []).reduce(
-      (sum, { service, errors }) => sum + (service === missingService ? errors : 0),
+      (sum, { service: serviceName, errors: errorCount }) =>
+        sum + (serviceName === missingServiceName ? errorCount : 0),
       0,
     );
-  const failingCalls = [...responsesByProcess.values()].flatMap(({ record, node, value }) =>
-    (value?.calls ?? []).filter(({ service, errors }) =>
-      errors > 0 && !registeredNames.has(service) &&
-      countFailedCalls(value, service) > countFailedCalls(watching?.earlier.get(node.id), service)
-    ).map(({ service, from = record.name }) => ({ service, from }))
+  const failingCalls = [...responsesByProcess.values()].flatMap(({ record, node, value: nodeStats }) =>
+    (nodeStats?.calls ?? []).filter(({ service: serviceName, errors: errorCount }) =>
+      errorCount > 0 && !registeredNames.has(serviceName) &&
+      countFailedCalls(nodeStats, serviceName) >
+        countFailedCalls(dashboardState?.earlier.get(node.id), serviceName)
+    ).map(({ service: serviceName, from: callerName = record.name }) => ({
+      service: serviceName,
+      from: callerName,
+    }))
   );
-  return Array.from(Map.groupBy(failingCalls, ({ service }) => service), ([service, callsToService]) => ({
-    ok: "warn",
-    isUrgent: true,
-    what: `${service} has no node, and calls of ${
-      [...new Set(callsToService.map(({ from }) => from))].join(", ")
-    } to it have failed`,
-    next: "start it, or compare the names: muon list",
-    about: { kind: "service", service: callsToService[0]!.from },
-  }));
+  return Array.from(
+    Map.groupBy(failingCalls, ({ service: serviceName }) => serviceName),
+    ([serviceName, callsToService]) => ({
+      ok: "warn",
+      isUrgent: true,
+      what: `${serviceName} has no node, and calls of ${
+        [...new Set(callsToService.map(({ from: callerName }) => callerName))].join(", ")
+      } to it have failed`,
+      next: "start it, or compare the names: muon list",
+      about: { kind: "service", service: callsToService[0]!.from },
+    }),
+  );
 }
 
 /** Groups the counters of all nodes by method or subscription. The groups with the most errors come first. */
 function counterGroupsOf(
-  { answers, watching }: MeshSnapshot,
+  { answers: nodeResponses, watching: dashboardState }: MeshSnapshot,
   kind: "calls" | "events",
 ): readonly (readonly NodeCounters[])[] {
-  const nodeCounters = answers.flatMap((answer): NodeCounters[] =>
-    answer.value === undefined
+  const nodeCounters = nodeResponses.flatMap((nodeResponse): NodeCounters[] =>
+    nodeResponse.value === undefined
       ? []
-      : recentActivityOf(answer.value, watching?.earlier.get(answer.node.id))[kind].map((row) => ({
-        ...row,
-        answer,
+      : recentActivityOf(nodeResponse.value, dashboardState?.earlier.get(nodeResponse.node.id))[kind].map((
+        counters,
+      ) => ({
+        ...counters,
+        answer: nodeResponse,
       }))
   );
-  return [...Map.groupBy(nodeCounters, ({ answer, name }) => `${answer.record.name} ${name}`).values()]
-    .map((group) => ({ group, errors: sumOfTotals(group).errors }))
+  return [
+    ...Map.groupBy(nodeCounters, ({ answer: nodeResponse, name }) => `${nodeResponse.record.name} ${name}`)
+      .values(),
+  ]
+    .map((counterGroup) => ({ group: counterGroup, errors: sumOfTotals(counterGroup).errors }))
     .sort((a, b) => b.errors - a.errors)
-    .map(({ group }) => group);
+    .map(({ group: counterGroup }) => counterGroup);
 }
 
 /**
@@ -159,22 +178,27 @@ function counterGroupsOf(
  */
 function failureFindingOf(
   nodeCounters: readonly NodeCounters[],
-  { survey: snapshot, noun }: { readonly survey: MeshSnapshot; readonly noun: string },
+  { survey: snapshot, noun: pluralUnitNoun }: { readonly survey: MeshSnapshot; readonly noun: string },
 ): Finding | undefined {
-  const failureRateOf = ({ errors, requests }: RecentTotals): number => errors / Math.max(1, requests);
-  const worstRate = Math.max(...nodeCounters.map(failureRateOf));
-  if (worstRate < MIN_FAILURE_RATE) return undefined;
+  const failureRateOf = ({ errors: errorCount, requests: requestCount }: RecentTotals): number =>
+    errorCount / Math.max(1, requestCount);
+  const worstFailureRate = Math.max(...nodeCounters.map(failureRateOf));
+  if (worstFailureRate < MIN_FAILURE_RATE) return undefined;
   // A node of an earlier release reports only totals since its start, and no counts for the last minute.
-  const isRecent = snapshot.watching !== undefined ||
-    nodeCounters.every(({ answer }) => answer.value!.recent !== undefined);
-  const periodText = isRecent ? " in the last minute" : "";
-  const describeFailures = ({ errors, requests, timeouts }: RecentTotals): string =>
-    `${errors} of ${requests} ${noun} ${
-      timeouts === errors ? "timed out" : timeouts > 0 ? `failed or timed out` : "failed"
+  const hasLastMinuteCounts = snapshot.watching !== undefined ||
+    nodeCounters.every(({ answer: nodeResponse }) => nodeResponse.value!.recent !== undefined);
+  const periodText = hasLastMinuteCounts ? " in the last minute" : "";
+  const describeFailures = (
+    { errors: errorCount, requests: requestCount, timeouts: timeoutCount }: RecentTotals,
+  ): string =>
+    `${errorCount} of ${requestCount} ${pluralUnitNoun} ${
+      timeoutCount === errorCount ? "timed out" : timeoutCount > 0 ? `failed or timed out` : "failed"
     }${periodText}`;
-  const badNodeCounters = nodeCounters.filter((row) => failureRateOf(row) > worstRate / BAD_NODE_FACTOR);
-  const goodNodeCounters = nodeCounters.filter((row) => !badNodeCounters.includes(row));
-  const [badTotals, goodTotals, allTotals] = [
+  const badNodeCounters = nodeCounters.filter((counters) =>
+    failureRateOf(counters) > worstFailureRate / BAD_NODE_FAILURE_RATE_RATIO
+  );
+  const goodNodeCounters = nodeCounters.filter((counters) => !badNodeCounters.includes(counters));
+  const [badNodeTotals, goodNodeTotals, allTotals] = [
     sumOfTotals(badNodeCounters),
     sumOfTotals(goodNodeCounters),
     sumOfTotals(nodeCounters),
@@ -182,12 +206,15 @@ function failureFindingOf(
   const baseFinding = { ok: "warn", isUrgent: true } as const;
   // Report bad nodes regardless of the overall failure rate: callers avoid a bad node, so its failures can be a tiny
   // fraction of all calls.
-  if (isRecent && goodTotals.requests * failureRateOf(badTotals) >= BAD_NODE_FACTOR) {
+  if (
+    hasLastMinuteCounts &&
+    goodNodeTotals.requests * failureRateOf(badNodeTotals) >= BAD_NODE_FAILURE_RATE_RATIO
+  ) {
     return {
       ...baseFinding,
-      what: `${describeFailures(badTotals)} ${
+      what: `${describeFailures(badNodeTotals)} ${
         describeBadNodes(badNodeCounters, { good: goodNodeCounters, survey: snapshot })
-      }, and ${goodTotals.errors} of ${goodTotals.requests} elsewhere`,
+      }, and ${goodNodeTotals.errors} of ${goodNodeTotals.requests} elsewhere`,
       next: `muon logs ${nodeCounters[0]!.answer.record.name} --level warn`,
     };
   }
@@ -204,14 +231,14 @@ function describeBadNodes(
     readonly survey: MeshSnapshot;
   },
 ): string {
-  const versions = new Set(badNodeCounters.map(({ answer }) => answer.record.version));
+  const versions = new Set(badNodeCounters.map(({ answer: nodeResponse }) => nodeResponse.record.version));
   const nodeLabels = [
     ...new Set(badNodeCounters.map(({ answer: { node } }) => `${snapshot.ids.get(node)} at ${node.address}`)),
   ];
   const nodesPhrase = nodeLabels.length === 1
     ? `on the node ${nodeLabels[0]}`
     : `on ${nodeLabels.length} nodes`;
-  if (!goodNodeCounters.some(({ answer }) => versions.has(answer.record.version))) {
+  if (!goodNodeCounters.some(({ answer: nodeResponse }) => versions.has(nodeResponse.record.version))) {
     return `in version ${[...versions].join(" and ")}, ${nodesPhrase}`;
   }
   return nodeLabels.length === 1 ? nodesPhrase : `${nodesPhrase}, such as ${nodeLabels[0]}`;

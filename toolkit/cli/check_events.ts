@@ -44,10 +44,15 @@ export function checkSingleHostDefaults(records: readonly ServiceRecord[]): read
 }
 
 /** Returns a finding for each service that reports that it uses a default file that other nodes cannot read. */
-export function checkUnsharedFiles({ answers }: MeshSnapshot): readonly Finding[] {
-  return [...UNSHARED_WARNINGS].flatMap(([file, warning]) => {
-    const usersOfFile = answers.filter(({ value }) => value?.recent?.unsharedFiles?.includes(file));
-    return Array.from(new Set(usersOfFile.map(({ record }) => record.name)), findingFactoryOf(warning));
+export function checkUnsharedFiles({ answers: nodeResponses }: MeshSnapshot): readonly Finding[] {
+  return [...UNSHARED_WARNINGS].flatMap(([file, warningText]) => {
+    const responsesOfNodesUsingFile = nodeResponses.filter(({ value: nodeStats }) =>
+      nodeStats?.recent?.unsharedFiles?.includes(file)
+    );
+    return Array.from(
+      new Set(responsesOfNodesUsingFile.map(({ record }) => record.name)),
+      findingFactoryOf(warningText),
+    );
   });
 }
 
@@ -55,9 +60,9 @@ export function checkUnsharedFiles({ answers }: MeshSnapshot): readonly Finding[
  * Returns a function that turns a warning text from the log, in the format "problem; advice", into a finding about a
  * service.
  */
-function findingFactoryOf(warning: string): (service: string) => Finding {
-  const [problemText, advice] = warning.split("; ");
-  return (service) => ({ ok: "warn", what: `${service}: ${problemText}`, next: advice! });
+function findingFactoryOf(warningText: string): (serviceName: string) => Finding {
+  const [problemText, advice] = warningText.split("; ");
+  return (serviceName) => ({ ok: "warn", what: `${serviceName}: ${problemText}`, next: advice! });
 }
 
 /** Returns a finding if services use different brokers. */
@@ -66,7 +71,7 @@ export function checkBrokers(records: readonly ServiceRecord[]): readonly Findin
   if (servicesByBroker.size < 2) return [];
   const brokerDescriptions = Array.from(
     servicesByBroker,
-    ([broker, services]) => `${broker} (${[...services].join(", ")})`,
+    ([brokerName, serviceNames]) => `${brokerName} (${[...serviceNames].join(", ")})`,
   );
   return [{
     ok: "warn",
@@ -76,30 +81,30 @@ export function checkBrokers(records: readonly ServiceRecord[]): readonly Findin
 }
 
 /** Returns a finding for each subscription that cannot receive events, or has a warning. */
-export function checkSubscriptions(answers: readonly NodeResponse<Health>[]): readonly Finding[] {
-  const subscriberResponses = answers.filter(({ record }) =>
+export function checkSubscriptions(nodeResponses: readonly NodeResponse<Health>[]): readonly Finding[] {
+  const subscriberResponses = nodeResponses.filter(({ record }) =>
     record.endpoints.some(({ metadata }) => metadata.subscriber === "true")
   );
-  return subscriberResponses.flatMap(({ record, node, value }) => [
-    ...Object.entries(Object(value?.deaf)).map(([subscription, problem]) => ({
+  return subscriberResponses.flatMap(({ record, node, value: healthReport }) => [
+    ...Object.entries(Object(healthReport?.deaf)).map(([subscriptionLabel, problemText]) => ({
       ok: false,
-      what: `${record.name} at ${node.address}: its ${subscription} receives no events: ${problem}`,
+      what: `${record.name} at ${node.address}: its ${subscriptionLabel} receives no events: ${problemText}`,
       next: "check that the broker's server runs, and that this node can connect to it",
     })),
-    ...Object.entries(Object(value?.warnings)).map(([subscription, warning]) => ({
+    ...Object.entries(Object(healthReport?.warnings)).map(([subscriptionLabel, warningText]) => ({
       ok: false,
-      what: `${record.name} at ${node.address}: its ${subscription} needs attention: ${warning}`,
+      what: `${record.name} at ${node.address}: its ${subscriptionLabel} needs attention: ${warningText}`,
       next: "show this to the operator of the broker's server; the node needs no restart",
     })),
   ]);
 }
 
 /** Returns a finding for each outbox that has published nothing for a while. */
-export function checkRelays(answers: readonly NodeResponse<Health>[]): readonly Finding[] {
-  return answers.flatMap(({ record, node, value }) =>
-    Object.entries(Object(value?.stalled)).map(([outbox, reason]) => ({
+export function checkRelays(nodeResponses: readonly NodeResponse<Health>[]): readonly Finding[] {
+  return nodeResponses.flatMap(({ record, node, value: healthReport }) =>
+    Object.entries(Object(healthReport?.stalled)).map(([outboxName, reason]) => ({
       ok: false,
-      what: `${record.name} at ${node.address}: its outbox ${outbox} makes no progress: ${reason}`,
+      what: `${record.name} at ${node.address}: its outbox ${outboxName} makes no progress: ${reason}`,
       next: "check the database and the broker; the events are kept, and the node needs no restart",
     }))
   );
@@ -107,16 +112,16 @@ export function checkRelays(answers: readonly NodeResponse<Health>[]): readonly 
 
 /** Returns findings about dead letters, and about events that have waited too long in a queue or an outbox. */
 export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonly Finding[]> {
-  const { line, records, signal, timeout, watching } = snapshot;
+  const { line: commandLine, records, signal, timeout, watching: dashboardState } = snapshot;
   try {
-    const deadLettersPromise: Promise<LetterList & Partial<UnreadSources>> = watching?.letters ??
-      readDeadLetters(line, { records, signal, timeout, most: 1, connectTimeout: timeout });
+    const deadLettersPromise: Promise<LetterList & Partial<UnreadSources>> = dashboardState?.letters ??
+      readDeadLetters(commandLine, { records, signal, timeout, most: 1, connectTimeout: timeout });
     const [deadLetterFindings, backlog] = await Promise.all([
       checkDeadLetters(deadLettersPromise),
-      watching?.backlog ?? readBacklog(line, { records, signal, timeout, patience: timeout }),
+      dashboardState?.backlog ?? readBacklog(commandLine, { records, signal, timeout, patience: timeout }),
     ]);
-    const now = line.system.clock.wall();
-    const ownBrokerName = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
+    const now = commandLine.system.clock.wall();
+    const ownBrokerName = backlog.outboxes.length === 0 ? "" : await brokerNameOf(commandLine);
     const backlogFindings = [
       ...queueFindings(backlog, { now, survey: snapshot }),
       ...outboxFindings(backlog, { now, own: ownBrokerName }),
@@ -124,7 +129,7 @@ export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonl
     const { unreadBrokers = [] } = await deadLettersPromise.catch((): Partial<UnreadSources> => ({}));
     const brokerFailureFindings = mergeUnreadBrokers(unreadBrokers, backlog.unreadBrokers ?? []).map((
       { name, error },
-    ) => brokerFailure(`the broker ${name}`, error, "its address"));
+    ) => brokerFailureFinding(`the broker ${name}`, error, "its address"));
     return [...brokerFailureFindings, ...deadLetterFindings, ...backlogFindings].map((finding) => ({
       ok: "warn",
       isUrgent: true,
@@ -133,15 +138,19 @@ export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonl
     }));
   } catch (error) {
     signal.throwIfAborted();
-    return [brokerFailure("the broker", error)];
+    return [brokerFailureFinding("the broker", error)];
   }
 }
 
 /** Returns the finding that the broker, or a part of the broker, cannot be read. */
-function brokerFailure(partLabel: string, error: unknown, addressLabel = "--broker_address"): Finding {
+function brokerFailureFinding(
+  unreadableSourceLabel: string,
+  error: unknown,
+  addressLabel = "--broker_address",
+): Finding {
   return {
     ok: false,
-    what: `${partLabel} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
+    what: `${unreadableSourceLabel} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
     next: engineFailureOf(error) === "denied"
       ? "ask the operator of the broker's server for this right, or use another account"
       : `check ${addressLabel} and that its server runs`,
@@ -150,27 +159,27 @@ function brokerFailure(partLabel: string, error: unknown, addressLabel = "--brok
 
 async function checkDeadLetters(deadLettersPromise: Promise<LetterList>): Promise<readonly Finding[]> {
   try {
-    const { topics, latest } = await deadLettersPromise;
-    return topics.map(({ topic, count }) => ({
+    const { topics: deadLetterCountsPerTopic, latest: latestDeadLetters } = await deadLettersPromise;
+    return deadLetterCountsPerTopic.map(({ topic, count }) => ({
       ok: "warn",
       what: `${topic} has ${count} dead ${count === 1 ? "letter" : "letters"}`,
-      cause: latest.findLast((letter) => letter.topic === topic)?.reason,
+      cause: latestDeadLetters.findLast((deadLetter) => deadLetter.topic === topic)?.reason,
       next: "muon events",
     }));
   } catch (error) {
     if (engineFailureOf(error) !== "denied") throw error;
-    return [brokerFailure("the dead letters", error)];
+    return [brokerFailureFinding("the dead letters", error)];
   }
 }
 
 function* queueFindings(
-  { queues, left: leftoverFile, stranded }: Backlog,
+  { queues, left: leftoverSqliteBacklog, stranded: strandedBacklog }: Backlog,
   { now, survey: snapshot }: { now: number; survey: MeshSnapshot },
 ): Iterable<Omit<Finding, "ok">> {
   // Do not advise `--delete_queue` for an external topic: that would delete the queue on the external broker, instead
   // of on muon's own.
   const strandedAdvice = "run its subscriber without this external topic until they are handled";
-  for (const { topic, count } of stranded?.scheduled ?? []) {
+  for (const { topic, count } of strandedBacklog?.scheduled ?? []) {
     yield {
       what: `${topic} is external, and has ${eventCount(count)} for later on muon's own broker`,
       next: strandedAdvice,
@@ -180,7 +189,7 @@ function* queueFindings(
     const { topic, queue, members: consumerCount, waiting: waitingCount, oldest: oldestEventAt = now } =
       queueState;
     const problemText = `${topic} has ${eventCount(waitingCount)} in the queue ${queue}`;
-    if (stranded?.queues.includes(queueState)) {
+    if (strandedBacklog?.queues.includes(queueState)) {
       yield {
         what: `${problemText} of muon's own broker, although the topic is external`,
         next: strandedAdvice,
@@ -191,22 +200,27 @@ function* queueFindings(
         next: `start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,
       };
     } else if (now - oldestEventAt > MAX_EVENT_AGE) {
-      const consumerService = snapshot.answers.find(({ value }) =>
-        value?.handled.some((row) => row.topic === topic && row.queue === queue)
+      const consumerServiceName = snapshot.answers.find(({ value: nodeStats }) =>
+        nodeStats?.handled.some((subscriptionStats) =>
+          subscriptionStats.topic === topic && subscriptionStats.queue === queue
+        )
       )?.record.name;
       yield {
         what: `${problemText}, the oldest for ${formatDuration((now - oldestEventAt) / 1_000)}`,
-        next: consumerService === undefined
+        next: consumerServiceName === undefined
           ? "look at the log of its members, or start more of them"
-          : `start more nodes of ${consumerService}, or look at their log: muon logs ${consumerService}`,
+          : `start more nodes of ${consumerServiceName}, or look at their log: muon logs ${consumerServiceName}`,
       };
     }
   }
-  if (leftoverFile === undefined) return;
-  const waitingCount = leftoverFile.queues.reduce((sum, { waiting: waitingCount }) => sum + waitingCount, 0);
+  if (leftoverSqliteBacklog === undefined) return;
+  const waitingCount = leftoverSqliteBacklog.queues.reduce(
+    (sum, { waiting: waitingCount }) => sum + waitingCount,
+    0,
+  );
   yield {
-    what: `${leftoverFile.path} still has ${eventCount(waitingCount)} for ${
-      [...new Set(leftoverFile.queues.map(({ queue }) => queue))].join(", ")
+    what: `${leftoverSqliteBacklog.path} still has ${eventCount(waitingCount)} for ${
+      [...new Set(leftoverSqliteBacklog.queues.map(({ queue }) => queue))].join(", ")
     }`,
     next: "run their subscribers with --broker sqlite until they are handled",
   };
@@ -214,35 +228,46 @@ function* queueFindings(
 
 function* outboxFindings(
   { outboxes }: Backlog,
-  { now, own: ownBroker }: { now: number; own: string },
+  { now, own: ownBrokerName }: { now: number; own: string },
 ): Iterable<Omit<Finding, "ok">> {
-  for (const { name, lanes, refused: refusedCount, problem, stranded = [] } of outboxes) {
-    if (problem !== undefined) {
-      yield { what: `the outbox ${name} cannot be read: ${problem}`, next: "check that its server runs" };
-    }
-    for (const { table, events } of stranded) {
+  for (
+    const {
+      name: outboxName,
+      lanes,
+      refused: refusedCount,
+      problem: problemText,
+      stranded: strandedTables = [],
+    } of outboxes
+  ) {
+    if (problemText !== undefined) {
       yield {
-        what: `${table} has ${eventCount(events)} that the outbox ${name} does not read`,
+        what: `the outbox ${outboxName} cannot be read: ${problemText}`,
+        next: "check that its server runs",
+      };
+    }
+    for (const { table, events: strandedEventCount } of strandedTables) {
+      yield {
+        what: `${table} has ${eventCount(strandedEventCount)} that the outbox ${outboxName} does not read`,
         next: "move its rows to the table of the outbox, unless another program publishes them",
       };
     }
     if (refusedCount > 0) {
       yield {
-        what: `the outbox ${name} has ${eventCount(refusedCount)} that cannot be published`,
+        what: `the outbox ${outboxName} has ${eventCount(refusedCount)} that cannot be published`,
         next: "the reasons are in the column refused of muon_outbox, or in the bucket muon.outbox.refused",
       };
     }
     for (const lane of lanes) {
       const stuckAt = stuckSince(lane, now);
       if (stuckAt === undefined) continue;
-      const { broker, waiting, scheduled } = lane;
+      const { broker: brokerName, waiting: waitingCount, scheduled: scheduledCount } = lane;
       yield {
-        what: `the outbox ${name} has ${
-          eventCount(waiting + scheduled)
-        } for the broker ${broker}, the oldest due for ${formatDuration((now - stuckAt) / 1_000)}`,
-        next: broker === ownBroker || broker === ANY_BROKER
+        what: `the outbox ${outboxName} has ${
+          eventCount(waitingCount + scheduledCount)
+        } for the broker ${brokerName}, the oldest due for ${formatDuration((now - stuckAt) / 1_000)}`,
+        next: brokerName === ownBrokerName || brokerName === ANY_BROKER
           ? "start a service that uses the outbox, or look at its log"
-          : `start a service with that broker, or: muon events --reassign ${broker}`,
+          : `start a service with that broker, or: muon events --reassign ${brokerName}`,
       };
     }
   }

@@ -18,55 +18,60 @@ const MAX_OVERDUE_TIME = 60_000;
  * runs of `muon job`, which are not stored.
  */
 export async function checkJobs(
-  { line, answers, records, signal }: MeshSnapshot,
+  { line: commandLine, answers: nodeResponses, records, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
-  const reportedJobs = answers.flatMap(({ record, node, value }) =>
-    (value?.recent?.jobs ?? []).map((job) => ({ ...job, service: record.name, node }))
+  const reportedJobs = nodeResponses.flatMap(({ record, node, value: nodeStats }) =>
+    (nodeStats?.recent?.jobs ?? []).map((job) => ({ ...job, service: record.name, node }))
   );
-  const findingsByService = Array.from(
-    Map.groupBy(reportedJobs, ({ service }) => service),
-    async ([service, jobs]) => {
+  const findingPromisesPerService = Array.from(
+    Map.groupBy(reportedJobs, ({ service: serviceName }) => serviceName),
+    async ([serviceName, jobs]) => {
       const recordToQuery = records.find(({ nodes }) => jobs.some(({ node }) => nodes.includes(node)));
-      const { resources = [] } = recordToQuery === undefined
+      const { resources: resourceReports = [] } = recordToQuery === undefined
         ? {}
-        : await readResourceUsage(line, recordToQuery, signal, ["schedule "]);
-      const facts = resources.flatMap(({ facts }) => facts);
-      return Array.from(Map.groupBy(jobs, ({ name }) => name)).flatMap(
-        ([name, nodeReports]): Finding | [] => {
-          const { method } = nodeReports[0]!;
-          const jobFact = facts.find((jobFact) => jobFact.name === name);
+        : await readResourceUsage(commandLine, recordToQuery, signal, ["schedule "]);
+      const resourceFacts = resourceReports.flatMap(({ facts: resourceFacts }) => resourceFacts);
+      return Array.from(Map.groupBy(jobs, ({ name: jobName }) => jobName)).flatMap(
+        ([jobName, nodeReports]): Finding | [] => {
+          const { method: methodName } = nodeReports[0]!;
+          const jobFact = resourceFacts.find((jobFact) => jobFact.name === jobName);
           const lastStoredRun = parseLastRunText(jobFact?.note);
           const dueAt = parseNextRunText(jobFact?.value);
-          const overdueMs = line.system.clock.wall() - dueAt;
+          const overdueMs = commandLine.system.clock.wall() - dueAt;
           // Ignore a due time that is not later than the last stored run: while a job runs, a node of an earlier release
           // reports the time of that run as the next due time.
           if (overdueMs > MAX_OVERDUE_TIME && dueAt > (lastStoredRun?.time ?? 0)) {
             return {
               ok: "warn",
               isUrgent: true,
-              what: `${service} ${method}: the job has been due for ${formatDuration(overdueMs / 1_000)}${
-                lastStoredRun?.status === "started" ? ", and its last run has not ended" : ""
-              }`,
-              next: `muon logs ${service} --level warn; a shorter timeout of @Every ends a run that hangs`,
-              about: { kind: "service", service },
+              what: `${serviceName} ${methodName}: the job has been due for ${
+                formatDuration(overdueMs / 1_000)
+              }${lastStoredRun?.status === "started" ? ", and its last run has not ended" : ""}`,
+              next:
+                `muon logs ${serviceName} --level warn; a shorter timeout of @Every ends a run that hangs`,
+              about: { kind: "service", service: serviceName },
             };
           }
-          const runs = lastStoredRun === undefined || lastStoredRun.status === "started"
+          const runReports = lastStoredRun === undefined || lastStoredRun.status === "started"
             ? nodeReports
             : [...nodeReports, lastStoredRun];
-          const { time = 0, status = "ok" } = runs.toSorted((a, b) => (a.time ?? 0) - (b.time ?? 0)).at(-1)!;
-          if (status === "ok") return [];
-          const ageText = formatDuration(Math.max(0, line.system.clock.wall() - time) / 1_000);
+          const { time: lastRunAt = 0, status: lastRunStatus = "ok" } = runReports.toSorted((a, b) =>
+            (a.time ?? 0) - (b.time ?? 0)
+          ).at(-1)!;
+          if (lastRunStatus === "ok") return [];
+          const ageText = formatDuration(Math.max(0, commandLine.system.clock.wall() - lastRunAt) / 1_000);
           return {
             ok: "warn",
             isUrgent: true,
-            what: `${service} ${method}: the job's last run failed with ${status}, ${ageText} ago`,
-            next: `muon logs ${service} --level error, and after the fix: muon job ${service} ${method}`,
-            about: { kind: "failure", service, name: method },
+            what:
+              `${serviceName} ${methodName}: the job's last run failed with ${lastRunStatus}, ${ageText} ago`,
+            next:
+              `muon logs ${serviceName} --level error, and after the fix: muon job ${serviceName} ${methodName}`,
+            about: { kind: "failure", service: serviceName, name: methodName },
           };
         },
       );
     },
   );
-  return (await Promise.all(findingsByService)).flat();
+  return (await Promise.all(findingPromisesPerService)).flat();
 }

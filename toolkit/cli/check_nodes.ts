@@ -18,27 +18,31 @@ const MAX_CLOCK_SKEW = 2;
 
 /** Returns findings about nodes that do not respond, have a wrong clock, or cannot reach their registry. */
 export function checkNodes(
-  { line, answers, ids: shortIdByNode, watching }: MeshSnapshot,
+  { line: commandLine, answers: nodeResponses, ids: shortIdByNode, watching: dashboardState }: MeshSnapshot,
 ): readonly Finding[] {
-  const now = line.system.clock.wall();
-  const findings = answers.flatMap((answer) =>
-    diagnoseNode(answer, shortIdByNode.get(answer.node)!, now).map((finding): Finding => ({
+  const now = commandLine.system.clock.wall();
+  const findings = nodeResponses.flatMap((nodeResponse) =>
+    diagnoseNode(nodeResponse, shortIdByNode.get(nodeResponse.node)!, now).map((finding): Finding => ({
       ...finding,
-      about: { kind: "service", service: answer.record.name },
+      about: { kind: "service", service: nodeResponse.record.name },
     }))
   );
   // Leave out the count of responding nodes for the dashboard, which already shows it above its map.
-  if (answers.length === 0 || watching !== undefined) return findings;
-  const aliveCount = answers.filter(isAlive).length;
-  const summaryText = `${aliveCount} of ${answers.length} nodes answer from here`;
-  return [...findings, { ok: aliveCount === answers.length, what: summaryText }];
+  if (nodeResponses.length === 0 || dashboardState !== undefined) return findings;
+  const respondingNodeCount = nodeResponses.filter(isAlive).length;
+  const summaryText = `${respondingNodeCount} of ${nodeResponses.length} nodes answer from here`;
+  return [...findings, { ok: respondingNodeCount === nodeResponses.length, what: summaryText }];
 }
 
 /** Returns the findings about one node. */
-function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: number): readonly Finding[] {
-  const { record, node, value: nodeStats, error, ms: responseTimeMs } = answer;
-  const nodeLabel = `${record.name} ${id} at ${node.address}`;
-  if (!isAlive(answer)) {
+function diagnoseNode(
+  nodeResponse: NodeResponse<NodeStatistics>,
+  shortNodeId: string,
+  now: number,
+): readonly Finding[] {
+  const { record, node, value: nodeStats, error, ms: responseTimeMs } = nodeResponse;
+  const nodeLabel = `${record.name} ${shortNodeId} at ${node.address}`;
+  if (!isAlive(nodeResponse)) {
     const advice = error!.status === "unavailable"
       ? "start it, or check the network; a record that is not renewed expires, by default after 60 s"
       : error!.status === "deadline_exceeded"
@@ -69,19 +73,25 @@ function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: num
 
 /** Returns findings about nodes that are not ready, and about their subscriptions and outboxes that do not work. */
 export async function checkHealth(
-  { line, answers, ids: shortIdByNode, signal, watching }: MeshSnapshot,
+  { line: commandLine, answers: nodeResponses, ids: shortIdByNode, signal, watching: dashboardState }:
+    MeshSnapshot,
 ): Promise<readonly Finding[]> {
-  const respondingRecords = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
+  const respondingRecords = nodeResponses.filter(isAlive).map(({ record, node }) => ({
+    ...record,
+    nodes: [node],
+  }));
   // Do not trigger the nodes' health checks for the dashboard: an open page must not make them run more often.
-  const nodeHealthResults = await healthOfNodes(line, respondingRecords, {
+  const nodeHealthResults = await healthOfNodes(commandLine, respondingRecords, {
     signal,
-    runsChecks: watching === undefined,
+    runsChecks: dashboardState === undefined,
   });
-  const unreadyFindings = nodeHealthResults.flatMap(({ record, node, failing }): Finding | [] =>
-    failing === undefined ? [] : {
+  const unreadyFindings = nodeHealthResults.flatMap((
+    { record, node, failing: failingChecks },
+  ): Finding | [] =>
+    failingChecks === undefined ? [] : {
       ok: false,
       what: `${record.name} ${shortIdByNode.get(node)} at ${node.address} is not ready: ${
-        formatFailingChecks(failing)
+        formatFailingChecks(failingChecks)
       }`,
       next: "check the settings of this node, and that it can reach what the check needs",
       about: { kind: "service", service: record.name },
@@ -95,34 +105,37 @@ export async function checkHealth(
  * queried for the reason.
  */
 export function checkSettings(
-  { line, answers, records, signal, watching }: MeshSnapshot,
+  { line: commandLine, answers: nodeResponses, records, signal, watching: dashboardState }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
-  const ignoredConfigsOfNodes = answers.flatMap((answer) =>
-    Array.from(new Set(answer.value?.recent?.ignoredConfigs), (config) => ({ ...answer, config }))
+  const ignoredConfigsOfNodes = nodeResponses.flatMap((nodeResponse) =>
+    Array.from(
+      new Set(nodeResponse.value?.recent?.ignoredConfigs),
+      (configName) => ({ ...nodeResponse, config: configName }),
+    )
   );
   return Promise.all(
     Array.from(
-      Map.groupBy(ignoredConfigsOfNodes, ({ config }) => config),
-      async ([config, ignoringNodes]): Promise<Finding> => {
-        const services = [...new Set(ignoringNodes.map(({ record }) => record.name))];
+      Map.groupBy(ignoredConfigsOfNodes, ({ config: configName }) => configName),
+      async ([configName, ignoringNodeResponses]): Promise<Finding> => {
+        const serviceNames = [...new Set(ignoringNodeResponses.map(({ record }) => record.name))];
         const recordToQuery = records.find(({ nodes }) =>
-          ignoringNodes.some(({ node }) => nodes.includes(node))
+          ignoringNodeResponses.some(({ node }) => nodes.includes(node))
         );
-        const { resources = [] } = recordToQuery === undefined
+        const { resources: resourceReports = [] } = recordToQuery === undefined
           ? {}
-          : await readResourceUsage(line, recordToQuery, signal, [`config ${config}`]);
-        const reason = resources.filter(({ name }) => name === `config ${config}`).flatMap(({ facts }) =>
-          facts
-        )
+          : await readResourceUsage(commandLine, recordToQuery, signal, [`config ${configName}`]);
+        const ignoreReason = resourceReports.filter(({ name }) => name === `config ${configName}`).flatMap((
+          { facts },
+        ) => facts)
           .find(({ name }) => name === IGNORED_FACT)?.value;
         return {
           ok: "warn",
-          what: `a change of the config ${config} is ignored by ${services.join(", ")}${
-            reason === undefined || watching !== undefined ? "" : `: ${reason}`
+          what: `a change of the config ${configName} is ignored by ${serviceNames.join(", ")}${
+            ignoreReason === undefined || dashboardState !== undefined ? "" : `: ${ignoreReason}`
           }`,
-          cause: reason,
-          next: `muon get ${services[0]}`,
-          about: { kind: "service", service: services[0]! },
+          cause: ignoreReason,
+          next: `muon get ${serviceNames[0]}`,
+          about: { kind: "service", service: serviceNames[0]! },
         };
       },
     ),

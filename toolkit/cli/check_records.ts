@@ -26,10 +26,10 @@ export function registryFailure(registry: MeshSnapshot["registry"], error: unkno
  */
 export function checkRegistry({ registry }: MeshSnapshot): readonly Finding[] {
   const { away: unreachableMs = 0 } = registry;
-  const unreadableText = unreadableRecordText(registry);
+  const unreadableRecordMessage = unreadableRecordText(registry);
   const findings: Finding[] = [];
-  if (unreadableText !== undefined) {
-    findings.push({ ok: false, what: unreadableText, next: "install a newer muon" });
+  if (unreadableRecordMessage !== undefined) {
+    findings.push({ ok: false, what: unreadableRecordMessage, next: "install a newer muon" });
   }
   if (unreachableMs > 0) {
     findings.push({
@@ -53,36 +53,38 @@ export async function checkRoutes({ registered: records }: MeshSnapshot): Promis
     import("../../web/routing/routes.ts"),
     import("../../web/routing/exposure.ts"),
   ]);
-  const { conflicts } = new Routes({ records }, { exposure: exposureOf(undefined) });
-  return conflicts.map(({ http, first, second }) => ({
+  const { conflicts: routeConflicts } = new Routes({ records }, { exposure: exposureOf(undefined) });
+  return routeConflicts.map(({ http: httpRoute, first: firstMethod, second: secondMethod }) => ({
     ok: "warn",
     what:
-      `${first.service} ${first.member} and ${second.service} ${second.member} have the same route, ${http}`,
+      `${firstMethod.service} ${firstMethod.member} and ${secondMethod.service} ${secondMethod.member} have the same route, ${httpRoute}`,
     next: "give one of them another path: muon api serves only one",
-    about: { kind: "service", service: second.service },
+    about: { kind: "service", service: secondMethod.service },
   }));
 }
 
 /** Returns a finding for each method whose schemas differ between the running versions of its service. */
-export function checkVersions({ registered }: MeshSnapshot): readonly Finding[] {
-  return [...Map.groupBy(registered, ({ name }) => name)].flatMap(([name, versionRecords]) => {
-    if (versionRecords.length < 2) return [];
-    const versionsByEndpoint = Map.groupBy(
-      versionRecords.flatMap(({ version, endpoints }) =>
-        endpoints.map((endpoint) => ({ version, endpoint }))
-      ),
-      ({ endpoint }) => endpoint.name,
-    );
-    return methodsOf(versionRecords).flatMap((method): Finding | [] => {
-      const versionsWithMethod = versionsByEndpoint.get(method.name)!;
-      if (new Set(versionsWithMethod.map(({ endpoint }) => endpoint.metadata.schema)).size < 2) return [];
-      const versionList = versionsWithMethod.map(({ version }) => version).join(" and ");
-      return {
-        ok: "warn",
-        what: `${name} ${memberOf(method)} differs between versions ${versionList}`,
-        next: `muon check ${name}`,
-        about: { kind: "service", service: name },
-      };
-    });
-  });
+export function checkVersions({ registered: registeredRecords }: MeshSnapshot): readonly Finding[] {
+  return [...Map.groupBy(registeredRecords, ({ name: serviceName }) => serviceName)].flatMap(
+    ([serviceName, versionRecords]) => {
+      if (versionRecords.length < 2) return [];
+      const versionsByEndpoint = Map.groupBy(
+        versionRecords.flatMap(({ version, endpoints }) =>
+          endpoints.map((endpoint) => ({ version, endpoint }))
+        ),
+        ({ endpoint }) => endpoint.name,
+      );
+      return methodsOf(versionRecords).flatMap((method): Finding | [] => {
+        const versionsWithMethod = versionsByEndpoint.get(method.name)!;
+        if (new Set(versionsWithMethod.map(({ endpoint }) => endpoint.metadata.schema)).size < 2) return [];
+        const versionsText = versionsWithMethod.map(({ version }) => version).join(" and ");
+        return {
+          ok: "warn",
+          what: `${serviceName} ${memberOf(method)} differs between versions ${versionsText}`,
+          next: `muon check ${serviceName}`,
+          about: { kind: "service", service: serviceName },
+        };
+      });
+    },
+  );
 }

@@ -18,17 +18,17 @@ import type { Finding, MeshSnapshot } from "./findings.ts";
 
 /** Compares the stored access rules with the running services, and returns a finding for each rule that has no effect. */
 export async function checkRules(
-  { line, registered: records, records: respondingRecords, signal }: MeshSnapshot,
+  { line: commandLine, registered: records, records: respondingRecords, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   // Without services, no rule can match.
   if (records.length === 0) return [];
   let rules: readonly Rule[];
   try {
-    const mesh = await line.mesh();
+    const mesh = await commandLine.mesh();
     // Stop if the default store does not exist yet, because reading the rules would create it.
     if (
       mesh.use(stores).urlOf(AUTH_BUCKET) === "sqlite:" &&
-      await existingDefaultFile(line, "kv.db") === undefined
+      await existingDefaultFile(commandLine, "kv.db") === undefined
     ) {
       return [];
     }
@@ -36,7 +36,7 @@ export async function checkRules(
   } catch (error) {
     signal.throwIfAborted();
     // Ignore the error if `--kv` is not set, because some runtimes have no default store.
-    if (line.setting("kv") === undefined) return [];
+    if (commandLine.setting("kv") === undefined) return [];
     return [{
       ok: "warn",
       what: `the rules cannot be read: ${MuonError.from(error).detail}`,
@@ -46,38 +46,45 @@ export async function checkRules(
   const findings: Finding[] = [];
   const denyRules: Rule[] = [];
   for (const rule of rules) {
-    const problem = problemOf(rule, records);
-    if (problem !== undefined) {
+    const problemText = ruleProblemTextOf(rule, records);
+    if (problemText !== undefined) {
       const advicePrefix = typeof rule.scope === "string" && scopeProblem(rule)
         ? ""
         : "start the service, or ";
       const advice = `${advicePrefix}correct the rule: muon call muon.auth Rule.Update id=${rule.id} …`;
-      findings.push({ ok: "warn", what: `the rule "${rule.id}" matches nothing: ${problem}`, next: advice });
+      findings.push({
+        ok: "warn",
+        what: `the rule "${rule.id}" matches nothing: ${problemText}`,
+        next: advice,
+      });
     } else if (rule.access === "denied") denyRules.push(rule);
   }
-  const unguardedResults = await Promise.all(
-    [...Map.groupBy(respondingRecords, ({ name }) => name)].map(
-      async ([name, [record]]): Promise<Finding[]> => {
-        const rule = denyRules.find(({ service }) => service !== "*" && matches(service, name));
+  const unguardedFindingsPerService = await Promise.all(
+    [...Map.groupBy(respondingRecords, ({ name: serviceName }) => serviceName)].map(
+      async ([serviceName, [record]]): Promise<Finding[]> => {
+        const rule = denyRules.find(({ service: servicePattern }) =>
+          servicePattern !== "*" && matches(servicePattern, serviceName)
+        );
         if (rule === undefined) return [];
-        const { node, resources } = await readResourceUsage(line, record!, signal, [
+        const { node, resources: resourceReports } = await readResourceUsage(commandLine, record!, signal, [
           authenticatorWithRules.name,
         ]);
         return node === undefined ||
-            resources.some((resource) => resource.name === authenticatorWithRules.name)
+            resourceReports.some((resource) => resource.name === authenticatorWithRules.name)
           ? []
           : [{
             ok: "warn",
-            what: `the rule "${rule.id}" denies calls of ${name}, which has no allow() that would ask it`,
+            what:
+              `the rule "${rule.id}" denies calls of ${serviceName}, which has no allow() that would ask it`,
             next: "add allow() to the service; without it, only muon api --api_rules applies the rule",
           }];
       },
     ),
   );
-  return [...findings, ...unguardedResults.flat()];
+  return [...findings, ...unguardedFindingsPerService.flat()];
 }
 
-function problemOf(rule: Rule, records: readonly ServiceRecord[]): string | undefined {
+function ruleProblemTextOf(rule: Rule, records: readonly ServiceRecord[]): string | undefined {
   try {
     return ruleProblem(parseRule(rule), records);
   } catch (error) {

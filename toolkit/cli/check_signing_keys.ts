@@ -15,7 +15,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
 
 /** A process that issues or verifies tokens with the keys in its store. */
-interface KeyUser {
+interface SigningKeyUser {
   /** Name of its service. */
   readonly name: string;
   /**
@@ -31,83 +31,94 @@ interface KeyUser {
  * Returns a finding for each node that uses the default store, and so has different signing keys than other processes.
  * Two stores that were chosen with `--kv` are not compared, because different URLs may lead to the same server.
  */
-export async function checkSigningKeys({ line, records, signal }: MeshSnapshot): Promise<readonly Finding[]> {
+export async function checkSigningKeys(
+  { line: commandLine, records, signal }: MeshSnapshot,
+): Promise<readonly Finding[]> {
   const nodeKeyUsers = await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
-    const { resources, error } = await readResourceUsage(line, { ...record, nodes: [node] }, signal, [
-      authenticator.name,
-      authenticatorWithRules.name,
-    ]);
+    const { resources: resourceReports, error } = await readResourceUsage(
+      commandLine,
+      { ...record, nodes: [node] },
+      signal,
+      [
+        authenticator.name,
+        authenticatorWithRules.name,
+      ],
+    );
     // Fall back to the node's metadata if its resources cannot be read, as may happen on another host. It is then
     // unknown whether the node uses tokens.
-    const store = error === undefined ? storeOfNode(node, resources) : storeInMetadata(node);
-    return { name: record.name, node, store };
+    const storeKind = error === undefined
+      ? storeKindOfNode(node, resourceReports)
+      : storeKindFromMetadata(node);
+    return { name: record.name, node, store: storeKind };
   });
   // Include this command in place of `muon token` and `muon api`: they register no node, but usually have the same
   // settings.
-  const keyUsers: readonly KeyUser[] = [...nodeKeyUsers, {
+  const keyUsers: readonly SigningKeyUser[] = [...nodeKeyUsers, {
     name: "this command",
-    store: storeOfCommand(line),
+    store: storeKindOfCommand(commandLine),
   }];
-  return nodeKeyUsers.filter(({ store }) => store === "default").flatMap(({ name, node }): Finding | [] => {
-    const namesWithOtherKeys = new Set(
-      keyUsers.filter((user) => hasOtherKeys(user, node)).map((user) => user.name),
-    );
-    if (namesWithOtherKeys.size === 0) return [];
-    return {
-      ok: "warn",
-      what:
-        `${name} at ${node.address} uses the default store, so it shares no signing keys with ${
-          [...namesWithOtherKeys].join(", ")
-        }: ` +
-        `if one of them signs a token, the other refuses it with 401 "no applicable key"`,
-      next: `start ${name} with the same MUON_KV or --kv as the other services`,
-    };
-  });
+  return nodeKeyUsers.filter(({ store: storeKind }) => storeKind === "default").flatMap(
+    ({ name, node }): Finding | [] => {
+      const serviceNamesWithOtherKeys = new Set(
+        keyUsers.filter((keyUser) => hasOtherKeys(keyUser, node)).map((keyUser) => keyUser.name),
+      );
+      if (serviceNamesWithOtherKeys.size === 0) return [];
+      return {
+        ok: "warn",
+        what:
+          `${name} at ${node.address} uses the default store, so it shares no signing keys with ${
+            [...serviceNamesWithOtherKeys].join(", ")
+          }: ` +
+          `if one of them signs a token, the other refuses it with 401 "no applicable key"`,
+        next: `start ${name} with the same MUON_KV or --kv as the other services`,
+      };
+    },
+  );
 }
 
 /** Returns whether a process has different signing keys than a node that uses the default store. */
-function hasOtherKeys(user: KeyUser, node: Node): boolean {
-  if (user.store !== "default") return user.store === "chosen";
+function hasOtherKeys(keyUser: SigningKeyUser, node: Node): boolean {
+  if (keyUser.store !== "default") return keyUser.store === "chosen";
   const nodeStoreId = node.metadata.muon_local_store;
-  const keyUserStoreId = user.node?.metadata.muon_local_store;
+  const keyUserStoreId = keyUser.node?.metadata.muon_local_store;
   return nodeStoreId !== undefined && keyUserStoreId !== undefined && nodeStoreId !== keyUserStoreId;
 }
 
-function storeOfNode(node: Node, resources: readonly ResourceReport[]): KeyUser["store"] {
-  const authResource = resources.find(({ name }) =>
+function storeKindOfNode(node: Node, resourceReports: readonly ResourceReport[]): SigningKeyUser["store"] {
+  const authResource = resourceReports.find(({ name }) =>
     name === authenticator.name || name === authenticatorWithRules.name
   );
   const factValueOf = (factName: string): string | undefined =>
     authResource?.facts.find(({ name }) => name === factName)?.value;
   if (splitUrl(factValueOf("issuer") ?? "").name !== "store") return undefined;
-  const url = factValueOf("store");
+  const storeUrl = factValueOf("store");
   // Nodes of earlier releases do not report the store.
-  return url === undefined ? storeInMetadata(node) : storeKindOf(url);
+  return storeUrl === undefined ? storeKindFromMetadata(node) : storeKindOf(storeUrl);
 }
 
 /**
  * Guesses where a node keeps its signing keys. The node's metadata says only whether it uses the default store's file,
  * and not whether the keys are in that file.
  */
-function storeInMetadata(node: Node): KeyUser["store"] {
+function storeKindFromMetadata(node: Node): SigningKeyUser["store"] {
   return node.metadata.muon_local_store === undefined ? "chosen" : "default";
 }
 
-function storeOfCommand(line: CommandLine): KeyUser["store"] {
-  if (line.setting("kv") === undefined) return undefined;
+function storeKindOfCommand(commandLine: CommandLine): SigningKeyUser["store"] {
+  if (commandLine.setting("kv") === undefined) return undefined;
   try {
-    const storeUrls = parseStoreUrls({ setting: (name: string) => line.setting(name)! }, "kv");
-    const url = storeUrls.get(AUTH_BUCKET) ?? storeUrls.get("");
-    return url === undefined ? undefined : storeKindOf(url);
+    const storeUrls = parseStoreUrls({ setting: (name: string) => commandLine.setting(name)! }, "kv");
+    const storeUrl = storeUrls.get(AUTH_BUCKET) ?? storeUrls.get("");
+    return storeUrl === undefined ? undefined : storeKindOf(storeUrl);
   } catch {
     // Ignore an invalid `--kv` here, because `checkRules` reports it.
     return undefined;
   }
 }
 
-function storeKindOf(url: string): KeyUser["store"] {
-  const { name, address } = splitUrl(url);
+function storeKindOf(storeUrl: string): SigningKeyUser["store"] {
+  const { name: urlScheme, address } = splitUrl(storeUrl);
   // Treat the store as unknown, because the service `muon.kv` may itself serve the default file.
-  if (name === "muon") return undefined;
-  return name === "sqlite" && address === undefined ? "default" : "chosen";
+  if (urlScheme === "muon") return undefined;
+  return urlScheme === "sqlite" && address === undefined ? "default" : "chosen";
 }

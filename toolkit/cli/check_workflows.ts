@@ -39,24 +39,37 @@ const MIN_FAILED_ATTEMPTS = 3;
  * or for their code.
  */
 export async function checkWorkflows(
-  { line, records, signal }: MeshSnapshot,
+  { line: commandLine, records, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
-  const processRecords = records.filter(({ nodes }) => !nodes.every(isOnEdge));
-  const operatorClient = new WorkflowOperatorClient(line, signal);
-  const [overviews, orphans] = await Promise.all([
-    operatorClient.overview(processRecords),
-    operatorClient.orphans(processRecords),
+  const nonEdgeRecords = records.filter(({ nodes }) => !nodes.every(isOnEdge));
+  const operatorClient = new WorkflowOperatorClient(commandLine, signal);
+  const [overviews, orphanedWorkflows] = await Promise.all([
+    operatorClient.overview(nonEdgeRecords),
+    operatorClient.orphans(nonEdgeRecords),
   ]);
   const findingsByWorkflow = await Promise.all(overviews.map(async (overview) => {
-    const { service, workflow, blocked = 0 } = overview;
-    const findingSubject = { kind: "workflow", service, name: workflow } as const;
-    const target = { service, workflow, records: processRecords.filter(({ name }) => name === service) };
-    const cause = blocked > 0 ? await blockedReasonOf(operatorClient, target) : undefined;
-    const retryFindings = overview.error === undefined ? await retryFindingsOf(operatorClient, target) : [];
+    const { service: serviceName, workflow: workflowName, blocked: blockedCount = 0 } = overview;
+    const findingSubject = { kind: "workflow", service: serviceName, name: workflowName } as const;
+    const deployedWorkflow = {
+      service: serviceName,
+      workflow: workflowName,
+      records: nonEdgeRecords.filter(({ name }) => name === serviceName),
+    };
+    const blockedReason = blockedCount > 0
+      ? await blockedReasonOf(operatorClient, deployedWorkflow)
+      : undefined;
+    const retryFindings = overview.error === undefined
+      ? await retryFindingsOf(operatorClient, deployedWorkflow)
+      : [];
     return [
       ...Array.from(
-        problemsOf(overview, cause),
-        (problem): Finding => ({ ok: "warn", isUrgent: true, ...problem, about: findingSubject }),
+        stuckRunFindingsOf(overview, blockedReason),
+        (partialFinding): Finding => ({
+          ok: "warn",
+          isUrgent: true,
+          ...partialFinding,
+          about: findingSubject,
+        }),
       ),
       ...[...retryFindings, ...failureFindingsOf(overview)].map((finding): Finding => ({
         ...finding,
@@ -66,16 +79,19 @@ export async function checkWorkflows(
   }));
   return [
     ...findingsByWorkflow.flat(),
-    ...orphans.map((orphan): Finding => ({ ok: orphan.haveEnded || "warn", ...orphanAdvice(orphan) })),
+    ...orphanedWorkflows.map((orphanedWorkflow): Finding => ({
+      ok: orphanedWorkflow.haveEnded || "warn",
+      ...orphanAdvice(orphanedWorkflow),
+    })),
   ];
 }
 
 /** Returns why the first blocked run is blocked, or `undefined` if no node reports a reason. */
 function blockedReasonOf(
   operatorClient: WorkflowOperatorClient,
-  target: DeployedWorkflow,
+  deployedWorkflow: DeployedWorkflow,
 ): Promise<string | undefined> {
-  return operatorClient.ask(target, { action: "list", state: "blocked", limit: 1 })
+  return operatorClient.ask(deployedWorkflow, { action: "list", state: "blocked", limit: 1 })
     .then(({ runs }) => runs[0]?.reason, (): undefined => undefined);
 }
 
@@ -85,28 +101,27 @@ function blockedReasonOf(
  */
 async function retryFindingsOf(
   operatorClient: WorkflowOperatorClient,
-  target: DeployedWorkflow,
+  deployedWorkflow: DeployedWorkflow,
 ): Promise<readonly Finding[]> {
-  const { service, workflow } = target;
+  const { service: serviceName, workflow: workflowName } = deployedWorkflow;
   // Ignore errors here: older nodes do not know this action, and the overview already reports a store that is down.
-  const { runs = [] } = await operatorClient.ask(target, { action: "retried" }).catch((): Partial<
+  const { runs = [] } = await operatorClient.ask(deployedWorkflow, { action: "retried" }).catch((): Partial<
     RunPage
   > => ({}));
   if (runs.length === 0) return [];
-  const problemText = `${service} ${workflow} retries a step in ${
+  const problemText = `${serviceName} ${workflowName} retries a step in ${
     runs.length === 1 ? "1 run" : `at least ${runs.length} runs`
   }`;
-  for (const { id, account: starterAccount, isOwned } of runs) {
+  for (const { id: runId, account: starterAccount, isOwned } of runs) {
     const account = isOwned ? starterAccount : undefined;
-    const runDetails = await operatorClient.ask(target, { action: "show", id, account }).catch((error) =>
-      MuonError.from(error)
-    );
+    const runDetails = await operatorClient.ask(deployedWorkflow, { action: "show", id: runId, account })
+      .catch((error) => MuonError.from(error));
     if (runDetails instanceof MuonError) {
       if (isUnreachable(runDetails)) break;
       continue;
     }
-    const retryingTask = runDetails.tasks.find(({ outcome, failures }) =>
-      outcome === "open" && failures >= MIN_FAILED_ATTEMPTS
+    const retryingTask = runDetails.tasks.find(({ outcome, failures: failedAttemptCount }) =>
+      outcome === "open" && failedAttemptCount >= MIN_FAILED_ATTEMPTS
     );
     if (retryingTask === undefined) continue;
     return [{
@@ -114,7 +129,7 @@ async function retryFindingsOf(
       isUrgent: true,
       what: `${problemText}; ${taskLabelOf(retryingTask)} has failed ${retryingTask.failures} times`,
       cause: retryingTask.reason,
-      next: showCommand(service, { workflow, id, account }),
+      next: showCommand(serviceName, { workflow: workflowName, id: runId, account }),
     }];
   }
   return [{ ok: true, what: problemText }];
@@ -125,9 +140,15 @@ async function retryFindingsOf(
  * declined cards in a shop. Failed runs never change the exit code.
  */
 function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
-  const { service, workflow, failed = 0, failures = [], hasMoreFailed, uncounted: uncountedReason } =
-    overview;
-  const workflowLabel = `${service} ${workflow}`;
+  const {
+    service: serviceName,
+    workflow: workflowName,
+    failed: failedCount = 0,
+    failures: failureGroups = [],
+    hasMoreFailed,
+    uncounted: uncountedReason,
+  } = overview;
+  const workflowLabel = `${serviceName} ${workflowName}`;
   if (uncountedReason !== undefined) {
     yield {
       ok: "warn",
@@ -135,20 +156,26 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
       next: `muon workflows ${workflowLabel} --state failed`,
     };
   }
-  const alarmingGroups = failures.filter(({ isFault, recent, count }) =>
-    isFault || (recent >= MIN_SURGE_RUNS && recent > count / 2)
+  const alarmingGroups = failureGroups.filter(({ isFault, recent: recentCount, count }) =>
+    isFault || (recentCount >= MIN_SURGE_RUNS && recentCount > count / 2)
   );
-  for (const group of alarmingGroups) {
+  for (const failureGroup of alarmingGroups) {
     yield {
       ok: "warn",
-      what: `${workflowLabel} has ${runsText(group.count, "failed")}${causeText(group)}`,
-      next: `after the fix: ${retryCommand(overview, group)}`,
+      what: `${workflowLabel} has ${runCountText(failureGroup.count, "failed")}${causeText(failureGroup)}`,
+      next: `after the fix: ${retryCommand(overview, failureGroup)}`,
     };
   }
-  const otherFailedCount = alarmingGroups.reduce((rest, { count }) => rest - count, failed);
+  const otherFailedCount = alarmingGroups.reduce(
+    (remainingCount, { count }) => remainingCount - count,
+    failedCount,
+  );
   if (otherFailedCount === 0) return;
-  const largestOtherGroup = failures.find((group) => !alarmingGroups.includes(group));
-  const countedRunsText = runsText(otherFailedCount, alarmingGroups.length === 0 ? "failed" : "other failed");
+  const largestOtherGroup = failureGroups.find((failureGroup) => !alarmingGroups.includes(failureGroup));
+  const countedRunsText = runCountText(
+    otherFailedCount,
+    alarmingGroups.length === 0 ? "failed" : "other failed",
+  );
   yield {
     ok: true,
     what: `${workflowLabel} has ${hasMoreFailed ? "at least " : ""}${countedRunsText}${
@@ -161,30 +188,30 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
   };
 }
 
-function runsText(count: number, adjective: string): string {
+function runCountText(count: number, adjective: string): string {
   return `${count} ${adjective} ${count === 1 ? "run" : "runs"}`;
 }
 
-function causeText({ step, error }: FailureGroup): string {
-  return `${step === undefined ? "" : ` in the step "${step}"`}: ${error}`;
+function causeText({ step: stepName, error: errorMessage }: FailureGroup): string {
+  return `${stepName === undefined ? "" : ` in the step "${stepName}"`}: ${errorMessage}`;
 }
 
-function* problemsOf(
+function* stuckRunFindingsOf(
   {
-    service,
-    workflow,
+    service: serviceName,
+    workflow: workflowName,
     version,
     blocked: blockedCount = 0,
     overdue: overdueMs = 0,
     newer: newerVersionRunCount = 0,
-    error,
+    error: readErrorMessage,
   }: WorkflowOverview,
   blockedReason: string | undefined,
 ): Iterable<Omit<Finding, "ok">> {
-  const workflowLabel = `${service} ${workflow}`;
-  if (error !== undefined) {
+  const workflowLabel = `${serviceName} ${workflowName}`;
+  if (readErrorMessage !== undefined) {
     yield {
-      what: `the runs of ${workflowLabel} cannot be read: ${error}`,
+      what: `the runs of ${workflowLabel} cannot be read: ${readErrorMessage}`,
       next: `muon workflows ${workflowLabel}`,
     };
   }

@@ -30,7 +30,7 @@ export interface Io {
    * Sets how long the command may take to end after Ctrl-C, in ms. Commands that run a server use it to get more time.
    * A second Ctrl-C still ends the command at once. @default {the command has 2 seconds}
    */
-  endWithin?(time: number): void;
+  endWithin?(timeoutMs: number): void;
   /** Reads stdin. */
   input(): AsyncIterable<Uint8Array>;
   /**
@@ -43,7 +43,7 @@ export interface Io {
      *
      * @throws {CommandError} If the method does not exist, or the user may not call it.
      */
-    method(records: readonly ServiceRecord[], word: string): EndpointRecord;
+    method(records: readonly ServiceRecord[], methodName: string): EndpointRecord;
     /** Metadata for the remote user's calls: the user's identity, and the trace context. */
     readonly metadata: Readonly<Record<string, string>>;
     /** The remote user's account for publishing events, if the server identifies its callers. */
@@ -118,14 +118,14 @@ export interface Command<F extends OwnFlags = OwnFlags> {
   /** What the command needs to connect to. */
   readonly needs: "nothing" | "registry" | "mesh";
   /** Whether the command changes something, so that remote users need `--allow_changes`. @default {false} */
-  readonly changes?: boolean | ((flags: OwnFlagValues<F>, words: readonly string[]) => boolean);
+  readonly changes?: boolean | ((flags: OwnFlagValues<F>, positionalArgs: readonly string[]) => boolean);
   /**
    * Runs the command.
    *
    * @returns The exit code: 0, or 1 if the command found a problem in what it was asked to inspect or do.
    * @throws {CommandError} If the command fails. The error tells the user what to do next.
    */
-  run(io: Io, line: CommandLine<F & typeof COMMON_FLAGS>): Promise<number>;
+  run(io: Io, commandLine: CommandLine<F & typeof COMMON_FLAGS>): Promise<number>;
 }
 
 /** Defines a command, and infers the types of its flag values from `flags`. */
@@ -144,9 +144,9 @@ export function checkCommonFlags({ timeout }: CommandLine["flags"]): void {
   if (timeout === 0) throw wrongUse("--timeout must be more than 0", "--timeout 30s");
 }
 
-/** Returns a usage error, with exit code 2. `next` tells the user what to write instead. */
-export function wrongUse(message: string, next: string): CommandError {
-  return new CommandError(message, { next, exitCode: 2 });
+/** Returns a usage error, with exit code 2. `advice` tells the user what to write instead. */
+export function wrongUse(message: string, advice: string): CommandError {
+  return new CommandError(message, { next: advice, exitCode: 2 });
 }
 
 /** Returns a promise that rejects at Ctrl-C. A command that runs a server waits for this promise. */

@@ -23,7 +23,7 @@ const OVERFLOW_FAILURE: Failure = {
 };
 
 /** The remote client of a command, and the output format that it wants. */
-interface Client extends Pick<Io, "json" | "terminal" | "colour" | "input"> {
+interface RemoteClient extends Pick<Io, "json" | "terminal" | "colour" | "input"> {
   readonly clock: Clock;
   /** The width in columns as the client sent it, not yet validated. */
   readonly width: unknown;
@@ -35,13 +35,13 @@ interface Client extends Pick<Io, "json" | "terminal" | "colour" | "input"> {
  * Runs a command, and responds with one {@link CommandOutput} per line. The command is aborted if the client
  * disconnects.
  *
- * @param run Runs the command and returns the exit code. It must not throw. Sending a line with a `code` ends the
+ * @param runCommand Runs the command and returns the exit code. It must not throw. Sending a line with a `code` ends the
  *   command early.
  */
 export function streamCommand(
   request: Request,
-  { clock, width, recheck, ...client }: Client,
-  run: (io: Io, sendOutput: (output: CommandOutput) => void) => Promise<number>,
+  { clock, width, recheck: recheckPermission, ...clientIoOptions }: RemoteClient,
+  runCommand: (io: Io, sendOutput: (output: CommandOutput) => void) => Promise<number>,
 ): BareAnswer {
   const endController = new AbortController();
   const { signal } = endController;
@@ -53,7 +53,10 @@ export function streamCommand(
       if (signal.aborted) return;
       let outputToSend = output;
       if (controller.desiredSize! <= 0) {
-        writeFailure({ ...io, err: (err) => outputToSend = { err, code: 1 } }, OVERFLOW_FAILURE);
+        writeFailure(
+          { ...io, err: (stderrText) => outputToSend = { err: stderrText, code: 1 } },
+          OVERFLOW_FAILURE,
+        );
       }
       controller.enqueue(utf8(`${JSON.stringify(outputToSend)}\n`));
       // Check the signal again, because on Deno `enqueue` cancels the stream if the client has disconnected.
@@ -66,26 +69,26 @@ export function streamCommand(
       if (!signal.aborted) clock.after(KEEP_ALIVE_INTERVAL, sendKeepAlive, { background: true });
     };
     const io: Io = {
-      out: (out) => sendOutput({ out }),
-      err: (err) => sendOutput({ err }),
-      ...client,
+      out: (stdoutText) => sendOutput({ out: stdoutText }),
+      err: (stderrText) => sendOutput({ err: stderrText }),
+      ...clientIoOptions,
       width: typeof width === "number" && width >= 20 ? width : Infinity,
       signal,
     };
-    if (recheck !== undefined) {
-      const repeatedCheck = repeatCheck(clock, recheck, ({ status, detail }) => {
+    if (recheckPermission !== undefined) {
+      const permissionCheckTimer = repeatCheck(clock, recheckPermission, ({ status, detail }) => {
         const failure: Failure = {
           status,
           detail,
           next: "run it again with a valid key or token",
           exitCode: 1,
         };
-        writeFailure({ ...io, err: (err) => sendOutput({ err, code: 1 }) }, failure);
+        writeFailure({ ...io, err: (stderrText) => sendOutput({ err: stderrText, code: 1 }) }, failure);
       });
-      signal.addEventListener("abort", repeatedCheck.cancel, { once: true });
+      signal.addEventListener("abort", permissionCheckTimer.cancel, { once: true });
     }
     sendKeepAlive();
-    void run(io, sendOutput).then((code) => sendOutput({ code }));
+    void runCommand(io, sendOutput).then((exitCode) => sendOutput({ code: exitCode }));
   };
   const body = new ReadableStream<Uint8Array>(
     { start: startStream, cancel: () => endController.abort() },

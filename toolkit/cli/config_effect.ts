@@ -28,7 +28,7 @@ type ResourceFacts = ResourceReport["facts"];
  * `most`: how long to wait for the nodes to read a change. `pause`: the interval at which each node is queried. Both
  * are in ms. The wait is needed because nodes only poll some stores.
  */
-const READ_WAIT = { most: 3_000, pause: 100 } as const;
+const CHANGE_POLL_TIMES = { most: 3_000, pause: 100 } as const;
 /** How long to wait for a node that does not report which config version it has read, in ms. */
 const UNCONFIRMED_READ_DELAY = 500;
 /** The timeout for responses of the registry and the nodes if `--timeout` is not set, in ms. */
@@ -60,36 +60,48 @@ interface ChangeEffect {
  */
 export async function reportConfigEffect(
   io: Io,
-  line: ConfigCommandLine,
+  commandLine: ConfigCommandLine,
   change: ConfigChange,
 ): Promise<void> {
   const configName = change.layer.split("@")[0]!;
-  using deadline = abortAfter(line.system.clock, READ_WAIT.most + (line.flags.timeout ?? DEFAULT_TIMEOUT));
+  using deadline = abortAfter(
+    commandLine.system.clock,
+    CHANGE_POLL_TIMES.most + (commandLine.flags.timeout ?? DEFAULT_TIMEOUT),
+  );
   const signal = AbortSignal.any([io.signal, deadline.signal]);
-  const effectsPromise = line.registry().then(async (registry) => {
+  const effectsPromise = commandLine.registry().then(async (registry) => {
     const records = (await allServices(registry, signal)).flatMap(({ records }) => records)
       .filter((record) => hasMuonNodes(record) && !change.elsewhere.has(record.name));
     return await Promise.all(
-      records.map((record) => queryEffects(line, record, { config: configName, change, signal })),
+      records.map((record) => queryEffects(commandLine, record, { config: configName, change, signal })),
     );
   });
-  const effectsByService = await until(signal, effectsPromise).catch((): undefined => undefined);
-  if (effectsByService === undefined) {
+  const effectsPerRecord = await until(signal, effectsPromise).catch((): undefined => undefined);
+  if (effectsPerRecord === undefined) {
     return writeNote(
       io,
       "The change is stored, but the services could not be asked what they use",
       "muon doctor",
     );
   }
-  const effects = effectsByService.flat().sort((a, b) =>
+  const effects = effectsPerRecord.flat().sort((a, b) =>
     `${a.service} ${a.what}` < `${b.service} ${b.what}` ? -1 : 1
   );
-  for (const [text, group] of Map.groupBy(effects, ({ service, what }) => `${service} ${what}`)) {
-    const { service, next: advice } = group[0]!;
+  for (
+    const [effectMessage, sameEffects] of Map.groupBy(
+      effects,
+      ({ service: serviceName, what: effectText }) => `${serviceName} ${effectText}`,
+    )
+  ) {
+    const { service: serviceName, next: advice } = sameEffects[0]!;
     const nodeCount = new Set(
-      effects.filter((entry) => entry.service === service).map(({ node }) => node),
+      effects.filter((effect) => effect.service === serviceName).map(({ node }) => node),
     ).size;
-    writeNote(io, nodeCount === 1 ? text : `${text} (${group.length} of ${nodeCount} nodes)`, advice);
+    writeNote(
+      io,
+      nodeCount === 1 ? effectMessage : `${effectMessage} (${sameEffects.length} of ${nodeCount} nodes)`,
+      advice,
+    );
   }
   if (effects.length > 0 || change.elsewhere.size > 0) return;
   writeNote(
@@ -106,7 +118,7 @@ export async function reportConfigEffect(
  * the others are not queried.
  */
 async function queryEffects(
-  line: ConfigCommandLine,
+  commandLine: ConfigCommandLine,
   record: ServiceRecord,
   { config: configName, change, signal }: {
     readonly config: string;
@@ -114,30 +126,47 @@ async function queryEffects(
     readonly signal: AbortSignal;
   },
 ): Promise<readonly (ChangeEffect & { readonly service: string; readonly node: string })[]> {
-  const { clock } = line.system;
+  const { clock } = commandLine.system;
   const startedAt = clock.now();
   const resourceName = `config ${configName}`;
-  const { node: respondingNode, resources, error } = await readResourceUsage(line, record, signal, [
-    resourceName,
-  ]);
-  const description = respondingNode === undefined
-    ? (await describeRecord(line, record, signal)).describe
+  const { node: respondingNodeId, resources, error: errorMessage } = await readResourceUsage(
+    commandLine,
+    record,
+    signal,
+    [
+      resourceName,
+    ],
+  );
+  const description = respondingNodeId === undefined
+    ? (await describeRecord(commandLine, record, signal)).describe
     : undefined;
-  if (description === null && error !== undefined) {
-    return [{ what: `could not be asked: ${error}`, next: "muon doctor", service: record.name, node: "" }];
+  if (description === null && errorMessage !== undefined) {
+    return [{
+      what: `could not be asked: ${errorMessage}`,
+      next: "muon doctor",
+      service: record.name,
+      node: "",
+    }];
   }
   if (!(description?.uses ?? resources.map(({ name }) => name)).includes(resourceName)) return [];
   const effects = await queryEachNode(registeredNodesOf([record]), async ({ node }) => {
-    for (;; await sleep(clock, READ_WAIT.pause, { signal })) {
-      const { resources, error } = await readResourceUsage(line, { ...record, nodes: [node] }, signal, [
-        resourceName,
-      ]);
+    for (;; await sleep(clock, CHANGE_POLL_TIMES.pause, { signal })) {
+      const { resources, error: errorMessage } = await readResourceUsage(
+        commandLine,
+        { ...record, nodes: [node] },
+        signal,
+        [
+          resourceName,
+        ],
+      );
       const resourceReports = resources.filter(({ name }) => name === resourceName);
-      const facts = resourceReports.flatMap(({ facts }) => facts);
+      const resourceFacts = resourceReports.flatMap(({ facts: resourceFacts }) => resourceFacts);
       const waitedMs = clock.now() - startedAt;
-      const nodeEffects = facts.length === 0
-        ? [{ what: `does not show its settings${reasonText(error ?? resourceReports[0]?.problem)}` }]
-        : effectsOf(facts, { change, waited: waitedMs, service: record.name });
+      const nodeEffects = resourceFacts.length === 0
+        ? [{
+          what: `does not show its settings${reasonSuffixOf(errorMessage ?? resourceReports[0]?.problem)}`,
+        }]
+        : effectsOf(resourceFacts, { change, waited: waitedMs, service: record.name });
       if (nodeEffects !== undefined) {
         return nodeEffects.map((effect) => ({ ...effect, service: record.name, node: node.id }));
       }
@@ -151,46 +180,54 @@ async function queryEffects(
  * queried again.
  */
 function effectsOf(
-  facts: ResourceFacts,
-  { change, waited: waitedMs, service }: {
+  resourceFacts: ResourceFacts,
+  { change, waited: waitedMs, service: serviceName }: {
     readonly change: ConfigChange;
     readonly waited: number;
     readonly service: string;
   },
 ): readonly ChangeEffect[] | undefined {
   const layerSourceLabel = `kv ${CONFIG_BUCKET}/${change.layer}`;
-  const layerVersionTexts = facts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
+  const layerVersionTexts = resourceFacts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
   const layerVersionPrefix = versionNote(change.layer, "");
-  const readVersionText = layerVersionTexts?.find((entry) => entry.startsWith(layerVersionPrefix))?.slice(
+  const versionReadByNodeText = layerVersionTexts?.find((versionText) =>
+    versionText.startsWith(layerVersionPrefix)
+  )?.slice(
     layerVersionPrefix.length,
   );
-  const advice = `muon get ${service}`;
+  const advice = `muon get ${serviceName}`;
   // A node that does not list this layer runs in another environment, so the change has no effect there.
-  if (layerVersionTexts !== undefined && readVersionText === undefined) return [];
+  if (layerVersionTexts !== undefined && versionReadByNodeText === undefined) return [];
   if (
-    readVersionText === undefined
+    versionReadByNodeText === undefined
       ? waitedMs < UNCONFIRMED_READ_DELAY
-      : Number(readVersionText) < change.version
+      : Number(versionReadByNodeText) < change.version
   ) {
-    return waitedMs < READ_WAIT.most ? undefined : [{ what: "has not read the change yet", next: advice }];
+    return waitedMs < CHANGE_POLL_TIMES.most
+      ? undefined
+      : [{ what: "has not read the change yet", next: advice }];
   }
-  const ignoredFact = facts.find(({ name, note }) => name === IGNORED_FACT && note === layerSourceLabel);
-  const settingFacts = facts.filter(({ name }) => name !== IGNORED_FACT && name !== STORE_FACT);
-  const isFromStore = ({ note }: ResourceFacts[number]): boolean =>
-    note === layerSourceLabel || note?.startsWith(`${layerSourceLabel},`) === true;
+  const ignoredChangeFact = resourceFacts.find(({ name, note: sourceNote }) =>
+    name === IGNORED_FACT && sourceNote === layerSourceLabel
+  );
+  const settingFacts = resourceFacts.filter(({ name }) => name !== IGNORED_FACT && name !== STORE_FACT);
+  const isFromStore = ({ note: sourceNote }: ResourceFacts[number]): boolean =>
+    sourceNote === layerSourceLabel || sourceNote?.startsWith(`${layerSourceLabel},`) === true;
   if (
-    layerVersionTexts === undefined && change.layer.includes("@") && ignoredFact === undefined &&
+    layerVersionTexts === undefined && change.layer.includes("@") && ignoredChangeFact === undefined &&
     !settingFacts.some(isFromStore)
   ) {
     return [{ what: "uses nothing of this environment, and does not tell its own", next: advice }];
   }
-  const effects = change.paths.flatMap((path): ChangeEffect[] => {
-    const affectedSettings = settingFacts.filter(({ name }) => isWithin(name, path) || isWithin(path, name));
-    const isStored = change.stored.includes(path);
+  const effects = change.paths.flatMap((settingPath): ChangeEffect[] => {
+    const affectedSettings = settingFacts.filter(({ name }) =>
+      isWithin(name, settingPath) || isWithin(settingPath, name)
+    );
+    const isStored = change.stored.includes(settingPath);
     if (affectedSettings.length > 0) {
       return affectedSettings.map((fact) => {
         const settingText = `${fact.name}=${fact.value}`;
-        if (isFromStore(fact) || ignoredFact !== undefined) return { what: `uses ${settingText}` };
+        if (isFromStore(fact) || ignoredChangeFact !== undefined) return { what: `uses ${settingText}` };
         return {
           what: `uses ${settingText} from ${fact.note}${isStored ? ", and not the stored value" : ""}`,
         };
@@ -198,22 +235,22 @@ function effectsOf(
     }
     // Do not report the setting as unknown if the node's report was truncated, or if the whole change was ignored,
     // which is reported with its own reason.
-    if (!facts.some(({ name }) => name === STORE_FACT) || ignoredFact !== undefined) return [];
-    if (!isStored) return [{ what: `no longer has ${path}` }];
-    const nearestName = nearest(path, settingFacts.map(({ name }) => name));
+    if (!resourceFacts.some(({ name }) => name === STORE_FACT) || ignoredChangeFact !== undefined) return [];
+    if (!isStored) return [{ what: `no longer has ${settingPath}` }];
+    const suggestedSettingName = nearest(settingPath, settingFacts.map(({ name }) => name));
     return [{
-      what: `ignores ${path}: its schema has no such setting`,
-      next: nearestName ? `did you mean ${nearestName}?` : advice,
+      what: `ignores ${settingPath}: its schema has no such setting`,
+      next: suggestedSettingName ? `did you mean ${suggestedSettingName}?` : advice,
     }];
   });
-  const allEffects = ignoredFact === undefined
+  const allEffects = ignoredChangeFact === undefined
     ? effects
-    : [{ what: `ignores a change: ${ignoredFact.value}` }, ...effects];
+    : [{ what: `ignores a change: ${ignoredChangeFact.value}` }, ...effects];
   return allEffects.length === 0
     ? [{ what: "has read the change", next: advice }]
-    : [...new Map(allEffects.map((entry) => [entry.what, entry])).values()];
+    : [...new Map(allEffects.map((effect) => [effect.what, effect])).values()];
 }
 
-function reasonText(reason: string | undefined): string {
+function reasonSuffixOf(reason: string | undefined): string {
   return reason === undefined ? "" : `: ${reason}`;
 }

@@ -33,8 +33,8 @@ const COLUMNS = [
 /** Prints the delayed events. Returns the exit code, which is 1 if the list may be incomplete. */
 export async function printDelayedEvents(
   io: Io,
-  line: CommandLine,
-  { topic, id, limit = DELAYED_LIST_LIMITS.usual, ...options }: DelayedEventQuery,
+  commandLine: CommandLine,
+  { topic, id: eventId, limit = DELAYED_LIST_LIMITS.usual, ...options }: DelayedEventQuery,
 ): Promise<number> {
   if (io.guest !== undefined) {
     throw new CommandError("Events for later cannot be read here", {
@@ -42,45 +42,52 @@ export async function printDelayedEvents(
       status: "permission_denied",
     });
   }
-  const { events, problems } = await readLater(line, { topic, id, limit }, options);
-  const now = line.system.clock.wall();
+  const { events, problems: problemTexts } = await readLater(
+    commandLine,
+    { topic, id: eventId, limit },
+    options,
+  );
+  const now = commandLine.system.clock.wall();
   if (io.json) {
     const eventsForJson = events.map((event) => ({ ...event, at: new Date(event.at).toISOString() }));
     io.out(`${jsonLine({ later: eventsForJson })}\n`);
   } else if (events.length === 0) {
     io.out("No event for later was found.\n");
   } else {
-    const rows = events.map((
-      delayed,
+    const tableRows = events.map((
+      delayedEvent,
     ) => [
-      delayed.id,
-      delayed.topic,
-      formatDuration(Math.max(0, delayed.at - now) / 1_000),
-      delayed.keptIn,
-      delayed.event,
+      delayedEvent.id,
+      delayedEvent.topic,
+      formatDuration(Math.max(0, delayedEvent.at - now) / 1_000),
+      delayedEvent.keptIn,
+      delayedEvent.event,
     ]);
-    io.out(table(COLUMNS, rows, { io }));
+    io.out(table(COLUMNS, tableRows, { io }));
     if (events.length === limit) {
       io.out(`These are the next ${limit}; --first, --topic and --id find others.\n`);
     }
     io.out("\nTo deliver one now:  muon events --now EVENT\n");
   }
-  for (const problem of problems) writeNote(io, problem, "muon doctor");
-  return problems.length > 0 ? 1 : 0;
+  for (const problemText of problemTexts) writeNote(io, problemText, "muon doctor");
+  return problemTexts.length > 0 ? 1 : 0;
 }
 
 /** Delivers a delayed event immediately. Returns the exit code. */
 export async function deliverDelayedEvent(
   io: Io,
-  line: CommandLine,
-  { topic, id, ...options }: DelayedEventQuery,
+  commandLine: CommandLine,
+  { topic, id: eventId, ...options }: DelayedEventQuery,
 ): Promise<number> {
-  const deliveredEvent = { id, topic: await deliverEventNow(line, { topic, id }, options) };
+  const deliveredEvent = {
+    id: eventId,
+    topic: await deliverEventNow(commandLine, { topic, id: eventId }, options),
+  };
   io.out(
     `${
       io.json
         ? jsonLine({ delivered: deliveredEvent })
-        : sanitize(`Delivering ${id} of ${deliveredEvent.topic} now`)
+        : sanitize(`Delivering ${eventId} of ${deliveredEvent.topic} now`)
     }\n`,
   );
   return 0;

@@ -77,13 +77,13 @@ async function describeOnRuntime<T>(
       ? evalArguments(workerScript(path), { file: path, runtime })
       : [...runtimeArgumentsFor(path, runtime), path, flag];
     const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
-    let isExpired = false;
-    const child = execFile(runtime.path, args, options, (_error, out, err) => {
+    let didTimerFire = false;
+    const child = execFile(runtime.path, args, options, (_error, stdoutText, stderrText) => {
       timer.cancel();
-      resolveOutput([out, err, isExpired]);
+      resolveOutput([stdoutText, stderrText, didTimerFire]);
     });
     const timer = clock.after(effectiveTimeout, () => {
-      isExpired = true;
+      didTimerFire = true;
       // Close the output streams too, because a child process that the file has started may keep them open.
       child.stdout?.destroy();
       child.stderr?.destroy();
@@ -93,25 +93,31 @@ async function describeOnRuntime<T>(
   signal.throwIfAborted();
   const lastLine = stdout.trim().split("\n").at(-1) ?? "";
   try {
-    const services: unknown = JSON.parse(lastLine);
+    const describedServices: unknown = JSON.parse(lastLine);
     if (
-      Array.isArray(services) &&
-      services.every(({ name, endpoints, proto }) => name && (Array.isArray(endpoints) || proto))
+      Array.isArray(describedServices) &&
+      describedServices.every(({ name, endpoints, proto: protoText }) =>
+        name && (Array.isArray(endpoints) || protoText)
+      )
     ) {
-      return services;
+      return describedServices;
     }
   } catch {
     // The last line is not a list of services. The code below reports that as an error.
   }
   // Find the error message in stderr. Each runtime has its own prefix: "Error:", "error:", "error: Uncaught (in
   // promise) Error:".
-  const reason = /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+)/im.exec(stderr)
+  const errorMessage = /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+)/im.exec(
+    stderr,
+  )
     ?.[1];
-  if (reason !== undefined) {
-    const hint = runtimeHint(path, runtime);
-    const hints = hint === undefined || await nodeCanLoad(path) ? [] : [hint];
-    const adviceSteps = [...hints, `run ${file} with ${flag} to see the whole error`];
-    throw new CommandError(`${file} failed before it described its services: ${sanitize(reason)}`, {
+  if (errorMessage !== undefined) {
+    const runtimeHintText = runtimeHint(path, runtime);
+    const applicableRuntimeHints = runtimeHintText === undefined || await nodeCanLoad(path)
+      ? []
+      : [runtimeHintText];
+    const adviceSteps = [...applicableRuntimeHints, `run ${file} with ${flag} to see the whole error`];
+    throw new CommandError(`${file} failed before it described its services: ${sanitize(errorMessage)}`, {
       next: adviceSteps.join(", or "),
       status: "failed_precondition",
     });

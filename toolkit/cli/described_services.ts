@@ -18,11 +18,11 @@ import { pathExists } from "./local_file.ts";
  *
  * @throws {CommandError} If the argument names a file that is missing, or if a remote user names a file.
  */
-export function namesFile(io: Pick<Io, "guest">, word: string): boolean {
-  if (!/[\\/]|\.[cm]?[jt]sx?$/.test(word)) return false;
+export function namesFile(io: Pick<Io, "guest">, argument: string): boolean {
+  if (!/[\\/]|\.[cm]?[jt]sx?$/.test(argument)) return false;
   if (io.guest !== undefined) throw wrongUse("Files cannot be run here", "name a service that is running");
-  if (!pathExists(word)) {
-    throw wrongUse(`There is no file ${word}`, "check the path, or name a service that is running");
+  if (!pathExists(argument)) {
+    throw wrongUse(`There is no file ${argument}`, "check the path, or name a service that is running");
   }
   return true;
 }
@@ -35,27 +35,29 @@ export function namesFile(io: Pick<Io, "guest">, word: string): boolean {
  */
 export async function describedServices(
   io: Io,
-  line: CommandLine<typeof COMMON_FLAGS>,
+  commandLine: CommandLine<typeof COMMON_FLAGS>,
 ): Promise<readonly DescribedRecord[]> {
   const { signal } = io;
-  const describeRunningServices = async (name?: string) => {
-    const registry = await line.registry();
-    const records = name === undefined
+  const describeRunningServices = async (serviceName?: string) => {
+    const registry = await commandLine.registry();
+    const records = serviceName === undefined
       ? (await allServices(registry, signal)).flatMap((service) => service.records)
-      : await findService(registry, name, signal);
-    return await Promise.all(records.map((record) => describeRecord(line, record, signal)));
+      : await findService(registry, serviceName, signal);
+    return await Promise.all(records.map((record) => describeRecord(commandLine, record, signal)));
   };
-  if (line.words.length === 0) return await describeRunningServices();
+  if (commandLine.words.length === 0) return await describeRunningServices();
   const options = {
     flag: "--describe",
     signal,
-    timeout: line.flags.timeout,
-    clock: line.system.clock,
+    timeout: commandLine.flags.timeout,
+    clock: commandLine.system.clock,
   } as const;
   const describedRecords: DescribedRecord[] = [];
-  for (const word of new Set(line.words)) {
+  for (const argument of new Set(commandLine.words)) {
     describedRecords.push(
-      ...await (namesFile(io, word) ? servicesOfFile(word, options) : describeRunningServices(word)),
+      ...await (namesFile(io, argument)
+        ? servicesOfFile(argument, options)
+        : describeRunningServices(argument)),
     );
   }
   return describedRecords;

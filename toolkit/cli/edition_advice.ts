@@ -18,14 +18,16 @@ interface EditionAdvice extends EditionRow {
 }
 
 /** Returns the edition's rules that a service does not meet yet, in the order of the edition's table. */
-export function editionAdviceFor({ editionRows }: EditionInfo): EditionAdvice[] {
+export function editionAdviceFor({ editionRows: reportedEditionRules }: EditionInfo): EditionAdvice[] {
   // Validate the value, because the description may come from any kind of node.
-  const unmetRuleReports = Array.isArray(editionRows) ? editionRows.map(Object) : [];
-  return Object.entries(EDITION_ROWS).flatMap(([name, row]) => {
-    const affectedParts = new Set(
-      unmetRuleReports.filter((ruleReport) => ruleReport.row === name).map(({ at }) => String(at)),
+  const unmetRuleReports = Array.isArray(reportedEditionRules) ? reportedEditionRules.map(Object) : [];
+  return Object.entries(EDITION_ROWS).flatMap(([ruleName, editionRule]) => {
+    const affectedServiceParts = new Set(
+      unmetRuleReports.filter((ruleReport) => ruleReport.row === ruleName).map(({ at: affectedPart }) =>
+        String(affectedPart)
+      ),
     );
-    return affectedParts.size === 0 ? [] : [{ ...row, parts: [...affectedParts] }];
+    return affectedServiceParts.size === 0 ? [] : [{ ...editionRule, parts: [...affectedServiceParts] }];
   });
 }
 
@@ -37,14 +39,14 @@ export function writeEditionAdvice(io: Io, service: EditionInfo): void {
   const unmetRules = editionAdviceFor(service);
   if (unmetRules.length === 0) return;
   const { name, version, edition } = service;
-  const latestEdition = Math.max(...unmetRules.map(({ since }) => since));
+  const latestEdition = Math.max(...unmetRules.map(({ since: introducingEdition }) => introducingEdition));
   const title = edition === undefined
     ? `${name} ${version} has no edition. This would change with edition: ${latestEdition}`
     : `${name} ${version} does not start until it answers the questions of its edition`;
   if (io.json) writeNote(io, title);
   else io.err(`${styleOf(io).yellow("!")} ${sanitize(title)}\n`);
-  for (const { parts: affectedParts, what: effectText, write: suggestedCodeText } of unmetRules) {
-    const findingText = `${affectedParts.join(", ")}: ${effectText}`;
+  for (const { parts: affectedServiceParts, what: effectText, write: suggestedCodeText } of unmetRules) {
+    const findingText = `${affectedServiceParts.join(", ")}: ${effectText}`;
     if (io.json) writeNote(io, findingText, suggestedCodeText);
     else io.err(`    ${sanitize(findingText)}\n        → ${suggestedCodeText}\n`);
   }

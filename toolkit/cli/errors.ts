@@ -37,39 +37,44 @@ export interface Failure {
  * @param command The command that failed, and the flags that its help lists.
  * @returns `undefined` if the error is a bug in this program. The caller should then show its stack.
  */
-export function failureOf(thrown: unknown, command?: CommandFlags): Failure | undefined {
-  if (thrown instanceof CommandError) {
-    const { message: detail, next, exitCode, status } = thrown;
-    return { detail, next, exitCode, status };
+export function failureOf(thrownError: unknown, command?: CommandFlags): Failure | undefined {
+  if (thrownError instanceof CommandError) {
+    const { message: errorMessage, next: advice, exitCode, status } = thrownError;
+    return { detail: errorMessage, next: advice, exitCode, status };
   }
-  if (thrown instanceof UsageError) {
+  if (thrownError instanceof UsageError) {
     return {
-      detail: thrown.message.replace(/ See --help$/, ""),
-      next: helpCommandFor(thrown, command),
+      detail: thrownError.message.replace(/ See --help$/, ""),
+      next: helpCommandFor(thrownError, command),
       exitCode: 2,
       status: "invalid_argument",
     };
   }
-  if (thrown instanceof StartError) {
-    if (thrown.cause instanceof UsageError) return failureOf(thrown.cause, command);
+  if (thrownError instanceof StartError) {
+    if (thrownError.cause instanceof UsageError) return failureOf(thrownError.cause, command);
     return {
-      detail: thrown.message,
-      next: helpCommandFor(thrown, command),
+      detail: thrownError.message,
+      next: helpCommandFor(thrownError, command),
       exitCode: 1,
       status: "unavailable",
     };
   }
-  if (!(thrown instanceof MuonError)) return undefined;
+  if (!(thrownError instanceof MuonError)) return undefined;
   // Unwrap a `CommandError`, because a call wraps any error of its input stream.
-  if (thrown.cause instanceof CommandError) return failureOf(thrown.cause);
-  return { detail: thrown.detail, next: adviceOf(thrown, command), exitCode: 1, error: thrown };
+  if (thrownError.cause instanceof CommandError) return failureOf(thrownError.cause);
+  return {
+    detail: thrownError.detail,
+    next: adviceOf(thrownError, command),
+    exitCode: 1,
+    error: thrownError,
+  };
 }
 
 /** Describes an error that {@link failureOf} does not recognize, including the stack that a bug report needs. */
-export function bugFailureOf(thrown: unknown): Failure {
-  const stackFrames = thrown instanceof Error ? thrown.stack?.match(/^ +at .*/gm) ?? [] : [];
+export function bugFailureOf(thrownError: unknown): Failure {
+  const stackFrames = thrownError instanceof Error ? thrownError.stack?.match(/^ +at .*/gm) ?? [] : [];
   return {
-    detail: [`Unexpected error: ${String(thrown)}`, ...stackFrames].join("\n"),
+    detail: [`Unexpected error: ${String(thrownError)}`, ...stackFrames].join("\n"),
     next:
       "this may be a bug in muon or a plugin: report it with these lines and the output of muon version --json",
     exitCode: 1,
@@ -78,79 +83,86 @@ export function bugFailureOf(thrown: unknown): Failure {
 
 /** Returns the help command that documents the flag that an error message mentions. */
 function helpCommandFor(error: Error, command: CommandFlags | undefined): string {
-  const flag = /--(\w+)/.exec(error.message)?.[1] ?? "";
-  if (flag === "worker" && errorReason(error) === "unknown_flag") {
+  const mentionedFlagName = /--(\w+)/.exec(error.message)?.[1] ?? "";
+  if (mentionedFlagName === "worker" && errorReason(error) === "unknown_flag") {
     return `only ${WORKER_COMMANDS.join(", ")} take --worker`;
   }
   const isCommandFlag = command !== undefined &&
-    (command.flags.includes(flag) || errorReason(error) === "unknown_flag");
+    (command.flags.includes(mentionedFlagName) || errorReason(error) === "unknown_flag");
   return `muon help ${isCommandFlag ? command.name : "flags"}`;
 }
 
 function adviceOf(error: MuonError, command: CommandFlags | undefined): string {
-  const { id, status, cause, where: { service, endpoint } } = error;
-  if (id === "muon.registry") return "muon doctor";
-  if (service === undefined) {
+  const { id: errorSourceId, status, cause, where: { service: serviceName, endpoint } } = error;
+  if (errorSourceId === "muon.registry") return "muon doctor";
+  if (serviceName === undefined) {
     return status === "unavailable" ? "muon doctor" : `muon help ${command?.name ?? ""}`.trim();
   }
-  const methodLabel = endpoint === undefined ? service : `${service} ${memberOfEndpoint(endpoint)}`;
+  const methodLabel = endpoint === undefined ? serviceName : `${serviceName} ${memberOfEndpoint(endpoint)}`;
   const isPlain404 = errorReason(error) === "plain_not_found" ||
     cause instanceof MuonError && cause.code === 404;
-  if (id === "muon.http" && isPlain404 && endpoint !== undefined) {
-    return `check the method's name, and that the program serves POST ${pathOf({ service, endpoint })}`;
+  if (errorSourceId === "muon.http" && isPlain404 && endpoint !== undefined) {
+    return `check the method's name, and that the program serves POST ${
+      pathOf({ service: serviceName, endpoint })
+    }`;
   }
   if (declaredOf(error) !== undefined) return `muon get ${methodLabel}`;
   switch (status) {
     case "unavailable":
-      return `muon health ${service}`;
+      return `muon health ${serviceName}`;
     case "deadline_exceeded":
-      return `give it more time with --timeout 30s, or see how long its calls take: muon stats ${service}`;
+      return `give it more time with --timeout 30s, or see how long its calls take: muon stats ${serviceName}`;
     case "resource_exhausted":
-      return `try again later: muon stats ${service} shows how many calls run`;
+      return `try again later: muon stats ${serviceName} shows how many calls run`;
     case "internal":
     case "unknown":
     case "data_loss":
-      return `muon logs ${service} --level warn`;
+      return `muon logs ${serviceName} --level warn`;
     case "unauthenticated":
       return "send a token: export MUON_AUTH_TOKEN=$(muon token ACCOUNT), or a certificate with --tls_cert_file";
     case "permission_denied":
       if (endpoint?.startsWith("Debug.")) return "run muon as the user who runs the service";
       return "use an account or scopes with access: export MUON_AUTH_TOKEN=$(muon token ACCOUNT SCOPE...)";
     case "unimplemented":
-      return `muon get ${service}`;
+      return `muon get ${serviceName}`;
     default:
       return `muon get ${methodLabel}`;
   }
 }
 
 /** Writes an error to stderr, as text for people or as one JSON object. */
-export function writeFailure(io: Io, { detail: rawDetail, next, status = "internal", error }: Failure): void {
+export function writeFailure(
+  io: Io,
+  { detail: unredactedMessage, next: advice, status = "internal", error }: Failure,
+): void {
   // Redact the message, because errors quote their arguments, which may be addresses with credentials.
-  const detail = redactForCaller(rawDetail);
+  const errorMessage = redactForCaller(unredactedMessage);
   if (io.json) {
-    const fields = error === undefined
-      ? { id: "muon", code: new MuonError(status, detail).code, detail, status }
+    const jsonErrorFields = error === undefined
+      ? { id: "muon", code: new MuonError(status, errorMessage).code, detail: errorMessage, status }
       : {
         id: error.id,
         code: error.code,
-        detail,
+        detail: errorMessage,
         status: error.status,
         ...(error.details === undefined ? {} : { details: error.details }),
         where: error.where,
       };
-    return io.err(`${jsonLine({ ...fields, next })}\n`);
+    return io.err(`${jsonLine({ ...jsonErrorFields, next: advice })}\n`);
   }
   const { red, dim } = styleOf(io);
-  const detailText = withDeclaredError(detail, error).split("\n").map(sanitize).join("\n       ");
-  io.err(`${red("error")}  ${detailText}\n${dim(`    → ${sanitize(next)}`)}\n`);
+  const detailText = withDeclaredError(errorMessage, error).split("\n").map(sanitize).join("\n       ");
+  io.err(`${red("error")}  ${detailText}\n${dim(`    → ${sanitize(advice)}`)}\n`);
 }
 
 /** Adds the name, the status and the data to the text of a declared error. */
-function withDeclaredError(detail: string, error: MuonError | undefined): string {
+function withDeclaredError(errorMessage: string, error: MuonError | undefined): string {
   const declaredError = declaredOf(error);
-  if (declaredError === undefined) return detail;
-  const { type, data } = declaredError;
-  const heading = `${type} (${error!.status})${detail === type ? "" : `: ${detail}`}`;
+  if (declaredError === undefined) return errorMessage;
+  const { type: errorTypeName, data } = declaredError;
+  const heading = `${errorTypeName} (${error!.status})${
+    errorMessage === errorTypeName ? "" : `: ${errorMessage}`
+  }`;
   return data === undefined ? heading : `${heading}\n${jsonText(data)}`;
 }
 
@@ -160,7 +172,7 @@ export function reportBug(io: Io, error: unknown): void {
 }
 
 /** Writes a notice to stderr, with optional advice on what to do next, as text for people or as one JSON object. */
-export function writeNote(io: Io, note: string, next?: string): void {
-  if (io.json) io.err(`${jsonLine({ note, next })}\n`);
-  else io.err(`${sanitize(note)}\n${next === undefined ? "" : `    → ${sanitize(next)}\n`}`);
+export function writeNote(io: Io, noticeText: string, advice?: string): void {
+  if (io.json) io.err(`${jsonLine({ note: noticeText, next: advice })}\n`);
+  else io.err(`${sanitize(noticeText)}\n${advice === undefined ? "" : `    → ${sanitize(advice)}\n`}`);
 }

@@ -24,12 +24,12 @@ import { eventCount } from "./view/backlog.ts";
 import { jsonLine } from "./view/json.ts";
 import { sanitize } from "./view/style.ts";
 
-type EventAction<T> = (io: Io, line: CommandLine, options: NodeQueryOptions & T) => Promise<number>;
+type EventAction<T> = (io: Io, commandLine: CommandLine, options: NodeQueryOptions & T) => Promise<number>;
 
 type DeadLetterSelection = LetterQuery & { readonly id: string };
 
 /** Redelivers dead letters. Returns the exit code. */
-export const redeliverAction: EventAction<DeadLetterSelection> = async (io, line, options) => {
+export const redeliverAction: EventAction<DeadLetterSelection> = async (io, commandLine, options) => {
   const {
     again: redeliveredCount,
     skipped: skippedCount = 0,
@@ -37,18 +37,18 @@ export const redeliverAction: EventAction<DeadLetterSelection> = async (io, line
     notRemoved: unremovedDeadLetters = [],
     ...unreachedSources
   } = await redriveDeadLetters(
-    line,
+    commandLine,
     options,
   );
-  const isPartial = reportUnchanged(io, unreachedSources, { ...options, flag: "again" });
+  const hasUnreachedSources = reportUnreachedSources(io, unreachedSources, { ...options, flag: "again" });
   if (redeliveredCount + skippedCount === 0 && options.id !== "all") {
     throw missingDeadLetterError(options.id, unreachedSources);
   }
-  for (const { id, letterId = id, topic, reason } of skippedDeadLetters) {
-    writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${letterId}`);
+  for (const { id, letterId: deadLetterId = id, topic, reason } of skippedDeadLetters) {
+    writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${deadLetterId}`);
   }
-  for (const { id, letterId = id, reason } of unremovedDeadLetters) {
-    writeNote(io, reason, `muon events --discard ${letterId}`);
+  for (const { id, letterId: deadLetterId = id, reason } of unremovedDeadLetters) {
+    writeNote(io, reason, `muon events --discard ${deadLetterId}`);
   }
   const skippedText = skippedCount === 0 ? "" : `, and skipping ${skippedCount}`;
   printResult(io, {
@@ -56,34 +56,36 @@ export const redeliverAction: EventAction<DeadLetterSelection> = async (io, line
     ...skippedCount > 0 && { skipped: skippedCount },
     ...unremovedDeadLetters.length > 0 && { notRemoved: unremovedDeadLetters.length },
   }, `Delivering ${eventCount(redeliveredCount)} again${skippedText}`);
-  return skippedCount > 0 || unremovedDeadLetters.length > 0 || (options.id === "all" && isPartial) ? 1 : 0;
+  return skippedCount > 0 || unremovedDeadLetters.length > 0 || (options.id === "all" && hasUnreachedSources)
+    ? 1
+    : 0;
 };
 
 /** Deletes dead letters. Returns the exit code. */
-export const discardAction: EventAction<DeadLetterSelection> = async (io, line, options) => {
-  const unreadBrokers = options.id === "all" ? [] : await checkOneTopic(line, options);
-  const { removed: removedCount, ...unreachedSources } = await discardDeadLetters(line, {
+export const discardAction: EventAction<DeadLetterSelection> = async (io, commandLine, options) => {
+  const unreadBrokers = options.id === "all" ? [] : await checkIdMatchesOneTopic(commandLine, options);
+  const { removed: removedCount, ...unreachedSources } = await discardDeadLetters(commandLine, {
     ...options,
     unreadBrokers,
   });
-  const isPartial = reportUnchanged(io, unreachedSources, { ...options, flag: "discard" });
+  const hasUnreachedSources = reportUnreachedSources(io, unreachedSources, { ...options, flag: "discard" });
   if (removedCount === 0 && options.id !== "all") throw missingDeadLetterError(options.id, unreachedSources);
   printResult(
     io,
     { discarded: removedCount },
     `Deleted ${removedCount} dead ${removedCount === 1 ? "letter" : "letters"}`,
   );
-  return options.id === "all" && isPartial ? 1 : 0;
+  return options.id === "all" && hasUnreachedSources ? 1 : 0;
 };
 
 /** Deletes a queue that has no consumers. Returns the exit code. */
 export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: string | undefined }> =
   async (
     io,
-    line,
+    commandLine,
     { queue, topic },
   ) => {
-    const broker = await line.broker();
+    const broker = await commandLine.broker();
     // Query every broker that `--topic` does not rule out, and fail if one is unreachable: that broker may also have a
     // queue of this name.
     const queues = (await Promise.all(
@@ -120,19 +122,19 @@ export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: 
 /** Moves the events in outboxes to another broker. Returns the exit code. */
 export const reassignAction: EventAction<{ readonly from: string; readonly to: string | undefined }> = async (
   io,
-  line,
+  commandLine,
   options,
 ) => {
-  const targetBroker = options.to ?? await brokerNameOf(line);
-  if (targetBroker === options.from) {
+  const targetBrokerName = options.to ?? await brokerNameOf(commandLine);
+  if (targetBrokerName === options.from) {
     throw wrongUse(
-      `${targetBroker} is the broker that would get the events`,
+      `${targetBrokerName} is the broker that would get the events`,
       "choose another with --broker or --to",
     );
   }
-  const { moved: movedCount, unread: unreadNodes } = await reassignEvents(line, {
+  const { moved: movedCount, unread: unreadNodes } = await reassignEvents(commandLine, {
     ...options,
-    to: targetBroker,
+    to: targetBrokerName,
   });
   reportUnreadNodes(io, unreadNodes, { all: false });
   if (movedCount === 0) {
@@ -140,8 +142,8 @@ export const reassignAction: EventAction<{ readonly from: string; readonly to: s
   }
   printResult(
     io,
-    { reassigned: movedCount, to: targetBroker },
-    `Reassigned ${eventCount(movedCount)} to ${targetBroker}`,
+    { reassigned: movedCount, to: targetBrokerName },
+    `Reassigned ${eventCount(movedCount)} to ${targetBrokerName}`,
   );
   return unreadNodes.length > 0 ? 1 : 0;
 };
@@ -154,36 +156,36 @@ export function reportUnreadBrokers(io: Io, brokers: readonly UnreadBroker[]): v
 }
 
 /** Reports the nodes, brokers and queues whose dead letters an action has not reached. Returns whether there are any. */
-function reportUnchanged(
+function reportUnreachedSources(
   io: Io,
-  { unread: unreadNodes, unreadBrokers, otherQueues }: UnreachedDeadLetters,
-  { flag, topic }: DeadLetterSelection & { readonly flag: "again" | "discard" },
+  { unread: unreadNodes, unreadBrokers, otherQueues: foreignQueueNames }: UnreachedDeadLetters,
+  { flag: actionFlagName, topic }: DeadLetterSelection & { readonly flag: "again" | "discard" },
 ): boolean {
   reportUnreadNodes(io, unreadNodes, { all: false });
   reportUnreadBrokers(io, unreadBrokers);
-  for (const queue of [...otherQueues].sort()) {
-    const ownerText = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
-    const filterFlags = `--queue ${queue || "''"}${topic === undefined ? "" : ` --topic ${topic}`}`;
+  for (const queue of [...foreignQueueNames].sort()) {
+    const queueDescription = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
+    const filterFlagsText = `--queue ${queue || "''"}${topic === undefined ? "" : ` --topic ${topic}`}`;
     writeNote(
       io,
-      `Left out the dead letters of ${ownerText}, which no running service has. They may be another team's`,
-      `if they are yours: muon events --${flag} all ${filterFlags}`,
+      `Left out the dead letters of ${queueDescription}, which no running service has. They may be another team's`,
+      `if they are yours: muon events --${actionFlagName} all ${filterFlagsText}`,
     );
   }
-  return unreadNodes.length + unreadBrokers.length + otherQueues.size > 0;
+  return unreadNodes.length + unreadBrokers.length + foreignQueueNames.size > 0;
 }
 
 /**
  * Fails if dead letters of several topics have the given id, which can happen by chance, as with Kafka's offsets.
  * Returns the brokers that could not be checked.
  */
-async function checkOneTopic(
-  line: CommandLine,
+async function checkIdMatchesOneTopic(
+  commandLine: CommandLine,
   options: NodeQueryOptions & DeadLetterSelection,
 ): Promise<readonly UnreadBroker[]> {
-  const deadLetters = await readDeadLetters(line, { ...options, most: 1 });
-  const topics = deadLetters.topics.map(({ topic }) => topic);
-  if (topics.length < 2) return deadLetters.unreadBrokers;
+  const deadLetterList = await readDeadLetters(commandLine, { ...options, most: 1 });
+  const topics = deadLetterList.topics.map(({ topic }) => topic);
+  if (topics.length < 2) return deadLetterList.unreadBrokers;
   throw new CommandError(
     `Events of several topics have the id ${options.id}: ${topics.join(", ")}. Nothing was deleted`,
     {
@@ -206,6 +208,6 @@ function missingDeadLetterError(id: string, { unreadBrokers }: UnreachedDeadLett
   return new CommandError(`There is no dead letter ${id}`, { next: "muon events" });
 }
 
-function printResult(io: Io, jsonResult: object, text: string): void {
-  io.out(`${io.json ? jsonLine(jsonResult) : sanitize(text)}\n`);
+function printResult(io: Io, jsonResult: object, resultText: string): void {
+  io.out(`${io.json ? jsonLine(jsonResult) : sanitize(resultText)}\n`);
 }

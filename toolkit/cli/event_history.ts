@@ -20,8 +20,14 @@ const INSPECTION_OPTIONS = { [INSPECT_ONLY]: true };
 /** Prints the events of the topics that the command line names. */
 export async function printEvents(
   io: Io,
-  line: Pick<CommandLine, "words" | "mesh" | "system">,
-  { since: sinceText, after: afterPosition, trace: traceId, follow, first: maxEventCount = Infinity }: {
+  commandLine: Pick<CommandLine, "words" | "mesh" | "system">,
+  {
+    since: sinceText,
+    after: afterPosition,
+    trace: traceId,
+    follow: shouldFollow,
+    first: maxEventCount = Infinity,
+  }: {
     readonly since?: string | undefined;
     readonly after?: string | undefined;
     readonly trace?: string | undefined;
@@ -41,33 +47,39 @@ export async function printEvents(
   if (afterPosition === "") {
     throw wrongUse("--after is empty", "take a position from muon events TOPIC --json");
   }
-  const wildcardTopic = line.words.find((word) => /[*>]/.test(word));
+  const wildcardTopic = commandLine.words.find((topicArgument) => /[*>]/.test(topicArgument));
   if (wildcardTopic !== undefined) {
     throw wrongUse(`${wildcardTopic} is a pattern: name each topic`, "muon events");
   }
-  const mesh = await line.mesh();
+  const mesh = await commandLine.mesh();
   const configuredHistory = mesh.use(eventHistory);
   const readTopic =
     ((topic: string, options: ReadOptions) =>
       mesh.read(topic, { ...options, ...INSPECTION_OPTIONS })) as typeof mesh.read;
-  const history = configuredHistory instanceof BrokerHistory
-    ? new BrokerHistory({ publish: mesh.publish.bind(mesh), read: readTopic }, line.system.clock)
+  const inspectionHistory = configuredHistory instanceof BrokerHistory
+    ? new BrokerHistory({ publish: mesh.publish.bind(mesh), read: readTopic }, commandLine.system.clock)
     : configuredHistory;
   const filter = {
-    topics: line.words.flatMap((word) => word.split(",")),
-    since: sinceText === undefined ? 0 : Math.max(0, parseSinceTime(sinceText, line.system.clock.wall())),
+    topics: commandLine.words.flatMap((topicArgument) => topicArgument.split(",")),
+    since: sinceText === undefined
+      ? 0
+      : Math.max(0, parseSinceTime(sinceText, commandLine.system.clock.wall())),
     ...afterPosition !== undefined && { after: afterPosition },
     ...traceId !== undefined && { root: traceId },
   };
   const { dim } = styleOf(io);
   let eventCount = 0;
   try {
-    for await (const record of history[follow ? "stream" : "search"](filter, { signal: io.signal })) {
-      const timeText = new Date(record.time).toISOString();
+    for await (
+      const storedEvent of inspectionHistory[shouldFollow ? "stream" : "search"](filter, {
+        signal: io.signal,
+      })
+    ) {
+      const timeText = new Date(storedEvent.time).toISOString();
       io.out(
         io.json
-          ? `${jsonLine({ ...record, time: timeText })}\n`
-          : `${dim(timeText)} ${sanitize(record.topic ?? "")} ${jsonLine(record.event)}\n`,
+          ? `${jsonLine({ ...storedEvent, time: timeText })}\n`
+          : `${dim(timeText)} ${sanitize(storedEvent.topic ?? "")} ${jsonLine(storedEvent.event)}\n`,
       );
       if (++eventCount >= maxEventCount) break;
     }

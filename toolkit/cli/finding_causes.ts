@@ -16,28 +16,34 @@ import { nodeAccessOf } from "./recordings.ts";
  */
 export async function withCauses(
   findings: readonly Finding[],
-  { line, records, signal }: Pick<MeshSnapshot, "records" | "signal"> & {
+  { line: commandLine, records, signal }: Pick<MeshSnapshot, "records" | "signal"> & {
     readonly line: Parameters<typeof nodeAccessOf>[0];
   },
 ): Promise<readonly Finding[]> {
-  const failingServices = new Set(
+  const failingServiceNames = new Set(
     findings.flatMap(({ about: subject }) => subject?.kind === "failure" ? [subject.service] : []),
   );
-  if (failingServices.size === 0) return findings;
+  if (failingServiceNames.size === 0) return findings;
   const recordings: Recording[] = [];
-  await readRecordings(await nodeAccessOf(line), records.filter(({ name }) => failingServices.has(name)), {
-    request: { what: ["calls"] },
-    signal,
-    take: (recording) => recordings.push(recording),
-  });
+  await readRecordings(
+    await nodeAccessOf(commandLine),
+    records.filter(({ name }) => failingServiceNames.has(name)),
+    {
+      request: { what: ["calls"] },
+      signal,
+      take: (recording) => recordings.push(recording),
+    },
+  );
   const failedSpans = spansOf(recordings).map(({ span }) => span)
     .filter(({ kind, status }) => (kind === "server" || kind === "consumer") && status !== "ok");
   return findings.map((finding) => {
-    const { kind, service, name } = finding.about ?? {};
+    const { kind, service: serviceName, name: endpointName } = finding.about ?? {};
     if (kind !== "failure") return finding;
-    const matchingFailures = failedSpans.filter((span) => span.service === service && span.endpoint === name);
-    const lastFailure = matchingFailures.findLast(({ status }) => !isCallersMistake(status)) ??
-      matchingFailures.at(-1);
-    return { ...finding, cause: finding.cause ?? lastFailure?.detail };
+    const matchingFailedSpans = failedSpans.filter((span) =>
+      span.service === serviceName && span.endpoint === endpointName
+    );
+    const lastFailedSpan = matchingFailedSpans.findLast(({ status }) => !isCallersMistake(status)) ??
+      matchingFailedSpans.at(-1);
+    return { ...finding, cause: finding.cause ?? lastFailedSpan?.detail };
   });
 }

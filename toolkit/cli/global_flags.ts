@@ -17,7 +17,7 @@ export interface CommandFlags {
 }
 
 const SERVICE_FLAG_REASON = "it is a flag of services and of muon sidecar";
-const commandFlagReason = (command: string) => `it is a flag of muon ${command}`;
+const commandFlagReason = (commandName: string) => `it is a flag of muon ${commandName}`;
 
 /** For each global flag, the explanation that is shown if a command does not use the flag. */
 const UNUSED_FLAG_REASONS: ReadonlyMap<string, string> = new Map(Object.entries({
@@ -65,16 +65,16 @@ export function withoutUnusedFlags(
   const remainingArgs = [...args];
   const notices = new Set<string>();
   for (let index = 0; index < remainingArgs.length && remainingArgs[index] !== "--"; index++) {
-    const word = remainingArgs[index]!;
-    const name = flagNameOf(word);
-    if (!UNUSED_FLAG_REASONS.has(name) || command.flags.includes(name)) continue;
-    if (name === "proxy_address") {
+    const argument = remainingArgs[index]!;
+    const flagName = flagNameOf(argument);
+    if (!UNUSED_FLAG_REASONS.has(flagName) || command.flags.includes(flagName)) continue;
+    if (flagName === "proxy_address") {
       throw wrongUse(`muon ${command.name} cannot run at a sidecar`, "leave out --proxy_address");
     }
-    notices.add(noEffectNotice(`--${name}`, { name, command }));
-    const hasValue = globalTakesValue(word) && !word.includes("=") &&
+    notices.add(noEffectNotice(`--${flagName}`, { name: flagName, command }));
+    const hasSeparateValue = globalTakesValue(argument) && !argument.includes("=") &&
       !remainingArgs[index + 1]?.startsWith("--");
-    remainingArgs.splice(index--, hasValue ? 2 : 1);
+    remainingArgs.splice(index--, hasSeparateValue ? 2 : 1);
   }
   return { rest: remainingArgs, notes: [...notices] };
 }
@@ -86,8 +86,8 @@ export function withoutUnusedFlags(
 export function unusedVariables(platform: Pick<Platform, "env">, command: CommandFlags): readonly string[] {
   const flagName = "proxy_address";
   return command.flags.includes(flagName) ? [] : ["MUON_PROXY_ADDRESS", "MICRO_PROXY_ADDRESS"]
-    .filter((variable) => platform.env(variable))
-    .map((variable) => noEffectNotice(variable, { name: flagName, command }));
+    .filter((variableName) => platform.env(variableName))
+    .map((variableName) => noEffectNotice(variableName, { name: flagName, command }));
 }
 
 function noEffectNotice(
@@ -97,6 +97,6 @@ function noEffectNotice(
   return `${flagAsWritten} has no effect on muon ${command.name}: ${UNUSED_FLAG_REASONS.get(flagName)}`;
 }
 
-function flagNameOf(word: string): string {
-  return /^--([\w-]+)/.exec(word)?.[1]?.replaceAll("-", "_") ?? "";
+function flagNameOf(argument: string): string {
+  return /^--([\w-]+)/.exec(argument)?.[1]?.replaceAll("-", "_") ?? "";
 }

@@ -25,7 +25,7 @@ const ASSIGNMENT_PATTERN = /^([A-Za-z_$][\w$.-]*)(:?)=(.*)$/s;
  * the field's type if `type` has one. `count:=3` sets a field to JSON. The input can also be one JSON value, `@file`,
  * or `-` for stdin.
  *
- * @param words The arguments. If there are none, the input is `undefined`.
+ * @param inputArgs The arguments. If there are none, the input is `undefined`.
  * @param type The type of the input, from the service's registry record.
  * @throws {CommandError} If an argument is invalid. The error names the argument.
  *
@@ -35,25 +35,30 @@ const ASSIGNMENT_PATTERN = /^([A-Za-z_$][\w$.-]*)(:?)=(.*)$/s;
  * ```
  */
 export async function readInput(
-  words: readonly string[],
-  { io, type }: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
+  inputArgs: readonly string[],
+  { io, type: inputType }: {
+    readonly io: Pick<Io, "input" | "guest">;
+    readonly type?: ValueRecord | null | undefined;
+  },
 ): Promise<unknown> {
-  if (words.length === 0) return undefined;
-  const [firstWord = ""] = words;
-  if (words.length === 1 && firstWord === "-") {
-    const text = await readAllText(io.input());
-    return text.trim() === "" ? undefined : parseJsonInput(text, "stdin");
+  if (inputArgs.length === 0) return undefined;
+  const [firstArgument = ""] = inputArgs;
+  if (inputArgs.length === 1 && firstArgument === "-") {
+    const inputText = await readAllText(io.input());
+    return inputText.trim() === "" ? undefined : parseJsonInput(inputText, "stdin");
   }
-  if (words.length === 1 && firstWord.startsWith("@")) {
+  if (inputArgs.length === 1 && firstArgument.startsWith("@")) {
     if (io.guest !== undefined) throw wrongUse("Files cannot be read here", "write the input as JSON");
-    return parseJsonInput(await readInputFile(firstWord.slice(1)), firstWord.slice(1));
+    return parseJsonInput(await readInputFile(firstArgument.slice(1)), firstArgument.slice(1));
   }
-  const assignmentMatches = words.map((word) => ASSIGNMENT_PATTERN.exec(word));
-  if (assignmentMatches.every((pair) => pair !== null)) return objectFromPairs(assignmentMatches, type);
-  const text = words.join(" ");
+  const assignmentMatches = inputArgs.map((argument) => ASSIGNMENT_PATTERN.exec(argument));
+  if (assignmentMatches.every((assignmentMatch) => assignmentMatch !== null)) {
+    return objectFromPairs(assignmentMatches, inputType);
+  }
+  const inputText = inputArgs.join(" ");
   // Pass the text on as it is if the method's input is a string, and not an object.
-  if (type?.type === "string" && !/^\s*"/.test(text)) return text;
-  return parseJsonInput(text);
+  if (inputType?.type === "string" && !/^\s*"/.test(inputText)) return inputText;
+  return parseJsonInput(inputText);
 }
 
 /**
@@ -61,12 +66,12 @@ export async function readInput(
  * array, or a single value.
  */
 export async function* readItems(
-  words: readonly string[],
+  inputArgs: readonly string[],
   options: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
 ): AsyncIterable<unknown> {
-  const [firstWord = "-"] = words;
-  if (firstWord === "-") return yield* readJsonLines(options.io);
-  const input = await readInput(words, firstWord.startsWith("[") ? { io: options.io } : options);
+  const [firstArgument = "-"] = inputArgs;
+  if (firstArgument === "-") return yield* readJsonLines(options.io);
+  const input = await readInput(inputArgs, firstArgument.startsWith("[") ? { io: options.io } : options);
   if (Array.isArray(input)) yield* input;
   else yield input;
 }
@@ -108,9 +113,9 @@ async function* inputLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<st
   };
   let partialLine = "";
   for await (const chunk of chunks) {
-    const text = decodeChunk(chunk);
-    partialLine += text;
-    if (/[\r\n]/.test(text)) {
+    const inputText = decodeChunk(chunk);
+    partialLine += inputText;
+    if (/[\r\n]/.test(inputText)) {
       const lines = partialLine.split(/\r?\n|\r(?!$)/);
       partialLine = lines.pop()!;
       yield* lines;
@@ -135,17 +140,19 @@ async function* readJsonLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
 
 function objectFromPairs(
   assignmentMatches: readonly RegExpExecArray[],
-  type: ValueRecord | null | undefined,
+  inputType: ValueRecord | null | undefined,
 ): Record<string, unknown> {
   const valueByField = new Map<string, unknown>();
-  for (const [word, key = "", jsonMarker, value = ""] of assignmentMatches) {
-    if (valueByField.has(key)) throw wrongUse(`${key} is given twice`, `write a list as ${key}:='["a","b"]'`);
-    const field = type?.values?.find(({ name }) => name === key);
+  for (const [argument, fieldName = "", colonBeforeEquals, valueText = ""] of assignmentMatches) {
+    if (valueByField.has(fieldName)) {
+      throw wrongUse(`${fieldName} is given twice`, `write a list as ${fieldName}:='["a","b"]'`);
+    }
+    const field = inputType?.values?.find(({ name }) => name === fieldName);
     valueByField.set(
-      key,
-      jsonMarker === ":"
-        ? parseJsonInput(value, word, { typed: true })
-        : convertToFieldType(value, { key, type: field?.type }),
+      fieldName,
+      colonBeforeEquals === ":"
+        ? parseJsonInput(valueText, argument, { typed: true })
+        : convertToFieldType(valueText, { key: fieldName, type: field?.type }),
     );
   }
   return Object.fromEntries(valueByField);
@@ -156,23 +163,31 @@ function objectFromPairs(
  * reports what is wrong.
  */
 function convertToFieldType(
-  value: string,
-  { key, type = "string" }: { readonly key: string; readonly type?: string | undefined },
+  valueText: string,
+  { key: fieldName, type: fieldTypeName = "string" }: {
+    readonly key: string;
+    readonly type?: string | undefined;
+  },
 ) {
-  if (/^u?int\d*$|^float\d*$/.test(type)) {
-    if (/^-?\d+$/.test(value)) return readJson(value.replace(/^(-?)0+(?=\d)/, "$1"));
-    return value.trim() === "" || Number.isNaN(Number(value)) ? value : Number(value);
+  if (/^u?int\d*$|^float\d*$/.test(fieldTypeName)) {
+    if (/^-?\d+$/.test(valueText)) return readJson(valueText.replace(/^(-?)0+(?=\d)/, "$1"));
+    return valueText.trim() === "" || Number.isNaN(Number(valueText)) ? valueText : Number(valueText);
   }
-  if (type === "bool") return /^(?:true|1)$/.test(value) ? true : /^(?:false|0)$/.test(value) ? false : value;
-  const isCollectionType = type.startsWith("[]") || type.startsWith("map[") || type === "object";
-  return isCollectionType && /^\s*[[{]/.test(value) ? parseJsonInput(value, key, { typed: true }) : value;
+  if (fieldTypeName === "bool") {
+    return /^(?:true|1)$/.test(valueText) ? true : /^(?:false|0)$/.test(valueText) ? false : valueText;
+  }
+  const isCollectionType = fieldTypeName.startsWith("[]") || fieldTypeName.startsWith("map[") ||
+    fieldTypeName === "object";
+  return isCollectionType && /^\s*[[{]/.test(valueText)
+    ? parseJsonInput(valueText, fieldName, { typed: true })
+    : valueText;
 }
 
 function parseJsonInput(
-  text: string,
+  inputText: string,
   sourceLabel = "The input",
   {
-    firstLine = 1,
+    firstLine: firstLineNumber = 1,
     typed: isFromArguments = sourceLabel === "The input",
     next: advice = isFromArguments ? INPUT_FORMATS_ADVICE : `write one JSON value, such as {"name":"John"}`,
   }: {
@@ -182,12 +197,12 @@ function parseJsonInput(
   } = {},
 ): unknown {
   try {
-    return fileJson(text, firstLine);
+    return fileJson(inputText, firstLineNumber);
   } catch (cause) {
     // Add the parser's message, which has the position, only for a file or stdin. The user can see what was typed on
     // the command line.
-    const parserDetail = isFromArguments ? "" : `: ${(cause as Error).message}`;
-    throw wrongUse(`${sourceLabel} is not JSON${parserDetail}`, advice);
+    const parserMessageSuffix = isFromArguments ? "" : `: ${(cause as Error).message}`;
+    throw wrongUse(`${sourceLabel} is not JSON${parserMessageSuffix}`, advice);
   }
 }
 
@@ -198,9 +213,9 @@ function parseJsonInput(
  */
 export async function readAllText(chunks: AsyncIterable<Uint8Array>, sourceLabel = "stdin"): Promise<string> {
   const byteChunks: Uint8Array[] = [];
-  let size = 0;
+  let totalByteCount = 0;
   for await (const chunk of chunks) {
-    if ((size += chunk.length) > MAX_INPUT_BYTES) throw tooLargeError(sourceLabel);
+    if ((totalByteCount += chunk.length) > MAX_INPUT_BYTES) throw tooLargeError(sourceLabel);
     byteChunks.push(chunk);
   }
   try {

@@ -48,9 +48,9 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
     return await withCommandLine(
       remainingArgs,
       { flags, signal: io.signal, ...options },
-      (line) =>
-        line.flags.proxy_address === undefined
-          ? printOverview(io, line)
+      (commandLine) =>
+        commandLine.flags.proxy_address === undefined
+          ? printOverview(io, commandLine)
           : run(findCommand("list")!, remainingArgs, io, options),
     );
   }
@@ -66,43 +66,45 @@ function splitCommand(
   args: readonly string[],
 ): { readonly entry?: CommandEntry; readonly word?: string; readonly rest: readonly string[] } {
   for (let index = 0; index < args.length; index++) {
-    const word = args[index]!;
-    if (word === "--") break;
-    if (word.startsWith("-")) {
-      if (hasValue(word, args.slice(index + 1))) index++;
+    const argument = args[index]!;
+    if (argument === "--") break;
+    if (argument.startsWith("-")) {
+      if (isFollowedByValue(argument, args.slice(index + 1))) index++;
       continue;
     }
     const remainingArgs = args.toSpliced(index, 1);
     // Accept `registry list` for `list`, and likewise for other commands, because Go Micro writes them that way.
-    if (word === "registry" && findCommand(remainingArgs[index] ?? "") !== undefined) {
+    if (argument === "registry" && findCommand(remainingArgs[index] ?? "") !== undefined) {
       return { entry: findCommand(remainingArgs[index]!)!, rest: remainingArgs.toSpliced(index, 1) };
     }
-    const commandEntry = findCommand(word);
+    const commandEntry = findCommand(argument);
     return commandEntry === undefined
-      ? { word, rest: remainingArgs }
+      ? { word: argument, rest: remainingArgs }
       : { entry: commandEntry, rest: remainingArgs };
   }
   return { rest: args };
 }
 
 /** Whether the word after a flag is its value. */
-function hasValue(flag: string, followingArgs: readonly string[]): boolean {
+function isFollowedByValue(flag: string, followingArgs: readonly string[]): boolean {
   if (flag.includes("=")) return false;
   const commonFlag = COMMON_FLAGS[flag.slice(2) as keyof typeof COMMON_FLAGS];
   if (commonFlag !== undefined) return commonFlag.type !== "boolean";
-  const isCommand = (word = "") => word === "registry" || findCommand(word) !== undefined;
+  const isCommand = (argument = "") => argument === "registry" || findCommand(argument) !== undefined;
   // Guess for a command-specific flag, whose type is not known yet: the next word is its value if that word is not a
   // command or a flag, and a command follows later.
   return takesValue(flag) ?? globalTakesValue(flag) ??
     (!isCommand(followingArgs[0]) && !followingArgs[0]?.startsWith("-") &&
-      followingArgs.some((word) => isCommand(word)));
+      followingArgs.some((argument) => isCommand(argument)));
 }
 
-function unknownCommandError(word: string): Error {
+function unknownCommandError(commandName: string): Error {
   const commandNames = COMMANDS.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
-  const suggestion = nearest(word, commandNames);
+  const suggestedCommandName = nearest(commandName, commandNames);
   return wrongUse(
-    `There is no command ${word}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
+    `There is no command ${commandName}${
+      suggestedCommandName === undefined ? "" : `; did you mean ${suggestedCommandName}?`
+    }`,
     "muon help",
   );
 }

@@ -20,7 +20,7 @@ export interface HealthResponse extends NodeResponse<Health> {
  * because an idle node has only a stale result, and older releases store no result.
  */
 export async function healthOfNodes(
-  line: Parameters<typeof callEachNode>[0],
+  commandLine: Parameters<typeof callEachNode>[0],
   records: readonly ServiceRecord[],
   { runsChecks = true, ...options }: {
     readonly signal: AbortSignal;
@@ -28,23 +28,30 @@ export async function healthOfNodes(
     readonly runsChecks?: boolean;
   },
 ): Promise<readonly HealthResponse[]> {
-  const responses = await callEachNode<Health>(line, records, { ...options, endpoint: "Debug.Health" });
-  const recordsToCheck = responses.filter(({ value }) => runsChecks && value?.status === "ok")
+  const responses = await callEachNode<Health>(commandLine, records, {
+    ...options,
+    endpoint: "Debug.Health",
+  });
+  const recordsToCheck = responses.filter(({ value: responseBody }) =>
+    runsChecks && responseBody?.status === "ok"
+  )
     .map(({ record, node }) => ({ ...record, nodes: [node] }));
-  const readyResponses = await callEachNode<{ readonly failing?: unknown }>(line, recordsToCheck, {
+  const readinessResponses = await callEachNode<{ readonly failing?: unknown }>(commandLine, recordsToCheck, {
     endpoint: "Debug.Ready",
     signal: options.signal,
   });
-  const failingChecksByNode = new Map(readyResponses.map(({ node, value }) => [node, value?.failing]));
+  const failingChecksByNode = new Map(
+    readinessResponses.map(({ node, value: responseBody }) => [node, responseBody?.failing]),
+  );
   return responses.map((response) => {
     const { unready: lastFailingChecks, deaf: problemBySubscription, warnings: warningBySubscription } =
       response.value ?? {};
     const failingChecks = [lastFailingChecks, failingChecksByNode.get(response.node)].filter(isObject)
-      .flatMap((checks) => Object.entries(checks))
+      .flatMap((reasonByCheck) => Object.entries(reasonByCheck))
       // Leave out the subscriptions that have a problem or a warning: `Debug.Ready` lists them too, but they are
       // reported separately.
-      .filter(([name]) =>
-        !Object.hasOwn({ ...Object(problemBySubscription), ...Object(warningBySubscription) }, name)
+      .filter(([checkName]) =>
+        !Object.hasOwn({ ...Object(problemBySubscription), ...Object(warningBySubscription) }, checkName)
       );
     return {
       ...response,

@@ -38,7 +38,7 @@ export interface NodeResponse<T> {
 
 /** Calls an endpoint on every node directly, and returns the response or error of each node. */
 export async function callEachNode<T>(
-  line: CommandLine<{ readonly timeout: { readonly type: "duration"; readonly help: string } }>,
+  commandLine: CommandLine<{ readonly timeout: { readonly type: "duration"; readonly help: string } }>,
   records: readonly ServiceRecord[],
   { endpoint, signal, warm: warmsUpConnection = false, patience: defaultTimeout = NODE_TIMEOUT }: {
     readonly endpoint: string;
@@ -49,20 +49,20 @@ export async function callEachNode<T>(
     readonly patience?: number;
   },
 ): Promise<readonly NodeResponse<T>[]> {
-  const mesh = await line.caller();
-  const { clock } = line.system;
-  const timeout = line.flags.timeout ?? defaultTimeout;
+  const mesh = await commandLine.caller();
+  const { clock } = commandLine.system;
+  const timeout = commandLine.flags.timeout ?? defaultTimeout;
   return await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
     const callNode = () =>
       mesh.call<T>(record.name, endpoint, undefined, { ...pinToNodeOptions(node), timeout, signal });
     let startedAt = clock.now();
     try {
-      let value = await callNode();
+      let responseBody = await callNode();
       if (warmsUpConnection) {
         startedAt = clock.now();
-        value = await callNode();
+        responseBody = await callNode();
       }
-      return { record, node, value, ms: clock.now() - startedAt };
+      return { record, node, value: responseBody, ms: clock.now() - startedAt };
     } catch (error) {
       signal.throwIfAborted();
       return { record, node, error: MuonError.from(error), ms: clock.now() - startedAt };
@@ -80,8 +80,8 @@ export function isAlive({ node, error }: NodeResponse<unknown>): boolean {
 }
 
 /** Returns a short text that says why a call to a node failed. */
-export function shortReasonOf({ status, detail }: MuonError): string {
-  const reason = detail.slice(detail.lastIndexOf(": ") + 1).trim();
+export function shortReasonOf({ status, detail: errorMessage }: MuonError): string {
+  const reason = errorMessage.slice(errorMessage.lastIndexOf(": ") + 1).trim();
   return reason.length > 0 && reason.length < 60 ? `${status}: ${reason}` : status;
 }
 
@@ -90,11 +90,11 @@ export function shortReasonOf({ status, detail }: MuonError): string {
  * its methods.
  */
 export function withAllMethods(
-  line: Parameters<typeof describeRecord>[0],
+  commandLine: Parameters<typeof describeRecord>[0],
   records: readonly ServiceRecord[],
   signal: AbortSignal,
 ): Promise<ServiceRecord[]> {
   return Promise.all(
-    records.map((record) => isUnlisted(record) ? describeRecord(line, record, signal) : record),
+    records.map((record) => isUnlisted(record) ? describeRecord(commandLine, record, signal) : record),
   );
 }

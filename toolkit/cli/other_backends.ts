@@ -19,28 +19,28 @@ import { writeNote } from "./errors.ts";
 import { describeRecord } from "./nodes.ts";
 import { allServices } from "./services.ts";
 
-type CommonCommandLine = CommandLine<typeof COMMON_FLAGS>;
+type CommandLineWithCommonFlags = CommandLine<typeof COMMON_FLAGS>;
 
 /** The longest time for which these checks may delay the command if `--timeout` is not set, in ms. */
 const CHECK_TIMEOUT = 1_000;
 /** The name of the default store, which is a local SQLite file. */
-const DEFAULT_STORE = "sqlite";
+const DEFAULT_STORE_NAME = "sqlite";
 
 /**
  * Warns about the services that use a different kind of broker than the command. Addresses cannot be compared, because
  * the services' records do not have the broker's address.
  */
-export async function warnOfOtherBrokers(io: Io, line: CommonCommandLine): Promise<void> {
+export async function warnOfOtherBrokers(io: Io, commandLine: CommandLineWithCommonFlags): Promise<void> {
   // Ignore a broker that cannot be opened, because the command itself reports that error.
-  const broker = await line.broker().catch((): undefined => undefined);
+  const broker = await commandLine.broker().catch((): undefined => undefined);
   if (broker === undefined) return;
   const { name: commandBrokerName } = broker;
-  await runCheckOnRecords(io, line, (records) => {
-    for (const [otherBackend, services] of servicesWithOtherBrokers(records, commandBrokerName)) {
+  await runCheckOnRecords(io, commandLine, (records) => {
+    for (const [otherBrokerName, serviceNames] of servicesWithOtherBrokers(records, commandBrokerName)) {
       writeNote(
         io,
-        `This command uses the broker ${commandBrokerName}, but these services use ${otherBackend}: ${
-          [...services].join(", ")
+        `This command uses the broker ${commandBrokerName}, but these services use ${otherBrokerName}: ${
+          [...serviceNames].join(", ")
         }`,
         "to reach their events, run it with the same MUON_BROKER or --broker as the services",
       );
@@ -51,16 +51,16 @@ export async function warnOfOtherBrokers(io: Io, line: CommonCommandLine): Promi
 /** Warns about the services that read a config from a different store than the one at `url`, and returns their names. */
 export async function warnOfOtherStores(
   io: Io,
-  line: CommonCommandLine,
-  { config: configName, url }: { readonly config: string; readonly url: string },
+  commandLine: CommandLineWithCommonFlags,
+  { config: configName, url: storeUrl }: { readonly config: string; readonly url: string },
 ): Promise<ReadonlySet<string>> {
-  const commandStoreName = storeName(url);
+  const commandStoreName = storeNameOf(storeUrl);
   if (commandStoreName === undefined) return new Set();
   const servicesByStore = new Map<string, Set<string>>();
-  await runCheckOnRecords(io, line, (records, signal) =>
+  await runCheckOnRecords(io, commandLine, (records, signal) =>
     Promise.all(
       records.filter(hasMuonNodes).map(async (record) => {
-        const otherStoreName = await otherStoreOf(line, record, {
+        const otherStoreName = await otherStoreLabelOf(commandLine, record, {
           config: configName,
           own: commandStoreName,
           signal,
@@ -72,24 +72,24 @@ export async function warnOfOtherStores(
         );
       }),
     ));
-  for (const [otherBackend, services] of servicesByStore) {
+  for (const [otherStoreLabel, serviceNames] of servicesByStore) {
     writeNote(
       io,
-      `This command uses the store ${commandStoreName}, but these services use ${otherBackend}: ${
-        [...services].sort().join(", ")
+      `This command uses the store ${commandStoreName}, but these services use ${otherStoreLabel}: ${
+        [...serviceNames].sort().join(", ")
       }`,
       "to change their settings, run it with the same MUON_KV or --kv as the services",
     );
   }
-  return new Set([...servicesByStore.values()].flatMap((services) => [...services]));
+  return new Set([...servicesByStore.values()].flatMap((serviceNames) => [...serviceNames]));
 }
 
 /**
  * Describes the store from which a service reads a config, if that store is known to differ from the command's store,
  * `own`.
  */
-async function otherStoreOf(
-  line: CommonCommandLine,
+async function otherStoreLabelOf(
+  commandLine: CommandLineWithCommonFlags,
   record: ServiceRecord,
   { config: configName, own: commandStoreName, signal }: {
     readonly config: string;
@@ -98,24 +98,26 @@ async function otherStoreOf(
   },
 ): Promise<string | undefined> {
   const resourceName = `config ${configName}`;
-  const { resources } = await readResourceUsage(line, record, signal);
-  const report = resources.find(({ name }) => name === resourceName);
-  const url = report?.facts.findLast(({ name }) => name === STORE_FACT)?.value;
-  if (url !== undefined && storeName(url) !== DEFAULT_STORE) {
-    return storeName(url) === commandStoreName ? undefined : storeName(url);
+  const { resources } = await readResourceUsage(commandLine, record, signal);
+  const resourceReport = resources.find(({ name }) => name === resourceName);
+  const storeUrl = resourceReport?.facts.findLast(({ name }) => name === STORE_FACT)?.value;
+  if (storeUrl !== undefined && storeNameOf(storeUrl) !== DEFAULT_STORE_NAME) {
+    return storeNameOf(storeUrl) === commandStoreName ? undefined : storeNameOf(storeUrl);
   }
   // Fall back to the nodes' metadata, which identifies a default file. Nodes of other users and of earlier releases do
   // not report their store.
-  if (report === undefined) {
-    const { describe: description } = await describeRecord(line, record, signal);
+  if (resourceReport === undefined) {
+    const { describe: description } = await describeRecord(commandLine, record, signal);
     if (!description?.uses?.includes(resourceName)) return undefined;
   }
   const localStoreIds = record.nodes.flatMap(({ metadata }): string | string[] =>
     metadata.muon_local_store ?? []
   );
-  if (commandStoreName !== DEFAULT_STORE) return localStoreIds.length > 0 ? DEFAULT_STORE : undefined;
-  if (localStoreIds.length === 0) return url === undefined ? "another store" : undefined;
-  return localStoreIds.includes(localStoreId(line.system.platform))
+  if (commandStoreName !== DEFAULT_STORE_NAME) {
+    return localStoreIds.length > 0 ? DEFAULT_STORE_NAME : undefined;
+  }
+  if (localStoreIds.length === 0) return storeUrl === undefined ? "another store" : undefined;
+  return localStoreIds.includes(localStoreId(commandLine.system.platform))
     ? undefined
     : "the default file of another user or host";
 }
@@ -129,20 +131,20 @@ export function hasMuonNodes({ nodes }: ServiceRecord): boolean {
  * Returns a name for a store that does not contain its credentials. Returns `undefined` for `muon:`, because `muon os`
  * may use any store.
  */
-function storeName(url: string): string | undefined {
-  const { name, address } = splitUrl(url);
+function storeNameOf(storeUrl: string): string | undefined {
+  const { name, address } = splitUrl(storeUrl);
   return name === "muon" ? undefined : normalizedServerName(name, address);
 }
 
 /** Runs a check on the records of all services. If the check fails or takes too long, it is silently abandoned. */
 async function runCheckOnRecords(
   io: Io,
-  line: CommonCommandLine,
+  commandLine: CommandLineWithCommonFlags,
   check: (records: readonly ServiceRecord[], signal: AbortSignal) => unknown,
 ): Promise<void> {
-  using deadline = abortAfter(line.system.clock, line.flags.timeout ?? CHECK_TIMEOUT);
+  using deadline = abortAfter(commandLine.system.clock, commandLine.flags.timeout ?? CHECK_TIMEOUT);
   const signal = AbortSignal.any([io.signal, deadline.signal]);
-  const pendingCheck = line.registry()
+  const pendingCheck = commandLine.registry()
     .then((registry) => allServices(registry, signal))
     .then((services) => check(services.flatMap(({ records }) => records), signal));
   // Ignore errors: the warning is only advice, and the command must also work without the registry.

@@ -14,18 +14,18 @@ import { jsonLine } from "./view/json.ts";
 import { sanitize, styleOf } from "./view/style.ts";
 
 /** Prints the overview, and returns the exit code. */
-export async function printOverview(io: Io, line: CommandLine): Promise<number> {
+export async function printOverview(io: Io, commandLine: CommandLine): Promise<number> {
   const { bold, dim } = styleOf(io);
-  const registry = await line.registry();
+  const registry = await commandLine.registry();
   const registryLabel = `registry ${registry.name}`;
   let services: readonly KnownService[] = [];
-  let problem: string | undefined;
+  let registryErrorMessage: string | undefined;
   try {
     services = await allServices(registry, io.signal);
   } catch (error) {
     io.signal.throwIfAborted();
     if (io.json) throw error;
-    problem = failureOf(error)?.detail ?? String(error);
+    registryErrorMessage = failureOf(error)?.detail ?? String(error);
   }
   const nodeCount =
     new Set(services.flatMap(({ records }) => records.flatMap((record) => record.nodes))).size;
@@ -48,15 +48,19 @@ export async function printOverview(io: Io, line: CommandLine): Promise<number> 
     COMMANDS.filter(({ group }) => group !== undefined),
     ({ group }) => group!,
   );
-  const lines = [...commandsByGroup].map(([group, groupCommands]) =>
+  const commandGroupLines = [...commandsByGroup].map(([group, groupCommands]) =>
     `  ${dim(group.padEnd(10))}${groupCommands.map(({ name }) => name).join("  ")}`
   );
   io.out(
-    `${bold(`muon ${VERSION}`)}: services that find, call and explain each other\n\n${lines.join("\n")}\n\n`,
+    `${bold(`muon ${VERSION}`)}: services that find, call and explain each other\n\n${
+      commandGroupLines.join("\n")
+    }\n\n`,
   );
   const [firstService] = services;
-  if (problem !== undefined) {
-    io.out(`The ${registryLabel} cannot be read: ${sanitize(problem)}\nTry  ${bold("muon doctor")}\n`);
+  if (registryErrorMessage !== undefined) {
+    io.out(
+      `The ${registryLabel} cannot be read: ${sanitize(registryErrorMessage)}\nTry  ${bold("muon doctor")}\n`,
+    );
   } else if (firstService === undefined) {
     io.out(
       `Nothing is running here (${registryLabel}).\n` +
@@ -77,9 +81,9 @@ export async function printOverview(io: Io, line: CommandLine): Promise<number> 
       bold("muon help flags")
     }: registry, TLS, timeouts and the rest.\n`,
   );
-  return problem === undefined ? 0 : 1;
+  return registryErrorMessage === undefined ? 0 : 1;
 }
 
-function countText(number: number, noun: string): string {
-  return `${number} ${noun}${number === 1 ? "" : "s"}`;
+function countText(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

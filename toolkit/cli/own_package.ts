@@ -33,8 +33,8 @@ export async function shareOwnPackage(projectFolder: string): Promise<OwnPackage
   if (import.meta.url.endsWith(".ts")) {
     return { path: relative(projectFolder, ownPackage.home).replaceAll(sep, "/"), isClone: true };
   }
-  for (const name of ["dist", "LICENSE"]) {
-    await cp(join(ownPackage.home, name), join(projectFolder, VENDOR_FOLDER, name), {
+  for (const copiedEntryName of ["dist", "LICENSE"]) {
+    await cp(join(ownPackage.home, copiedEntryName), join(projectFolder, VENDOR_FOLDER, copiedEntryName), {
       recursive: true,
       dereference: true,
       filter: (path) => existsSync(path) && !path.endsWith(".mts"),
@@ -68,8 +68,11 @@ export async function useFullDeclarationNames(projectFolder: string): Promise<vo
   const distFolder = join(projectFolder, VENDOR_FOLDER, "dist");
   for (const file of await readdir(distFolder, { recursive: true })) {
     if (!file.endsWith(".d.ts")) continue;
-    const text = await readFile(join(distFolder, file), "utf8");
-    await writeFile(join(distFolder, file), text.replaceAll(/("\.\.?\/[^"]+)(?<!\.d)\.ts"/g, '$1.d.ts"'));
+    const declarationSource = await readFile(join(distFolder, file), "utf8");
+    await writeFile(
+      join(distFolder, file),
+      declarationSource.replaceAll(/("\.\.?\/[^"]+)(?<!\.d)\.ts"/g, '$1.d.ts"'),
+    );
   }
 }
 

@@ -60,18 +60,18 @@ export async function projectEntry(path: string, key: string): Promise<unknown> 
   return await parseConfig(bytes, { path, what: path }).then(({ values }) => values[key], (parseError) => {
     // Tolerate an error that does not affect this key. Every command in or below the folder reads the file, and such an
     // error must not stop them all.
-    const text = looseText(bytes);
-    if (!new RegExp(`\\b${key}\\W?\\s*:|"${key}"`).test(text.replaceAll("\0", ""))) return undefined;
-    const entry = intactEntry(text, key);
-    if (entry === undefined) throw parseError;
-    return entry.value;
+    const fileText = looseText(bytes);
+    if (!new RegExp(`\\b${key}\\W?\\s*:|"${key}"`).test(fileText.replaceAll("\0", ""))) return undefined;
+    const recoveredEntry = readEntryFromDamagedJson(fileText, key);
+    if (recoveredEntry === undefined) throw parseError;
+    return recoveredEntry.value;
   });
 }
 
 /** Reads one key from a JSON text that has invalid bytes in other entries, or invisible characters at its start or end. */
-function intactEntry(text: string, key: string): { readonly value: unknown } | undefined {
+function readEntryFromDamagedJson(fileText: string, key: string): { readonly value: unknown } | undefined {
   try {
-    const value: unknown = JSON.parse(text.trim())[key];
+    const value: unknown = JSON.parse(fileText.trim())[key];
     return JSON.stringify([value]).includes("\ufffd") ? undefined : { value };
   } catch {
     return undefined;

@@ -34,13 +34,13 @@ export async function withProjectFlags(
     readonly withoutVariables: readonly string[];
   },
 ): Promise<{ readonly args: readonly string[]; readonly notes: readonly string[] }> {
-  const knownFlags = [
+  const knownFlagNames = [
     ...Object.keys(command.flags),
     ...command.serviceFlags,
     ...Object.keys(FLAGS).filter((flagName) => FLAGS[flagName]!.mesh),
   ];
-  const commandLineFlags = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
-    .map((word) => /^--([\w-]+)/.exec(word)?.[1]?.replaceAll("-", "_"));
+  const givenFlagNames = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
+    .map((argument) => /^--([\w-]+)/.exec(argument)?.[1]?.replaceAll("-", "_"));
   const addedArgs: string[] = [];
   const notices: string[] = [];
   for (const [key, value] of Object.entries(await projectSectionOf(command.name))) {
@@ -49,13 +49,13 @@ export async function withProjectFlags(
       ? []
       : [variableOf(flagName), `MICRO_${flagName.toUpperCase()}`];
     if (
-      flagName === FILES_KEY || value === null || commandLineFlags.includes(flagName) ||
+      flagName === FILES_KEY || value === null || givenFlagNames.includes(flagName) ||
       variableNames.some((variable) => process.env[variable])
     ) continue;
-    if (!knownFlags.includes(flagName)) {
+    if (!knownFlagNames.includes(flagName)) {
       notices.push(
         `"${command.name}.${key}" in ${PROJECT_FILE} is no flag of muon ${command.name}${
-          didYouMean(flagName, [FILES_KEY, ...knownFlags])
+          didYouMean(flagName, [FILES_KEY, ...knownFlagNames])
         }`,
       );
       continue;
@@ -66,7 +66,7 @@ export async function withProjectFlags(
     // Join a list with commas for a command's own string flag. For muon's general flags, repeat the flag for each
     // value.
     const flagValues = command.flags[flagName]?.type === "string" ? [values.join(",")] : values;
-    addedArgs.push(...flagValues.map((text) => `--${flagName}=${text}`));
+    addedArgs.push(...flagValues.map((flagValue) => `--${flagName}=${flagValue}`));
   }
   return { args: [...addedArgs, ...args], notes: notices };
 }
@@ -83,6 +83,6 @@ export async function projectFiles(commandName: string): Promise<readonly string
 }
 
 async function projectSectionOf(commandName: string): Promise<Readonly<Record<string, unknown>>> {
-  const section = await projectEntry(PROJECT_FILE, commandName);
-  return isObject(section) ? section as Record<string, unknown> : {};
+  const commandSection = await projectEntry(PROJECT_FILE, commandName);
+  return isObject(commandSection) ? commandSection as Record<string, unknown> : {};
 }

@@ -55,15 +55,15 @@ const DOCKERIGNORE = `# The image installs its own packages, and must contain no
 
 /** Returns the `Dockerfile` and `.dockerignore` of a server project, by file name. */
 export function imageFilesOf(
-  runtime: string,
+  runtimeName: string,
   { path: muonPackagePath }: OwnPackage,
 ): Readonly<Record<string, string>> {
-  const { from: baseImage, install: installCommand, entrypoint } = IMAGES_BY_RUNTIME[runtime]!;
-  const outsideContextWarning = muonPackagePath === VENDOR_FOLDER
+  const { from: baseImage, install: installCommand, entrypoint } = IMAGES_BY_RUNTIME[runtimeName]!;
+  const outsideBuildContextWarning = muonPackagePath === VENDOR_FOLDER
     ? ""
     : `# Docker copies only this folder, and muon is in ${muonPackagePath}. First move muon to ${VENDOR_FOLDER}, and change its path in the manifest.\n`;
   return {
-    "Dockerfile": `${outsideContextWarning}FROM ${baseImage}
+    "Dockerfile": `${outsideBuildContextWarning}FROM ${baseImage}
 WORKDIR /app
 COPY . .
 RUN ${installCommand}
@@ -72,7 +72,7 @@ ENV XDG_STATE_HOME=/state
 RUN mkdir /state && chown 1000:1000 /state
 USER 1000:1000
 # The image opens no port by itself. Set MUON_PUBLIC_ADDRESS for the site, and MUON_SERVER_ADDRESS for other services.
-ENTRYPOINT [${entrypoint.map((word) => JSON.stringify(word)).join(", ")}]
+ENTRYPOINT [${entrypoint.map((argument) => JSON.stringify(argument)).join(", ")}]
 CMD ["main.ts"]
 `,
     ".dockerignore": DOCKERIGNORE,

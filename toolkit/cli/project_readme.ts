@@ -21,19 +21,19 @@ export interface NewProject {
 }
 
 /** Returns the text of a project's README. */
-export function readmeOf(name: string, project: NewProject): string {
+export function readmeOf(serviceName: string, project: NewProject): string {
   const {
     template: { install: installCommand, muon: muonCommand, test: testCommand, dev: edgeDevCommand },
-    runtime,
+    runtime: runtimeName,
     sections: databaseSections,
   } = project;
   const entryFileArgument = edgeDevCommand === undefined
     ? ""
-    : runtime === "deno"
+    : runtimeName === "deno"
     ? " deploy.ts"
     : " worker.ts";
-  const needsEnvFlag = edgeDevCommand === undefined && runtime !== "bun";
-  return `# ${name}
+  const needsEnvFlag = edgeDevCommand === undefined && runtimeName !== "bun";
+  return `# ${serviceName}
 
 \`\`\`sh
 ${installCommand}
@@ -58,14 +58,14 @@ ${muonCommand} check${entryFileArgument} --against services.json
 
 ## Update muon
 
-${howToUpdate(project)}
+${updateInstructionsOf(project)}
 `;
 }
 
-function howToUpdate(
+function updateInstructionsOf(
   {
     template: { install: installCommand, dev: edgeDevCommand, muon: muonCommand },
-    runtime,
+    runtime: runtimeName,
     muon: muonPackage,
   }: NewProject,
 ): string {
@@ -80,9 +80,9 @@ ${installCommand}
   return `\`vendor/muon\` is this project's copy of muon, so commit it. To update it:
 
 1. Install the new release in another folder, and run this command there:
-   \`${muonCommand} new fresh --runtime ${runtime}${edgeDevCommand === undefined ? "" : " --edge"}\`
+   \`${muonCommand} new fresh --runtime ${runtimeName}${edgeDevCommand === undefined ? "" : " --edge"}\`
 2. Replace \`vendor/muon\` with \`fresh/vendor/muon\`.${
-    runtime === "deno" ? " Copy the entry `@muon/muon`\n   from `fresh/deno.json`." : ""
+    runtimeName === "deno" ? " Copy the entry `@muon/muon`\n   from `fresh/deno.json`." : ""
   }
 3. Delete \`node_modules\` and the lock file, and run \`${installCommand}\`.`;
 }

@@ -19,24 +19,24 @@ export function jsonFileText(value: object): string {
 }
 
 /** Formats a statement that has a list in braces: on one line if that fits, and otherwise with one line for each member. */
-export function withBraces(leadingText: string, members: readonly string[], trailingText: string): string {
-  const line = `${leadingText}{ ${members.join(", ")} }${trailingText}`;
-  if (line.length <= LINE_WIDTH) return line;
+export function withBraces(leadingText: string, listItems: readonly string[], trailingText: string): string {
+  const singleLineText = `${leadingText}{ ${listItems.join(", ")} }${trailingText}`;
+  if (singleLineText.length <= LINE_WIDTH) return singleLineText;
   const indent = /^ */.exec(leadingText)![0];
   return `${leadingText}{\n${
-    members.map((member) => `${indent}  ${member},\n`).join("")
+    listItems.map((listItem) => `${indent}  ${listItem},\n`).join("")
   }${indent}}${trailingText}`;
 }
 
 /** Formats a statement that ends in a call with one argument: on one line if that fits, and otherwise on three lines. */
 export function withParentheses(calleeText: string, argument: string): string {
-  const line = `${calleeText}(${argument});`;
-  return line.length <= LINE_WIDTH ? line : `${calleeText}(\n    ${argument},\n  );`;
+  const singleLineText = `${calleeText}(${argument});`;
+  return singleLineText.length <= LINE_WIDTH ? singleLineText : `${calleeText}(\n    ${argument},\n  );`;
 }
 
 /** Derives a project's namespace from the name of its service. The services `shop.orders` and `shop.users` share `shop`. */
-export function namespaceOf(name: string): string {
-  const firstSegment = name.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
+export function namespaceOf(serviceName: string): string {
+  const firstSegment = serviceName.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
   return [firstSegment, `app-${firstSegment}`].map((candidate) => candidate.slice(0, 32).replace(/-+$/, ""))
     .find(
       isNamespace,
@@ -44,15 +44,17 @@ export function namespaceOf(name: string): string {
 }
 
 /** Returns the name of a service's class, and the source text of its option `handler` if the service needs that option. */
-export function classNamesOf(name: string): { readonly type: string; readonly handler: readonly string[] } {
-  const words = name.slice(name.lastIndexOf(".") + 1).split(/[-_]+/);
-  const pascalCaseName = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
+export function classNamesOf(
+  serviceName: string,
+): { readonly type: string; readonly handler: readonly string[] } {
+  const nameWords = serviceName.slice(serviceName.lastIndexOf(".") + 1).split(/[-_]+/);
+  const pascalCaseName = nameWords.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
   // Prefix a name with `The` if it is not a valid class name, or if it clashes with another name in the generated file.
   const className = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascalCaseName)
     ? `The${pascalCaseName}`
     : pascalCaseName;
-  const handlerOptions = /^\d|^Debug$/.test(pascalCaseName) ? [`handler: "The${pascalCaseName}"`] : [];
-  return { type: className, handler: handlerOptions };
+  const handlerOptionSources = /^\d|^Debug$/.test(pascalCaseName) ? [`handler: "The${pascalCaseName}"`] : [];
+  return { type: className, handler: handlerOptionSources };
 }
 
 /**
@@ -62,10 +64,10 @@ export function classNamesOf(name: string): { readonly type: string; readonly ha
  *   templates.
  */
 export function projectSourcesOf(
-  name: string,
+  serviceName: string,
   { route: isForEdge = false }: { readonly route?: boolean } = {},
 ): ProjectFiles {
-  const { type: className, handler: handlerOptions } = classNamesOf(name);
+  const { type: className, handler: handlerOptionSources } = classNamesOf(serviceName);
   const httpOptionSource = isForEdge ? '\n    http: "GET /hello/:name",' : "";
   const constructorSource = isForEdge ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
   const greetingSource = isForEdge ? "${this.greeting}" : "Hello";
@@ -79,7 +81,13 @@ const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
 
 // The edition turns on safe defaults. Give it to each service that you add.
-${withBraces(`@Service("${name}", `, ["edition: 2027", 'version: "0.1.0"', ...handlerOptions], ")")}
+${
+      withBraces(`@Service("${serviceName}", `, [
+        "edition: 2027",
+        'version: "0.1.0"',
+        ...handlerOptionSources,
+      ], ")")
+    }
 export class ${className} {
 ${constructorSource}  @Method({
     input: HelloRequest,
@@ -108,22 +116,22 @@ test("hello greets by name", async () => {
   await using service = createService(memory);
   await service.handle(${className}).start();
   await using mesh = await connect(memory);
-${withParentheses(`  const client = mesh.client<${className}>`, `"${name}"`)}
+${withParentheses(`  const client = mesh.client<${className}>`, `"${serviceName}"`)}
   const reply = await client.hello({ name: "John" });
   assert.deepEqual(reply, { greeting: "Hello John" });
 });
 `,
-    "web.ts": siteSourceOf(name, { isForEdge, method: "hello" }),
-    [PROJECT_FILE]: jsonFileText({ namespace: namespaceOf(name), dev: { api_web: "web.ts" } }),
+    "web.ts": siteSourceOf(serviceName, { isForEdge, method: "hello" }),
+    [PROJECT_FILE]: jsonFileText({ namespace: namespaceOf(serviceName), dev: { api_web: "web.ts" } }),
   };
 }
 
 /** Returns the text of `web.ts`, which makes one method of the service public. */
 export function siteSourceOf(
-  name: string,
-  { isForEdge, method }: { readonly isForEdge: boolean; readonly method: string },
+  serviceName: string,
+  { isForEdge, method: methodName }: { readonly isForEdge: boolean; readonly method: string },
 ): string {
-  const lines = [
+  const sourceLines = [
     withBraces(
       "import ",
       ["defineWeb", ...isForEdge ? [] : ["docsPage"], "openApiDocument", "typedCalls"],
@@ -132,7 +140,7 @@ export function siteSourceOf(
     "",
     "// What browsers and other clients from outside can reach. For middleware, add a Hono application as `app`.",
     "// A page calls a method with createClient of @muon/muon/browser. Give that client a contract, which tells it the routes:",
-    `// createClient(contract("${name}", { ${method}: {${
+    `// createClient(contract("${serviceName}", { ${methodName}: {${
       isForEdge ? ' http: "GET /hello/:name" ' : ""
     }} }), { url: "/" })`,
     "export default defineWeb({",
@@ -144,10 +152,10 @@ export function siteSourceOf(
       '  // Your domains, such as "shop.example". localhost needs no entry.',
       "  hosts: [],",
       "  // Methods with an `http` route are public. Name further methods here.",
-      `  expose: "${name}.${method}",`,
+      `  expose: "${serviceName}.${methodName}",`,
     ],
     `  handlers: [typedCalls, openApiDocument${isForEdge ? "" : ", docsPage"}],`,
     "});",
   ];
-  return `${lines.join("\n")}\n`;
+  return `${sourceLines.join("\n")}\n`;
 }

@@ -18,11 +18,11 @@ export interface ProjectTemplate {
   readonly muon: string;
   readonly test: string;
   /** Returns the files that list the project's dependencies and scripts. */
-  manifests(name: string, muon: OwnPackage): ProjectFiles;
+  manifests(serviceName: string, muonPackage: OwnPackage): ProjectFiles;
 }
 
 const ZOD_VERSION = "^4.0.0";
-const NODE_TYPES = { "@types/node": "^24.0.0" };
+const NODE_TYPES_DEPENDENCY = { "@types/node": "^24.0.0" };
 
 const NODE_TEST_COMMAND = 'tsx --test "*[._]test.ts" "src/**/*[._]test.ts"';
 const GITIGNORE = "node_modules\n.env\n.env.*\n!.env.example\n";
@@ -48,11 +48,11 @@ export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
     install: "npm install",
     muon: "npx muon",
     test: "npm test",
-    manifests: (name, muon) => ({
+    manifests: (serviceName, muonPackage) => ({
       "package.json": jsonFileText({
         // Add tsx, because Node runs TypeScript, but not decorators.
-        ...packageJsonOf(name, muon, { tsx: "^4.23.0" }),
-        devDependencies: NODE_TYPES,
+        ...packageJsonOf(serviceName, muonPackage, { tsx: "^4.23.0" }),
+        devDependencies: NODE_TYPES_DEPENDENCY,
         scripts: { start: "tsx main.ts", test: NODE_TEST_COMMAND },
       }),
       ".npmrc":
@@ -65,20 +65,20 @@ export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
     install: "bun install",
     muon: "bunx --bun muon",
     test: "bun run test",
-    manifests: (name, muon) => ({
+    manifests: (serviceName, muonPackage) => ({
       "package.json": jsonFileText({
-        ...packageJsonOf(name, muon),
-        devDependencies: NODE_TYPES,
+        ...packageJsonOf(serviceName, muonPackage),
+        devDependencies: NODE_TYPES_DEPENDENCY,
         scripts: {
           start: "bun main.ts",
           test: "bun test '--path-ignore-patterns=vendor/**'",
           // `--bytecode` removes most of the binary's startup time. `--format=esm` is needed for top-level await. The
           // `.map` files that Bun writes are deleted, because the binary contains the source maps.
           build:
-            `bun build --compile --bytecode --splitting --format=esm --sourcemap main.ts --outfile dist/${name} && rm dist/*.map`,
+            `bun build --compile --bytecode --splitting --format=esm --sourcemap main.ts --outfile dist/${serviceName} && rm dist/*.map`,
           // Build a clone of muon after the installation, because Bun does not build a dependency that it installs from
           // a folder.
-          ...(muon.isClone ? { postinstall: "bun run --cwd node_modules/@muon/muon prepare" } : {}),
+          ...(muonPackage.isClone ? { postinstall: "bun run --cwd node_modules/@muon/muon prepare" } : {}),
         },
       }),
       "tsconfig.json": TSCONFIG,
@@ -89,8 +89,8 @@ export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
     install: "deno install",
     muon: "deno task muon",
     test: "deno task test",
-    manifests: (_, muon) => ({
-      "deno.json": jsonFileText(denoConfigOf(muon)),
+    manifests: (_, muonPackage) => ({
+      "deno.json": jsonFileText(denoConfigOf(muonPackage)),
       ".gitignore": GITIGNORE,
     }),
   },
@@ -99,13 +99,13 @@ export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
 /** The parts of a `deno.json` that a template extends. */
 type DenoConfig = Readonly<Record<string, unknown> & Record<"imports" | "tasks", object>>;
 
-function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {
+function denoConfigOf({ path: muonPackagePath, isClone }: OwnPackage): DenoConfig {
   return {
-    links: [path],
+    links: [muonPackagePath],
     imports: {
       ...(isClone ? {} : {
         "@muon/muon": `npm:@muon/muon@${VERSION}`,
-        "@types/node": `npm:@types/node@${NODE_TYPES["@types/node"]}`,
+        "@types/node": `npm:@types/node@${NODE_TYPES_DEPENDENCY["@types/node"]}`,
       }),
       zod: `npm:zod@${ZOD_VERSION}`,
     },
@@ -119,7 +119,9 @@ function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {
     tasks: {
       start: "deno run -A main.ts",
       test: "deno test -A",
-      muon: `deno run -A ${isClone ? `--config deno.json "${path}/toolkit/cli/muon.ts"` : "@muon/muon"}`,
+      muon: `deno run -A ${
+        isClone ? `--config deno.json "${muonPackagePath}/toolkit/cli/muon.ts"` : "@muon/muon"
+      }`,
     },
   };
 }
@@ -132,50 +134,51 @@ export interface EdgeTemplate extends ProjectTemplate {
   readonly port: number;
 }
 
-const DENO_DEPLOY: EdgeTemplate = {
+const DENO_DEPLOY_TEMPLATE: EdgeTemplate = {
   ...TEMPLATES.deno!,
   dev: "deno task start",
   port: 8000,
-  manifests(name, muon) {
-    const config = denoConfigOf(muon);
+  manifests(serviceName, muonPackage) {
+    const denoConfig = denoConfigOf(muonPackage);
     return {
       "deploy.ts": `import { denoDeploy } from "@muon/muon/deno";
-import { ${classNamesOf(name).type} } from "./main.ts";
+import { ${classNamesOf(serviceName).type} } from "./main.ts";
 import project from "./${PROJECT_FILE}" with { type: "json" };
 import web from "./web.ts";
 
 // Strangers reach only what \`web\` serves. On Deno Deploy, assign a PostgreSQL database to the app.
 ${
         withBraces(
-          `await denoDeploy([${classNamesOf(name).type}], `,
+          `await denoDeploy([${classNamesOf(serviceName).type}], `,
           ["namespace: project.namespace", "web"],
           ");",
         )
       }
 `,
-      ...TEMPLATES.deno!.manifests(name, muon),
+      ...TEMPLATES.deno!.manifests(serviceName, muonPackage),
       "deno.json": jsonFileText({
-        ...config,
+        ...denoConfig,
         // Use a workspace instead of `links`, because Deno Deploy runs Deno 2.5, which links only packages that are
         // also on npm.
-        ...!muon.isClone && { links: undefined, workspace: [muon.path], nodeModulesDir: "auto" },
+        ...!muonPackage.isClone &&
+          { links: undefined, workspace: [muonPackage.path], nodeModulesDir: "auto" },
         // List Hono here, because Deno cannot read its version range in the manifest of a workspace member.
         imports: {
-          ...config.imports,
-          ...!muon.isClone && { hono: "npm:hono@^5.0.0" },
+          ...denoConfig.imports,
+          ...!muonPackage.isClone && { hono: "npm:hono@^5.0.0" },
           postgres: "npm:postgres@^4.0.0",
         },
         // Exclude the project's copy of muon only for `fmt`, `lint` and `test`, because Deno Deploy needs that copy.
         exclude: undefined,
-        fmt: { exclude: config.exclude },
-        lint: { exclude: config.exclude },
-        test: { exclude: config.exclude },
+        fmt: { exclude: denoConfig.exclude },
+        lint: { exclude: denoConfig.exclude },
+        test: { exclude: denoConfig.exclude },
         unstable: ["kv", "no-legacy-abort", "cron"],
         tasks: {
-          ...config.tasks,
+          ...denoConfig.tasks,
           start: "deno run -A deploy.ts",
           check: 'deno check *.ts "src/**/*.ts"',
-          ...!muon.isClone && { muon: `deno run -A ${muon.path}/dist/bin/muon.mjs` },
+          ...!muonPackage.isClone && { muon: `deno run -A ${muonPackage.path}/dist/bin/muon.mjs` },
         },
         deploy: { install: "deno install", runtime: { type: "dynamic", entrypoint: "./deploy.ts" } },
       }),
@@ -187,15 +190,15 @@ const CLOUDFLARE_TEMPLATE: EdgeTemplate = {
   ...TEMPLATES.node!,
   dev: "npm run dev",
   port: 8787,
-  manifests: (name, muon) => ({
+  manifests: (serviceName, muonPackage) => ({
     "worker.ts": `import { cloudflare } from "@muon/muon/cloudflare";
 import { fromEnv } from "@muon/muon/edge";
-import { ${classNamesOf(name).type} } from "./main.ts";
+import { ${classNamesOf(serviceName).type} } from "./main.ts";
 import web from "./web.ts";
 
 // Env has the variables and bindings of wrangler.jsonc. \`npm run check\` generates this type.
-const service = fromEnv(${classNamesOf(name).type}, (env: Cloudflare.Env) => new ${
-      classNamesOf(name).type
+const service = fromEnv(${classNamesOf(serviceName).type}, (env: Cloudflare.Env) => new ${
+      classNamesOf(serviceName).type
     }(env.GREETING));
 
 // Strangers reach only what \`web\` serves. Other Workers reach all methods, through \`internal\`.
@@ -204,12 +207,12 @@ const app = cloudflare(service, { web });
 export default app;
 export const { internal, MuonObject } = app;
 `,
-    "wrangler.jsonc": wranglerConfigOf(name),
-    ...TEMPLATES.node!.manifests(name, muon),
+    "wrangler.jsonc": wranglerConfigOf(serviceName),
+    ...TEMPLATES.node!.manifests(serviceName, muonPackage),
     "package.json": jsonFileText({
-      ...packageJsonOf(name, muon),
+      ...packageJsonOf(serviceName, muonPackage),
       devDependencies: {
-        ...NODE_TYPES,
+        ...NODE_TYPES_DEPENDENCY,
         tsx: "^4.23.0",
         typescript: "^7.0.0",
         wrangler: "^4.170.0",
@@ -228,13 +231,13 @@ export const { internal, MuonObject } = app;
 /** The templates for `--edge`, by runtime. Cloudflare is listed under `node`, because wrangler needs Node. */
 export const EDGE_TEMPLATES: Readonly<Record<string, EdgeTemplate>> = {
   node: CLOUDFLARE_TEMPLATE,
-  deno: DENO_DEPLOY,
+  deno: DENO_DEPLOY_TEMPLATE,
 };
 
-function wranglerConfigOf(name: string): string {
+function wranglerConfigOf(serviceName: string): string {
   // Shorten and clean the name, because the names of a Worker and its queues may have only up to 63 letters, digits and
   // dashes.
-  const workerName = name.toLowerCase().replaceAll(/[._]/g, "-").slice(0, 56).replace(/-+$/, "");
+  const workerName = serviceName.toLowerCase().replaceAll(/[._]/g, "-").slice(0, 56).replace(/-+$/, "");
   return `{
   "name": "${workerName}",
   "main": "worker.ts",
@@ -266,10 +269,10 @@ function wranglerConfigOf(name: string): string {
 }
 
 function packageJsonOf(
-  name: string,
-  { path }: OwnPackage,
+  serviceName: string,
+  { path: muonPackagePath }: OwnPackage,
   extraDependencies: Readonly<Record<string, string>> = {},
 ): object {
-  const dependencies = { "@muon/muon": `file:${path}`, ...extraDependencies, zod: ZOD_VERSION };
-  return { name: name.toLowerCase(), version: "0.1.0", private: true, type: "module", dependencies };
+  const dependencies = { "@muon/muon": `file:${muonPackagePath}`, ...extraDependencies, zod: ZOD_VERSION };
+  return { name: serviceName.toLowerCase(), version: "0.1.0", private: true, type: "module", dependencies };
 }

@@ -38,7 +38,7 @@ type ProxyCommandLine = CommandLine<typeof PROXY_FLAGS>;
  * Matches the variables of muon's general flags that still apply with a proxy. The others do not, because the sidecar
  * has its own registry, broker and so on.
  */
-const APPLICABLE_VARIABLE = /^MUON_(?:TLS_|CONFIG_FILE|REGISTER_TTL|LOG_)/;
+const LOCALLY_APPLIED_VARIABLE_PATTERN = /^MUON_(?:TLS_|CONFIG_FILE|REGISTER_TTL|LOG_)/;
 const PROXY_ADVICE = "check --proxy_address, and that muon sidecar runs there";
 
 /**
@@ -50,48 +50,63 @@ const PROXY_ADVICE = "check --proxy_address, and that muon sidecar runs there";
  */
 export async function runAtProxy(
   io: Io,
-  line: ProxyCommandLine,
+  commandLine: ProxyCommandLine,
   command: { readonly name: string; readonly flags: OwnFlags },
 ): Promise<number> {
-  const url = urlOf(line);
-  for (const variable of Object.keys(line.variables).filter((name) => !APPLICABLE_VARIABLE.test(name))) {
+  const url = commandUrlOf(commandLine);
+  for (
+    const variableName of Object.keys(commandLine.variables).filter((name) =>
+      !LOCALLY_APPLIED_VARIABLE_PATTERN.test(name)
+    )
+  ) {
     writeNote(
       io,
-      `--${variable.slice(5).toLowerCase()} has no effect with --proxy_address: the sidecar uses its own`,
+      `--${variableName.slice(5).toLowerCase()} has no effect with --proxy_address: the sidecar uses its own`,
     );
   }
-  const { out: outputFile, ...flagValues }: CommandLine["flags"] = line.flags;
-  const { registerTtl } = line.options;
+  const { out: outputFile, ...flagValues }: CommandLine["flags"] = commandLine.flags;
+  const { registerTtl } = commandLine.options;
   const args = [
     command.name,
     ...argumentsOf(command.flags, flagValues),
     ...(registerTtl === undefined ? [] : [`--register_ttl=${registerTtl}ms`]),
     "--",
     ...await Promise.all(
-      line.words.map((word) => word.startsWith("@") ? readInputFile(word.slice(1)) : word),
+      commandLine.words.map((argument) =>
+        argument.startsWith("@") ? readInputFile(argument.slice(1)) : argument
+      ),
     ),
   ];
-  const stdinText = line.words.includes("-") ? await readAllText(io.input()) : undefined;
-  const { terminal, width, colour, signal } = io;
+  const stdinText = commandLine.words.includes("-") ? await readAllText(io.input()) : undefined;
+  const { terminal: isTerminal, width, colour: usesColour, signal } = io;
   let bufferedOutput = "";
   try {
-    const body = JSON.stringify({ args, stdin: stdinText, terminal, width, colour });
-    for await (const { out = "", err = "", code: exitCode } of requestOutput(line, { url, body, signal })) {
-      if (outputFile === undefined) io.out(out);
-      else bufferedOutput += out;
-      io.err(err);
+    const body = JSON.stringify({ args, stdin: stdinText, terminal: isTerminal, width, colour: usesColour });
+    for await (
+      const { out: stdoutText = "", err: stderrText = "", code: exitCode } of fetchCommandOutput(
+        commandLine,
+        {
+          url,
+          body,
+          signal,
+        },
+      )
+    ) {
+      if (outputFile === undefined) io.out(stdoutText);
+      else bufferedOutput += stdoutText;
+      io.err(stderrText);
       if (exitCode === 0 && typeof outputFile === "string") await writeOutput(io, bufferedOutput, outputFile);
       if (exitCode !== undefined) return exitCode;
     }
     throw new Error("it closed the connection");
   } catch (cause) {
     if (cause instanceof CommandError) throw cause;
-    const message = `Cannot run ${command.name} at ${url.origin}: ${networkReason(cause)}`;
-    throw new CommandError(message, { next: PROXY_ADVICE, status: "unavailable", cause });
+    const errorMessage = `Cannot run ${command.name} at ${url.origin}: ${networkReason(cause)}`;
+    throw new CommandError(errorMessage, { next: PROXY_ADVICE, status: "unavailable", cause });
   }
 }
 
-async function* requestOutput(
+async function* fetchCommandOutput(
   { flags: { proxy_token: token }, options: { tls }, system: { clock, platform } }: ProxyCommandLine,
   { url, body, signal }: { readonly url: URL; readonly body: string; readonly signal: AbortSignal },
 ): AsyncGenerator<CommandOutput> {
@@ -110,10 +125,12 @@ async function* requestOutput(
       redirect: "manual",
       signal: AbortSignal.any([signal, idleController.signal]),
     });
-    if (response.headers.get("content-type") !== OUTPUT_CONTENT_TYPE) throw await refusalOf(response, url);
-    for await (const text of linesOf(response.body!)) {
+    if (response.headers.get("content-type") !== OUTPUT_CONTENT_TYPE) {
+      throw await refusalErrorOf(response, url);
+    }
+    for await (const jsonLineText of linesOf(response.body!)) {
       idleTimer.cancel();
-      yield JSON.parse(text);
+      yield JSON.parse(jsonLineText);
       idleTimer = startIdleTimer();
     }
   } finally {
@@ -121,7 +138,7 @@ async function* requestOutput(
   }
 }
 
-async function refusalOf(response: Response, { origin }: URL): Promise<Error> {
+async function refusalErrorOf(response: Response, { origin }: URL): Promise<Error> {
   const body = await response.json().catch(() => undefined) as { readonly detail?: unknown } | undefined;
   if (response.status !== 401) {
     return new Error(String(body?.detail ?? `it returned HTTP ${response.status}`));
@@ -132,7 +149,7 @@ async function refusalOf(response: Response, { origin }: URL): Promise<Error> {
   });
 }
 
-function urlOf({ flags: { proxy_address: address = "", proxy_token: token } }: ProxyCommandLine): URL {
+function commandUrlOf({ flags: { proxy_address: address = "", proxy_token: token } }: ProxyCommandLine): URL {
   const hasScheme = address.includes("://");
   const baseUrl = hasScheme ? address : `http://${address.replace(/^:/, "127.0.0.1:")}`;
   const url = URL.parse(baseUrl.replace(/\/$/, "") + COMMAND_PATH);
@@ -152,9 +169,9 @@ function urlOf({ flags: { proxy_address: address = "", proxy_token: token } }: P
 }
 
 /** Converts the values of flags back into command-line arguments. */
-function argumentsOf(flags: OwnFlags, values: CommandLine["flags"]): readonly string[] {
-  return Object.entries(flags).flatMap(([name, { type }]) => {
-    const value = values[name];
+function argumentsOf(flagDefinitions: OwnFlags, flagValues: CommandLine["flags"]): readonly string[] {
+  return Object.entries(flagDefinitions).flatMap(([name, { type }]) => {
+    const value = flagValues[name];
     if (value === undefined || value === false) return [];
     if (value === true) return [`--${name}`];
     if (typeof value === "object") return Object.entries(value).map((pair) => `--${name}=${pair.join("=")}`);

@@ -20,15 +20,21 @@ export const EXAMPLE_RECORD = `'{"name":"foo","nodes":[{"id":"foo-1","address":"
  */
 export async function readRecord(
   io: Io,
-  { words, command }: { readonly words: readonly string[]; readonly command: string },
+  { words: positionalArgs, command: commandName }: {
+    readonly words: readonly string[];
+    readonly command: string;
+  },
 ): Promise<ServiceRecord> {
-  const advice = `muon ${command} service ${EXAMPLE_RECORD}`;
-  const value = await readInput(words[0] === "service" ? words.slice(1) : words, { io });
-  if (value === undefined) {
-    throw wrongUse(`Which service? Write its record after ${command}`, advice);
+  const advice = `muon ${commandName} service ${EXAMPLE_RECORD}`;
+  const rawRecord = await readInput(
+    positionalArgs[0] === "service" ? positionalArgs.slice(1) : positionalArgs,
+    { io },
+  );
+  if (rawRecord === undefined) {
+    throw wrongUse(`Which service? Write its record after ${commandName}`, advice);
   }
   try {
-    return checkedRecord(value);
+    return checkedRecord(rawRecord);
   } catch (cause) {
     throw wrongUse((cause as Error).message, advice);
   }
@@ -39,8 +45,8 @@ export async function readRecord(
  *
  * @throws {TypeError} If the record is invalid. The error names the wrong field.
  */
-export function checkedRecord(value: unknown): ServiceRecord {
-  const record = parseRecord(withLowerCaseFields(value));
+export function checkedRecord(rawRecord: unknown): ServiceRecord {
+  const record = parseRecord(withLowerCaseFields(rawRecord));
   checkServiceName(record.name);
   if (record.nodes.length === 0) throw new TypeError("Registry record's nodes must not be empty");
   return { ...record, version: record.version === "" ? "latest" : record.version };

@@ -19,8 +19,8 @@ import { CommandError, type COMMON_FLAGS, type Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
 
 /** Returns the client, system and timeout that a command needs in order to query nodes. */
-export async function nodeAccessOf(line: CommandLine<typeof COMMON_FLAGS>): Promise<NodeAccess> {
-  return { caller: await line.mesh(), system: line.system, timeout: line.flags.timeout };
+export async function nodeAccessOf(commandLine: CommandLine<typeof COMMON_FLAGS>): Promise<NodeAccess> {
+  return { caller: await commandLine.mesh(), system: commandLine.system, timeout: commandLine.flags.timeout };
 }
 
 /**
@@ -29,17 +29,17 @@ export async function nodeAccessOf(line: CommandLine<typeof COMMON_FLAGS>): Prom
  * @throws {CommandError} If no process can be read.
  */
 export async function readRecordings(
-  line: CommandLine<typeof COMMON_FLAGS>,
+  commandLine: CommandLine<typeof COMMON_FLAGS>,
   records: readonly ServiceRecord[],
   { request, io }: { readonly request: RecentRequest; readonly io: Io },
 ): Promise<readonly Recording[]> {
   const recordings: Recording[] = [];
-  const failures = await read(await nodeAccessOf(line), records, {
+  const readFailures = await read(await nodeAccessOf(commandLine), records, {
     request,
     signal: io.signal,
     take: (recording) => recordings.push(recording),
   });
-  reportUnreadNodes(io, failures, { all: failures.length === processesOf(records).length });
+  reportUnreadNodes(io, readFailures, { all: readFailures.length === processesOf(records).length });
   // Sort by node id, because nodes respond in any order. Entries with the same time must appear in the same order in
   // every run.
   return recordings.sort((a, b) => a.node.id.localeCompare(b.node.id, "en"));
@@ -52,20 +52,21 @@ export async function readRecordings(
  */
 export function reportUnreadNodes(
   io: Io,
-  failures: readonly NodeReadFailure[],
+  readFailures: readonly NodeReadFailure[],
   { all: haveAllFailed }: { readonly all: boolean },
 ): void {
-  const [firstFailure] = failures;
+  const [firstFailure] = readFailures;
   if (haveAllFailed && firstFailure !== undefined) {
-    const { record: { name }, node: { id }, error: { status, detail } } = firstFailure;
-    throw new CommandError(`Cannot read from ${id}: ${detail}`, {
+    const { record: { name: serviceName }, node: { id: nodeId }, error: { status, detail: errorMessage } } =
+      firstFailure;
+    throw new CommandError(`Cannot read from ${nodeId}: ${errorMessage}`, {
       status,
       next: status === "permission_denied"
         ? "run muon as the user who runs the service"
-        : `muon health ${name}`,
+        : `muon health ${serviceName}`,
     });
   }
-  for (const { node, error } of unreadNodes(failures)) {
+  for (const { node, error } of unreadNodes(readFailures)) {
     writeNote(io, `Cannot read from ${node}: ${error}`, "muon health");
   }
 }

@@ -38,9 +38,9 @@ export interface RemoteUser {
    * Called for a change if `changes` is false. Asks the remote user to confirm the change, and to send the command
    * again.
    */
-  confirm?(what: string): void;
+  confirm?(changeDescription: string): void;
   /** Called with each method that the remote user calls. @default {nothing} */
-  calls?(called: { readonly record: ServiceRecord; readonly method: EndpointRecord }): void;
+  calls?(calledMethod: { readonly record: ServiceRecord; readonly method: EndpointRecord }): void;
   /**
    * Whether calling a method counts as a change, and so needs `changes`, unless the method declares `readOnly`.
    * @default {false}
@@ -62,7 +62,7 @@ export interface RemoteUser {
 }
 
 /** Matches the metadata keys that only muon and Go Micro may set, such as `muon-account`. */
-const INTERNAL_METADATA_KEY = /^(?:x-)?(?:micro|muon)-/i;
+const INTERNAL_METADATA_KEY_PATTERN = /^(?:x-)?(?:micro|muon)-/i;
 
 /**
  * Runs a command for a remote user. It never throws: errors go to `io.err`.
@@ -75,7 +75,7 @@ export async function runAsRemoteUser(
   baseIo: Io,
   remoteUser: RemoteUser,
 ): Promise<number> {
-  const [name = "", ...commandArgs] = args;
+  const [commandName = "", ...commandArgs] = args;
   // Create a trace id for an outside user. The user does not see the text of internal errors, but can give this id to
   // an operator.
   const traceId = remoteUser.outside ? toHex(randomBytes(16)) : undefined;
@@ -87,38 +87,42 @@ export async function runAsRemoteUser(
     ...baseIo,
     json: baseIo.json || commandArgs.includes("--json"),
     guest: {
-      method: (records, method) => exposedMethod(remoteUser, { records, method }),
+      method: (records, methodName) => exposedMethod(remoteUser, { records, method: methodName }),
       metadata,
       publisher: remoteUser.publisher,
     },
   };
   try {
-    const commandEntry = findCommand(name);
+    const commandEntry = findCommand(commandName);
     if (commandEntry?.remote !== true) {
-      throw wrongUse(`The command ${name} cannot run here`, "run it without --proxy_address");
+      throw wrongUse(`The command ${commandName} cannot run here`, "run it without --proxy_address");
     }
     const { default: command } = await commandEntry.load();
-    await using line = remoteUser.line.nested(commandArgs, {
+    await using commandLine = remoteUser.line.nested(commandArgs, {
       flags: { ...COMMON_FLAGS, ...command.flags },
       service: remoteUser.service ?? {},
     });
-    const flags: CommandLine["flags"] = line.flags;
+    const flags: CommandLine["flags"] = commandLine.flags;
     checkCommonFlags(flags);
     const { changes: commandMakesChanges = false } = command;
     if (
-      typeof commandMakesChanges === "function" ? commandMakesChanges(flags, line.words) : commandMakesChanges
+      typeof commandMakesChanges === "function"
+        ? commandMakesChanges(flags, commandLine.words)
+        : commandMakesChanges
     ) {
       checkChangeAllowed(remoteUser, `muon ${commandEntry.name}`);
     }
-    const reservedKey = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL_METADATA_KEY.test(key));
-    if (reservedKey !== undefined) {
-      throw wrongUse(`Only muon sets the metadata ${reservedKey}`, "leave it out");
+    const reservedMetadataKey = Object.keys(flags.metadata ?? {}).find((key) =>
+      INTERNAL_METADATA_KEY_PATTERN.test(key)
+    );
+    if (reservedMetadataKey !== undefined) {
+      throw wrongUse(`Only muon sets the metadata ${reservedMetadataKey}`, "leave it out");
     }
-    return await command.run(io, line);
+    return await command.run(io, commandLine);
   } catch (error) {
     return writeRemoteUserFailure(error, io, {
       ...remoteUser,
-      trace: findCommand(name)?.name === "call" ? traceId : undefined,
+      trace: findCommand(commandName)?.name === "call" ? traceId : undefined,
     });
   }
 }
@@ -152,12 +156,12 @@ function redactFailure(
   },
 ): Failure {
   if (failure.error === undefined) return { ...failure, detail: redactForCaller(failure.detail) };
-  const { service } = failure.error.where;
-  const error = isOutsideCaller && service !== undefined
-    ? errorForOutside(failure.error, service)
+  const { service: serviceName } = failure.error.where;
+  const error = isOutsideCaller && serviceName !== undefined
+    ? errorForOutside(failure.error, serviceName)
     : redactedError(failure.error);
-  const isHidden = traceId !== undefined && errorReason(error) === "hidden";
-  return { ...failure, error, detail: isHidden ? `internal error, trace ${traceId}` : error.detail };
+  const isErrorTextHidden = traceId !== undefined && errorReason(error) === "hidden";
+  return { ...failure, error, detail: isErrorTextHidden ? `internal error, trace ${traceId}` : error.detail };
 }
 
 /**
@@ -167,12 +171,12 @@ function redactFailure(
  */
 export function exposedMethod(
   remoteUser: RemoteUser,
-  { records, method }: { readonly records: readonly ServiceRecord[]; readonly method: string },
+  { records, method: methodName }: { readonly records: readonly ServiceRecord[]; readonly method: string },
 ): EndpointRecord {
   const serviceRecord = records[0]!;
-  const endpoint = findMethod(records, method);
+  const endpoint = findMethod(records, methodName);
   if (endpoint === undefined || !remoteUser.exposure.allows(serviceRecord, endpoint)) {
-    throw new CommandError(`${serviceRecord.name} ${method} is not exposed here`, {
+    throw new CommandError(`${serviceRecord.name} ${methodName} is not exposed here`, {
       next: "--expose of the sidecar or bot names the methods that may be called",
       status: "permission_denied",
     });
@@ -187,13 +191,16 @@ export function exposedMethod(
 /**
  * Checks that a remote user may make a change.
  *
- * @param action A description of the change, for the error message.
+ * @param changeDescription A description of the change, for the error message.
  * @throws {CommandError} If the user may not make changes.
  */
-export function checkChangeAllowed({ changes: mayMakeChanges, confirm }: RemoteUser, action: string): void {
+export function checkChangeAllowed(
+  { changes: mayMakeChanges, confirm: askForConfirmation }: RemoteUser,
+  changeDescription: string,
+): void {
   if (mayMakeChanges) return;
-  confirm?.(action);
-  throw new CommandError(`${action} is not allowed here, because it may change something`, {
+  askForConfirmation?.(changeDescription);
+  throw new CommandError(`${changeDescription} is not allowed here, because it may change something`, {
     next: "start the sidecar or bot with --allow_changes",
     status: "permission_denied",
   });

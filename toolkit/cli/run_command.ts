@@ -50,28 +50,28 @@ export function reportFailure(io: Io, error: unknown, command?: CommandFlags): n
 
 /** Runs a command with the arguments that follow its name, and returns the exit code. */
 export async function run(
-  entry: CommandEntry,
+  commandEntry: CommandEntry,
   args: readonly string[],
   io: Io,
   options: MainOptions,
 ): Promise<number> {
-  const { default: command } = await entry.load();
-  const { name, remote: canRunRemotely = false } = entry;
+  const { default: command } = await commandEntry.load();
+  const { name: commandName, remote: canRunRemotely = false } = commandEntry;
   const { serviceFlags = [], logLevel = "error", withoutVariables: flagsWithoutVariables = [] } = command;
-  const ownVariableMatcher = {
+  const flagsWithVariableMatcher = {
     test: (flag: string): boolean => COMMAND_VARIABLES.test(flag) && !flagsWithoutVariables.includes(flag),
   };
   const commandFlags = { ...COMMON_FLAGS, ...command.flags };
-  const acceptsWorkerFlag = WORKER_COMMANDS.includes(name);
+  const acceptsWorkerFlag = WORKER_COMMANDS.includes(commandName);
   const flags = {
     ...commandFlags,
     ...canRunRemotely && PROXY_FLAGS,
     ...acceptsWorkerFlag && WORKER_FLAGS,
   } as typeof commandFlags;
-  const acceptedFlags = { name, flags: [...Object.keys(flags), ...serviceFlags] };
+  const acceptedFlags = { name: commandName, flags: [...Object.keys(flags), ...serviceFlags] };
   const projectDefaults = command.hasProjectSection
     ? await (await import("./project_defaults.ts")).withProjectFlags(args, {
-      name,
+      name: commandName,
       flags,
       serviceFlags,
       withoutVariables: flagsWithoutVariables,
@@ -83,41 +83,46 @@ export async function run(
   );
   // Only a server applies `--timeout` to its whole mesh. The other commands pass the flag to each call, because some of
   // their calls have their own default.
-  const timeoutFlag = command.serves ? "timeout" : undefined;
+  const meshTimeoutFlagName = command.serves ? "timeout" : undefined;
   return await withCommandLine(
     remainingArgs,
     {
       flags,
       serviceFlags,
-      ownVariables: ownVariableMatcher,
-      timeoutFlag,
+      ownVariables: flagsWithVariableMatcher,
+      timeoutFlag: meshTimeoutFlagName,
       // Retry a failed first request to a Worker only for `muon store`. The other commands report at once that the
       // Worker is down.
-      repeats: name === "store",
+      repeats: commandName === "store",
       signal: io.signal,
       ...options,
       code: { logLevel, ...options.code },
     },
-    async (line) => {
-      checkCommonFlags(line.flags);
+    async (commandLine) => {
+      checkCommonFlags(commandLine.flags);
       const variableNotices = command.needs === "nothing"
         ? []
-        : [...unusedVariables(line.system.platform, acceptedFlags), ...line.misspelt];
-      for (const note of [...projectDefaults?.notes ?? [], ...unusedFlagNotices, ...variableNotices]) {
-        writeNote(io, note);
+        : [...unusedVariables(commandLine.system.platform, acceptedFlags), ...commandLine.misspelt];
+      for (const noticeText of [...projectDefaults?.notes ?? [], ...unusedFlagNotices, ...variableNotices]) {
+        writeNote(io, noticeText);
       }
-      if (!hasProxy(line)) return await command.run({ ...io, json: io.json || line.flags.json }, line);
+      if (!hasProxy(commandLine)) {
+        return await command.run({ ...io, json: io.json || commandLine.flags.json }, commandLine);
+      }
       const { runAtProxy } = await import("./proxy.ts");
-      return await runAtProxy(io, line, { name, flags: commandFlags });
+      return await runAtProxy(io, commandLine, { name: commandName, flags: commandFlags });
     },
   ).catch((error) => {
     if (command.serves && error instanceof Terminated) return 0;
-    return reportFailure(io, error, { name, flags: [...Object.keys(commandFlags), ...serviceFlags] });
+    return reportFailure(io, error, {
+      name: commandName,
+      flags: [...Object.keys(commandFlags), ...serviceFlags],
+    });
   });
 }
 
-function hasProxy(line: CommandLine): line is CommandLine<typeof PROXY_FLAGS> {
-  return line.flags.proxy_address !== undefined;
+function hasProxy(commandLine: CommandLine): commandLine is CommandLine<typeof PROXY_FLAGS> {
+  return commandLine.flags.proxy_address !== undefined;
 }
 
 /**
@@ -131,9 +136,9 @@ export async function withCommandLine<F extends OwnFlags>(
     & { readonly ownVariables?: Pick<RegExp, "test">; readonly timeoutFlag?: string | undefined }
     & { readonly repeats?: boolean }
     & MainOptions,
-  action: (line: CommandLine<F>) => Promise<number>,
+  action: (commandLine: CommandLine<F>) => Promise<number>,
 ): Promise<number> {
-  const line = await readCommandLine(args, {
+  const commandLine = await readCommandLine(args, {
     ownVariables: COMMAND_VARIABLES,
     ...options,
     code: { logLevel: "error", namespace: await currentProjectNamespace(), ...defaultMeshOptions },
@@ -142,18 +147,25 @@ export async function withCommandLine<F extends OwnFlags>(
     throw error instanceof StartError ? new UsageError(error.message) : error;
   });
   try {
-    return await action(line);
+    return await action(commandLine);
   } catch (error) {
     // Do not log an interruption as a failure, because Ctrl-C is the normal way to end a server.
     if (!signal.aborted) {
-      noteInLogFile(line.system, (failureOf(error) ?? bugFailureOf(error)).detail, line.options.logFile);
+      noteInLogFile(
+        commandLine.system,
+        (failureOf(error) ?? bugFailureOf(error)).detail,
+        commandLine.options.logFile,
+      );
     }
     throw error;
   } finally {
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const whenCloseTimesOut = new Promise<void>((resolve) => timer = setTimeout(resolve, CLOSE_TIMEOUT));
+    const closeTimeoutPromise = new Promise<void>((resolve) => timer = setTimeout(resolve, CLOSE_TIMEOUT));
     // Ignore errors while closing, because they do not affect the command's result.
-    await Promise.race([Promise.resolve(line[Symbol.asyncDispose]()).catch(() => {}), whenCloseTimesOut]);
+    await Promise.race([
+      Promise.resolve(commandLine[Symbol.asyncDispose]()).catch(() => {}),
+      closeTimeoutPromise,
+    ]);
     clearTimeout(timer);
   }
 }

@@ -17,7 +17,7 @@ import { pathExists } from "./local_file.ts";
 type SavedService = Omit<Description, "node">;
 
 /** The members whose keys are names that the program has chosen, and not JSON Schema keywords. */
-const USER_KEYED_MEMBERS: readonly string[] = ["properties", "$defs", "signals", "errors", "metadata"];
+const PROPERTIES_WITH_USER_KEYS: readonly string[] = ["properties", "$defs", "signals", "errors", "metadata"];
 
 /**
  * Returns descriptions in the format in which they are saved: sorted, and with placeholders for default values, which
@@ -28,7 +28,7 @@ export function toStableFormat(services: readonly SavedService[]): SavedService[
   return sortedByKey(services, ({ name, version }) => `${name} ${version}`).map((
     { editionRows: _, ...service },
   ) =>
-    withoutDefaults({
+    withDefaultPlaceholders({
       ...service,
       endpoints: sortedByKey(service.endpoints, nameOf),
       subscriptions: sortedByKey(service.subscriptions, ({ topic, queue }) => `${topic} ${queue}`),
@@ -43,17 +43,17 @@ function sortedByKey<T>(items: readonly T[], keyOf: (item: T) => string): T[] {
   return items.toSorted((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)));
 }
 
-function withoutDefaults(value: unknown, hasUserKeys = false): unknown {
-  if (Array.isArray(value)) return value.map((item) => withoutDefaults(item));
+function withDefaultPlaceholders(value: unknown, hasUserKeys = false): unknown {
+  if (Array.isArray(value)) return value.map((item) => withDefaultPlaceholders(item));
   if (!isObject(value)) return value;
   return Object.fromEntries(
     Object.entries(value).map(([key, memberValue]) => {
-      if (hasUserKeys) return [key, withoutDefaults(memberValue)];
+      if (hasUserKeys) return [key, withDefaultPlaceholders(memberValue)];
       return [
         key,
         key === "default"
           ? placeholderForDefault(memberValue)
-          : withoutDefaults(memberValue, USER_KEYED_MEMBERS.includes(key)),
+          : withDefaultPlaceholders(memberValue, PROPERTIES_WITH_USER_KEYS.includes(key)),
       ];
     }),
   );
@@ -72,8 +72,8 @@ function placeholderForDefault(value: unknown): unknown {
 export async function saveServices(file: string, services: readonly SavedService[]): Promise<void> {
   // Overwrite only a file of saved services, so that `muon check --save main.ts` does not destroy the source file.
   if (pathExists(file)) await readServices(file, "name another file after --save, or delete this file");
-  const text = `${JSON.stringify({ format: 1, services: toStableFormat(services) }, null, 2)}\n`;
-  await writeFile(file, text).catch((error) => {
+  const fileJsonText = `${JSON.stringify({ format: 1, services: toStableFormat(services) }, null, 2)}\n`;
+  await writeFile(file, fileJsonText).catch((error) => {
     throw wrongUse(
       `Cannot write ${file}: ${describeFileError(error)}`,
       "name a file in a folder that exists and is writable",
@@ -86,9 +86,11 @@ export async function readServices(file: string, advice: string): Promise<readon
   const bytes = await readFile(file).catch((error) => {
     throw wrongUse(`Cannot read ${file}: ${describeFileError(error)}`, advice);
   });
-  const { format, services } = Object(parseOrUndefined(bytes));
-  if (typeof format === "number") checkFormat(file, format);
-  if (format === 1 && Array.isArray(services) && services.length > 0 && services.every(isService)) {
+  const { format: formatVersion, services } = Object(parseOrUndefined(bytes));
+  if (typeof formatVersion === "number") checkFormat(file, formatVersion);
+  if (
+    formatVersion === 1 && Array.isArray(services) && services.length > 0 && services.every(isSavedService)
+  ) {
     return services;
   }
   throw wrongUse(`${file} is not a file of muon check --save`, advice);
@@ -102,7 +104,7 @@ function parseOrUndefined(bytes: Uint8Array): unknown {
   }
 }
 
-function isService(value: unknown): value is SavedService {
+function isSavedService(value: unknown): value is SavedService {
   const { name, version, endpoints, subscriptions, buckets = [], workflows = [] } = Object(value);
   const isListOfValidItems = (list: unknown, nameKey: string, schemaKeys: readonly string[]): boolean =>
     Array.isArray(list) &&

@@ -55,32 +55,34 @@ export async function allServices(registry: Registry, signal?: AbortSignal): Pro
  */
 export async function findService(
   registry: Registry,
-  name: string,
+  serviceName: string,
   signal?: AbortSignal,
 ): Promise<readonly ServiceRecord[]> {
-  const records = await registry.getService(name, { signal });
+  const records = await registry.getService(serviceName, { signal });
   if (records.length > 0) return records.toSorted((a, b) => compareNaturally(a.version, b.version));
-  const unreadableText = unreadableRecordText(registry, name);
-  if (unreadableText !== undefined) throw new CommandError(unreadableText, { next: "muon doctor" });
-  const missingReason = registry.whyMissing?.(name);
-  const detail = `No node of service "${name}" is known to the ${registryLabelOf(registry)}${
+  const unreadableRecordMessage = unreadableRecordText(registry, serviceName);
+  if (unreadableRecordMessage !== undefined) {
+    throw new CommandError(unreadableRecordMessage, { next: "muon doctor" });
+  }
+  const missingReason = registry.whyMissing?.(serviceName);
+  const errorMessage = `No node of service "${serviceName}" is known to the ${registryLabelOf(registry)}${
     missingReason ? `. ${missingReason}` : ""
   }`;
   // Suggest no similar name for a read-only registry, which may be unable to list its services.
   if (registry.readOnly) {
-    throw new CommandError(detail, { next: `check that it is listed in ${registry.address}` });
+    throw new CommandError(errorMessage, { next: `check that it is listed in ${registry.address}` });
   }
   const serviceNames = (await allServices(registry, signal)).map((service) => service.name);
-  const suggestion = serviceNames.find((candidate) => candidate.endsWith(`.${name}`)) ??
+  const suggestedName = serviceNames.find((candidate) => candidate.endsWith(`.${serviceName}`)) ??
     // gRPC names a service with its handler: acme.shop.v1.Shop.
     serviceNames.findLast((candidate) =>
-      name.startsWith(`${candidate}.`) && /^[A-Z]/.test(name.slice(candidate.length + 1))
+      serviceName.startsWith(`${candidate}.`) && /^[A-Z]/.test(serviceName.slice(candidate.length + 1))
     ) ??
-    nearest(name, serviceNames);
-  if (suggestion !== undefined) {
-    throw new CommandError(`${detail}. Did you mean ${suggestion}?`, { next: "muon list" });
+    nearest(serviceName, serviceNames);
+  if (suggestedName !== undefined) {
+    throw new CommandError(`${errorMessage}. Did you mean ${suggestedName}?`, { next: "muon list" });
   }
-  throw new CommandError(serviceNames.length === 0 ? `${detail}, which is empty` : detail, {
+  throw new CommandError(serviceNames.length === 0 ? `${errorMessage}, which is empty` : errorMessage, {
     next: serviceNames.length === 0
       ? `start the service, or name the registry that it uses: --registry, --registry_address${
         await mayRunElsewhere(registry) ? ", --namespace" : ""
@@ -95,9 +97,9 @@ export async function findService(
  */
 export function unreadableRecordText(
   registry: Pick<Registry, "unreadable">,
-  service?: string,
+  serviceName?: string,
 ): string | undefined {
-  const recordLabel = registry.unreadable?.(service);
+  const recordLabel = registry.unreadable?.(serviceName);
   return recordLabel && `Cannot read the registry record ${recordLabel}`;
 }
 
@@ -105,21 +107,24 @@ export function unreadableRecordText(
  * Returns the records that a command acts on: those of the service in its arguments, or else those of all services that
  * can be called.
  */
-export async function servicesOf(line: CommandLine, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-  const [name, unexpectedWord] = withoutLeadingWord(line.words, "service");
-  if (unexpectedWord !== undefined) {
+export async function servicesOf(
+  commandLine: CommandLine,
+  signal: AbortSignal,
+): Promise<readonly ServiceRecord[]> {
+  const [serviceName, unexpectedArgument] = withoutLeadingWord(commandLine.words, "service");
+  if (unexpectedArgument !== undefined) {
     throw wrongUse(
-      `Expected one service, but also got ${unexpectedWord}`,
+      `Expected one service, but also got ${unexpectedArgument}`,
       "name one service, or none for all",
     );
   }
-  const registry = await line.registry();
-  if (name === undefined) {
+  const registry = await commandLine.registry();
+  if (serviceName === undefined) {
     return (await allServices(registry, signal)).flatMap(({ records }) => records).filter(hasProtocol);
   }
-  const records = await findService(registry, name, signal);
+  const records = await findService(registry, serviceName, signal);
   if (!records.some(isDatabase)) return records;
-  throw new CommandError(`${name} is a database, not a service`, { next: `muon get ${name}` });
+  throw new CommandError(`${serviceName} is a database, not a service`, { next: `muon get ${serviceName}` });
 }
 
 /** Returns the message that a command prints instead of an empty table. */
@@ -136,8 +141,13 @@ export function registryLabelOf({ name, namespace }: Pick<Registry, "name" | "na
  * Removes an optional first word from the arguments. Go Micro writes `get service greeter` where muon writes `get
  * greeter`.
  */
-export function withoutLeadingWord(words: readonly string[], word: string): readonly string[] {
-  return words.length > 1 && words[0] === word ? words.slice(1) : words;
+export function withoutLeadingWord(
+  positionalArgs: readonly string[],
+  leadingWord: string,
+): readonly string[] {
+  return positionalArgs.length > 1 && positionalArgs[0] === leadingWord
+    ? positionalArgs.slice(1)
+    : positionalArgs;
 }
 
 /** Returns the endpoints that can be called. The subscriptions, which a record also lists as endpoints, are left out. */
@@ -163,45 +173,55 @@ export function memberOf({ name, metadata }: EndpointRecord): string {
  * @returns `undefined` for an endpoint that no record lists, but that may still exist, such as `Debug.Stats`.
  * @throws {CommandError} If there is no such method. The error lists the existing methods.
  */
-export function findMethod(records: readonly ServiceRecord[], word: string): EndpointRecord | undefined {
+export function findMethod(
+  records: readonly ServiceRecord[],
+  typedMethodName: string,
+): EndpointRecord | undefined {
   const methods = methodsOf(records);
-  const lowerCaseWord = word.toLowerCase();
+  const lowerCaseMethodName = typedMethodName.toLowerCase();
   const methodsMatchingLastPart = methods.filter(({ name }) =>
-    name.slice(name.indexOf(".") + 1).toLowerCase() === lowerCaseWord
+    name.slice(name.indexOf(".") + 1).toLowerCase() === lowerCaseMethodName
   );
   // Accept a match by the last part only if it is unique, because two handlers of a service may have methods of the
   // same name.
-  const match = methods.find((method) => memberOf(method) === word || method.name === word) ??
-    (methodsMatchingLastPart.length === 1 ? methodsMatchingLastPart[0] : undefined);
-  if (match !== undefined) return match;
-  const unlistedEndpoint = methods.length === 0 ? unlistedMethod(records[0]!, word) : undefined;
+  const matchedEndpoint =
+    methods.find((method) => memberOf(method) === typedMethodName || method.name === typedMethodName) ??
+      (methodsMatchingLastPart.length === 1 ? methodsMatchingLastPart[0] : undefined);
+  if (matchedEndpoint !== undefined) return matchedEndpoint;
+  const unlistedEndpoint = methods.length === 0
+    ? unlistedEndpointOf(records[0]!, typedMethodName)
+    : undefined;
   if (unlistedEndpoint !== undefined) return unlistedEndpoint;
-  if (/^[^.\s]+\.[^.\s]+$/.test(word)) return undefined;
-  throw noSuchMethod(records, word);
+  if (/^[^.\s]+\.[^.\s]+$/.test(typedMethodName)) return undefined;
+  throw noSuchMethod(records, typedMethodName);
 }
 
 /** Returns the error for a method that no record lists. The error suggests the most similar method. */
-export function noSuchMethod(records: readonly ServiceRecord[], word: string): CommandError {
-  const { name } = records[0]!;
-  const memberNames = methodsOf(records).map(memberOf);
-  const suggestion = nearest(memberOfEndpoint(word), memberNames);
+export function noSuchMethod(records: readonly ServiceRecord[], typedMethodName: string): CommandError {
+  const { name: serviceName } = records[0]!;
+  const methodNames = methodsOf(records).map(memberOf);
+  const suggestedName = nearest(memberOfEndpoint(typedMethodName), methodNames);
   return new CommandError(
-    `${name} has no method ${word}; ${
-      memberNames.length === 0 ? "its record names none" : `it has ${memberNames.join(", ")}`
-    }${suggestion === undefined ? "" : `. Did you mean ${suggestion}?`}`,
+    `${serviceName} has no method ${typedMethodName}; ${
+      methodNames.length === 0 ? "its record names none" : `it has ${methodNames.join(", ")}`
+    }${suggestedName === undefined ? "" : `. Did you mean ${suggestedName}?`}`,
     {
-      next: memberNames.length === 0
-        ? `name its endpoint: muon call ${name} Handler.Method`
-        : `muon get ${name}`,
+      next: methodNames.length === 0
+        ? `name its endpoint: muon call ${serviceName} Handler.Method`
+        : `muon get ${serviceName}`,
     },
   );
 }
 
 /** Builds an endpoint record for a method of a program that was registered without a list of its methods. */
-function unlistedMethod({ name: service, nodes }: ServiceRecord, word: string): EndpointRecord | undefined {
-  const isMemberName = /^\w+$/.test(word) && nodes.some(({ metadata }) => metadata.muon === "connect");
-  if (!isMemberName && !/^\w+\.\w+$/.test(word)) return undefined;
-  const endpointName = isMemberName ? endpointOf(service, word) : word;
+function unlistedEndpointOf(
+  { name: serviceName, nodes }: ServiceRecord,
+  typedMethodName: string,
+): EndpointRecord | undefined {
+  const isPlainMethodName = /^\w+$/.test(typedMethodName) &&
+    nodes.some(({ metadata }) => metadata.muon === "connect");
+  if (!isPlainMethodName && !/^\w+\.\w+$/.test(typedMethodName)) return undefined;
+  const endpointName = isPlainMethodName ? endpointOf(serviceName, typedMethodName) : typedMethodName;
   return {
     name: endpointName,
     request: null,
@@ -253,27 +273,31 @@ export function shortIds(records: readonly ServiceRecord[]): ReadonlyMap<Node, s
  *
  * @throws {CommandError} If no node matches, or more than one.
  */
-export function findNode(records: readonly ServiceRecord[], word: string): Node {
-  const { name } = records[0]!;
+export function findNode(records: readonly ServiceRecord[], nodeIdOrAddress: string): Node {
+  const { name: serviceName } = records[0]!;
   const nodes = records.flatMap((record) => record.nodes);
   const matchingNodes = nodes.filter((node) =>
-    node.address === word || node.id === word || node.id.startsWith(word) ||
-    idWithoutService(name, node).startsWith(word)
+    node.address === nodeIdOrAddress || node.id === nodeIdOrAddress || node.id.startsWith(nodeIdOrAddress) ||
+    idWithoutService(serviceName, node).startsWith(nodeIdOrAddress)
   );
   if (matchingNodes.length === 1) return matchingNodes[0]!;
   const shortIdByNode = shortIds(records);
-  const idListOf = (listedNodes: readonly Node[]) =>
+  const shortIdListTextOf = (listedNodes: readonly Node[]) =>
     listedNodes.map((node) => shortIdByNode.get(node)).join(", ");
   throw matchingNodes.length === 0
-    ? new CommandError(`${name} has no node ${word}; it has ${idListOf(nodes)}`, { next: `muon get ${name}` })
+    ? new CommandError(`${serviceName} has no node ${nodeIdOrAddress}; it has ${shortIdListTextOf(nodes)}`, {
+      next: `muon get ${serviceName}`,
+    })
     : wrongUse(
-      `${matchingNodes.length} nodes of ${name} begin with ${word}: ${idListOf(matchingNodes)}`,
+      `${matchingNodes.length} nodes of ${serviceName} begin with ${nodeIdOrAddress}: ${
+        shortIdListTextOf(matchingNodes)
+      }`,
       "write more of the id",
     );
 }
 
-function idWithoutService(service: string, { id }: Node): string {
-  return id.startsWith(`${service}-`) ? id.slice(service.length + 1) : id;
+function idWithoutService(serviceName: string, { id }: Node): string {
+  return id.startsWith(`${serviceName}-`) ? id.slice(serviceName.length + 1) : id;
 }
 
 function compareNaturally(a: string, b: string): number {

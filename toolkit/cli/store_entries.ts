@@ -53,10 +53,12 @@ export async function printBuckets(
       bucketCounts.push({ bucket, entries: countsByBucket.get(bucket)!, store: store.url });
     }
   }
-  const rows = bucketCounts.map(({ bucket, entries, store }) => [bucket, String(entries), store]);
+  const tableRows = bucketCounts.map((
+    { bucket, entries: entryCount, store: storeUrl },
+  ) => [bucket, String(entryCount), storeUrl]);
   if (io.json) io.out(`${jsonLine(bucketCounts)}\n`);
-  else if (rows.length > 0) {
-    io.out(table(["BUCKET", { title: "ENTRIES", right: true }, "STORE"], rows, { io }));
+  else if (tableRows.length > 0) {
+    io.out(table(["BUCKET", { title: "ENTRIES", right: true }, "STORE"], tableRows, { io }));
   }
   return 0;
 }
@@ -64,15 +66,15 @@ export async function printBuckets(
 /** Prints the value of one entry. */
 export async function printEntry(
   io: Io,
-  [name = "", key = ""]: readonly string[],
+  [bucketName = "", key = ""]: readonly string[],
   chosenStores: ChosenStores,
 ): Promise<0> {
-  await checked(() => fullKeyOf(name, key), `muon store find ${name}`);
-  const entry = await (await openTable(name, chosenStores)).entry(key);
+  await checked(() => fullKeyOf(bucketName, key), `muon store find ${bucketName}`);
+  const entry = await (await openTable(bucketName, chosenStores)).entry(key);
   if (entry === undefined) {
-    throw new CommandError(`${name} has no entry ${key}`, {
+    throw new CommandError(`${bucketName} has no entry ${key}`, {
       status: "not_found",
-      next: `muon store find ${name}`,
+      next: `muon store find ${bucketName}`,
     });
   }
   io.out(`${io.json ? jsonLine(entry) : jsonText(entry.value)}\n`);
@@ -82,23 +84,23 @@ export async function printEntry(
 /** Prints a line for each row that matches a query, which is JSON or pairs such as `team=red`. */
 export async function printRows(
   io: Io,
-  [name = "", ...words]: readonly string[],
+  [tableName = "", ...queryArgs]: readonly string[],
   chosenStores: ChosenStores,
 ): Promise<0> {
-  const input = await readInput(words, { io });
-  const query = (/^\w+:?=/.test(words[0] ?? "") ? { where: input } : input ?? {}) as AnyQuery;
-  compileQuery(name, query);
+  const queryInput = await readInput(queryArgs, { io });
+  const query = (/^\w+:?=/.test(queryArgs[0] ?? "") ? { where: queryInput } : queryInput ?? {}) as AnyQuery;
+  compileQuery(tableName, query);
   const { limit = DEFAULT_ROW_LIMIT, ...queryWithoutLimit } = query;
-  const bucket = await openTable(name, chosenStores);
+  const tableCore = await openTable(tableName, chosenStores);
   // Use `list` if the query has no conditions, because a store that cannot search can still list a bucket.
-  const rows: AsyncIterable<Entry<unknown>> = Object.keys(queryWithoutLimit).length === 0
-    ? bucket.list()
-    : (await withDateFields(bucket, { name, query })).find({
+  const matchingEntries: AsyncIterable<Entry<unknown>> = Object.keys(queryWithoutLimit).length === 0
+    ? tableCore.list()
+    : (await withDateFields(tableCore, { name: tableName, query })).find({
       ...queryWithoutLimit,
       limit: query.limit ?? DEFAULT_ROW_LIMIT + 1,
     });
   let rowCount = 0;
-  for await (const row of rows) {
+  for await (const row of matchingEntries) {
     io.signal.throwIfAborted();
     if (++rowCount > limit) break;
     io.out(`${io.json ? jsonLine(row) : `${sanitize(row.key)}  ${jsonLine(row.value)}`}\n`);
@@ -125,25 +127,25 @@ export async function printRows(
  * date if a row has a value there in muon's stored date format.
  */
 async function withDateFields(
-  bucket: TableCore,
-  { name, query }: { readonly name: string; readonly query: AnyQuery },
+  tableCore: TableCore,
+  { name: tableName, query }: { readonly name: string; readonly query: AnyQuery },
 ): Promise<TableCore> {
   const possibleDateFields = new Set<string>();
-  compileQuery(name, query, {
+  compileQuery(tableName, query, {
     mayBeDate: () => false,
-    isDate: (field) => (possibleDateFields.add(field), false),
+    isDate: (fieldName) => (possibleDateFields.add(fieldName), false),
   });
   const dateSchemaByField: Record<string, unknown> = {};
-  for (const field of possibleDateFields) {
-    const dateRangeFilter = { [field]: { from: "0000", to: "9999-13" } };
-    for await (const { value } of bucket.find({ where: dateRangeFilter, limit: 1 })) {
-      if (isStoredDate(Object(value)[field])) dateSchemaByField[field] = { "x-type": "Date" };
+  for (const fieldName of possibleDateFields) {
+    const dateRangeFilter = { [fieldName]: { from: "0000", to: "9999-13" } };
+    for await (const { value } of tableCore.find({ where: dateRangeFilter, limit: 1 })) {
+      if (isStoredDate(Object(value)[fieldName])) dateSchemaByField[fieldName] = { "x-type": "Date" };
     }
   }
   // Declare the date fields only in the output schema, so that the rows are printed as they are stored.
   const jsonSchema = { input: () => ({}), output: () => ({ properties: dateSchemaByField }) };
   const schema = { "~standard": { ...PASS_THROUGH_SCHEMA["~standard"], jsonSchema } };
-  return new TableCore({ ...bucket.binding().options, schema, index: [], indexed: true });
+  return new TableCore({ ...tableCore.binding().options, schema, index: [], indexed: true });
 }
 
 /**
@@ -151,26 +153,29 @@ async function withDateFields(
  * and then in the store of `--kv`.
  */
 async function openTable(
-  name: string,
+  tableOrBucketName: string,
   { mesh, opened: openedStores, namespace }: ChosenStores,
 ): Promise<TableCore> {
-  await checked(() => checkName("bucket", name), BUCKETS_COMMAND);
-  if (/^muon\./i.test(name)) {
+  await checked(() => checkName("bucket", tableOrBucketName), BUCKETS_COMMAND);
+  if (/^muon\./i.test(tableOrBucketName)) {
     throw wrongUse(
-      `${name} belongs to muon, and is not shown, because it may have keys, tokens or secret settings`,
+      `${tableOrBucketName} belongs to muon, and is not shown, because it may have keys, tokens or secret settings`,
       "muon config, muon events and muon workflows show such data",
     );
   }
   const searchedUrls = new Set<string>();
-  for (const storeSet of [mesh.use(databases), mesh.use(stores)]) {
-    const { url, isCreated, canList } = await openedStores.inspect(storeSet.urlOf(name), namespace);
+  for (const storesByName of [mesh.use(databases), mesh.use(stores)]) {
+    const { url, isCreated, canList } = await openedStores.inspect(
+      storesByName.urlOf(tableOrBucketName),
+      namespace,
+    );
     searchedUrls.add(url);
     if (!isCreated) continue;
-    const store = storeSet.of(name);
+    const store = storesByName.of(tableOrBucketName);
     store.leaveEvents();
-    if (canList && !await hasBucket(store, name)) continue;
+    if (canList && !await hasBucket(store, tableOrBucketName)) continue;
     return new TableCore({
-      name,
+      name: tableOrBucketName,
       schema: PASS_THROUGH_SCHEMA,
       index: [],
       indexed: true,
@@ -178,13 +183,13 @@ async function openTable(
       locks: store,
     });
   }
-  throw new CommandError(`${name} has no entries in ${[...searchedUrls].join(" or ")}`, {
+  throw new CommandError(`${tableOrBucketName} has no entries in ${[...searchedUrls].join(" or ")}`, {
     status: "not_found",
     next: BUCKETS_COMMAND,
   });
 }
 
-async function hasBucket(store: Store, name: string): Promise<boolean> {
-  for await (const _ of store.list(`${name}/`, { limit: 1 })) return true;
+async function hasBucket(store: Store, bucketName: string): Promise<boolean> {
+  for await (const _ of store.list(`${bucketName}/`, { limit: 1 })) return true;
   return false;
 }

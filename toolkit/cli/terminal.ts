@@ -45,7 +45,7 @@ export function terminal(replacedSignal?: AbortSignal): Io {
     width: isTerminal ? Number(env.COLUMNS) || process.stdout.columns || 80 : Infinity,
     colour: isTerminal && !env.NO_COLOR && env.TERM !== "dumb",
     signal: interruptController.signal,
-    endWithin: (time) => void (exitTimeout = time),
+    endWithin: (timeoutMs) => void (exitTimeout = timeoutMs),
     input: () => process.stdin,
   };
 }
@@ -57,8 +57,8 @@ function writeAllSync(fd: 1 | 2, text: string): void {
     try {
       remainingBytes = remainingBytes.subarray(writeSync(fd, remainingBytes));
     } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
-      if (code === "EAGAIN") {
+      const { code: errorCode } = error as NodeJS.ErrnoException;
+      if (errorCode === "EAGAIN") {
         // Wait and retry: the pipe is full, and another process has made it non-blocking.
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_DELAY);
         continue;
@@ -66,7 +66,7 @@ function writeAllSync(fd: 1 | 2, text: string): void {
       // Ignore errors on stderr, because the command's result is still wanted if nobody reads stderr.
       if (fd === 2) return;
       // Exit successfully if the reader has closed the pipe: it has all that it wanted, as in `muon list | head -1`.
-      if (code === "EPIPE") process.exit(0);
+      if (errorCode === "EPIPE") process.exit(0);
       throw error;
     }
   }

@@ -21,17 +21,17 @@ export const WATCH_FLAG = { watch: { type: "boolean", help: "Look again every se
  */
 export async function runOrWatch(
   io: Io,
-  line: CommandLine<typeof WATCH_FLAG>,
+  commandLine: CommandLine<typeof WATCH_FLAG>,
   render: (io: Io) => Promise<number>,
 ): Promise<number> {
-  if (!line.flags.watch) return await render(io);
-  for (let round = 0;; round++) {
+  if (!commandLine.flags.watch) return await render(io);
+  for (let refreshCount = 0;; refreshCount++) {
     let renderedText = "";
-    await render({ ...io, out: (part) => renderedText += part });
+    await render({ ...io, out: (outputChunk) => renderedText += outputChunk });
     io.signal.throwIfAborted();
     if (io.json) io.out(renderedText);
     else if (io.terminal) io.out(`\x1b[H\x1b[2J${renderedText}`);
-    else io.out(round === 0 ? renderedText : `\n${renderedText}`);
-    await sleep(line.system.clock, REFRESH_INTERVAL, { signal: io.signal });
+    else io.out(refreshCount === 0 ? renderedText : `\n${renderedText}`);
+    await sleep(commandLine.system.clock, REFRESH_INTERVAL, { signal: io.signal });
   }
 }

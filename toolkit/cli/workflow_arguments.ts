@@ -63,32 +63,39 @@ export function isBulk(action: RunAction | undefined): action is BulkAction {
 }
 
 /** @throws {CommandError} If an action has neither an id nor a filter. */
-export function readWorkflowArguments(words: readonly string[], flags: WorkflowFlags): WorkflowArguments {
-  const action = [...RUN_CHANGING_ACTIONS, "export"].find((name) => name === words[0]) as
+export function readWorkflowArguments(
+  positionalArgs: readonly string[],
+  flags: WorkflowFlags,
+): WorkflowArguments {
+  const action = [...RUN_CHANGING_ACTIONS, "export"].find((name) => name === positionalArgs[0]) as
     | RunAction
     | undefined;
   // Skip the optional word `show`. Users write it before a service that has the same name as an action.
-  const [service, workflow, id, unexpectedWord] = words.slice(
-    action !== undefined || words[0] === "show" ? 1 : 0,
+  const [serviceName, workflowName, runId, unexpectedArgument] = positionalArgs.slice(
+    action !== undefined || positionalArgs[0] === "show" ? 1 : 0,
   );
   // Do not count an empty value as a filter: it may come from an unset variable in a script, and must not select all
   // runs.
   const hasFilter = CRITERIA_FLAGS.some((name) => flags[name]) || flags.older_than === 0;
-  const isComplete = id !== undefined || (isBulk(action) && workflow !== undefined && hasFilter);
-  if (unexpectedWord !== undefined || (action !== undefined && !isComplete)) {
+  const hasRunIdOrFilter = runId !== undefined || (isBulk(action) && workflowName !== undefined && hasFilter);
+  if (unexpectedArgument !== undefined || (action !== undefined && !hasRunIdOrFilter)) {
     throw wrongUse(
       "Write an action, and then SERVICE WORKFLOW ID. For retry, resume, cancel and delete, a filter such as --state can replace ID",
       HELP_COMMAND,
     );
   }
-  return { action, service, workflow, id };
+  return { action, service: serviceName, workflow: workflowName, id: runId };
 }
 
 /** @throws {CommandError} If a flag cannot be used with the given arguments. */
-export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: WorkflowFlags): void {
-  const isGiven = (name: keyof WorkflowFlags): boolean => flags[name] !== undefined && flags[name] !== false;
-  const givenFilterFlag = [...CRITERIA_FLAGS, ...PAGING_FLAGS].find(isGiven);
-  if (givenFilterFlag !== undefined && (workflow === undefined || id !== undefined)) {
+export function checkFlags(
+  { action, workflow: workflowName, id: runId }: WorkflowArguments,
+  flags: WorkflowFlags,
+): void {
+  const isFlagGiven = (name: keyof WorkflowFlags): boolean =>
+    flags[name] !== undefined && flags[name] !== false;
+  const givenFilterFlag = [...CRITERIA_FLAGS, ...PAGING_FLAGS].find(isFlagGiven);
+  if (givenFilterFlag !== undefined && (workflowName === undefined || runId !== undefined)) {
     throw wrongUse(
       `--${givenFilterFlag} is for a list of runs: name a service and a workflow, and no id`,
       HELP_COMMAND,
@@ -96,18 +103,18 @@ export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: W
   }
   if (flags.out !== undefined && action !== "export") throw wrongUse("Only export has --out", HELP_COMMAND);
   if (flags.no_effect && action !== "resume") throw wrongUse("Only resume has --no_effect", HELP_COMMAND);
-  if (flags.values && (action !== undefined || id === undefined)) {
+  if (flags.values && (action !== undefined || runId === undefined)) {
     throw wrongUse("--values is for showing one run: write SERVICE WORKFLOW ID", HELP_COMMAND);
   }
-  if (flags.account !== undefined && workflow === undefined) {
+  if (flags.account !== undefined && workflowName === undefined) {
     throw wrongUse("--account needs a service and a workflow", HELP_COMMAND);
   }
-  const changesManyRuns = isBulk(action) && id === undefined;
+  const changesManyRuns = isBulk(action) && runId === undefined;
   const emptyFlag = (["step", "group", "account", ...changesManyRuns ? CRITERIA_FLAGS : []] as const)
     .find((name) => flags[name] === "");
   if (emptyFlag !== undefined) throw wrongUse(`--${emptyFlag} is empty`, "give it a value, or leave it out");
   if (!changesManyRuns) return;
-  const givenPagingFlag = PAGING_FLAGS.find(isGiven);
+  const givenPagingFlag = PAGING_FLAGS.find(isFlagGiven);
   if (givenPagingFlag !== undefined) {
     throw wrongUse(`--${givenPagingFlag} is only for lists: an action takes all runs that fit`, HELP_COMMAND);
   }
@@ -134,15 +141,15 @@ export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: W
  *   make changes.
  */
 export function checkRemoteUserAction(
-  { action, id }: WorkflowArguments,
-  { values: showsValues, no_effect: noEffect }: WorkflowFlags,
+  { action, id: runId }: WorkflowArguments,
+  { values: showsValues, no_effect: stepHadNoEffect }: WorkflowFlags,
 ): void {
   const advice = "run muon itself, as the user who runs the service";
   if (action === "export" || showsValues) {
     throw wrongUse("A journal has all values of its run, so it cannot be exported here", advice);
   }
-  if (noEffect) throw wrongUse("A step cannot get a new key here", advice);
-  if (action === "retry" || (action !== undefined && id === undefined)) {
+  if (stepHadNoEffect) throw wrongUse("A step cannot get a new key here", advice);
+  if (action === "retry" || (action !== undefined && runId === undefined)) {
     throw wrongUse("Runs cannot be retried here, or changed by a filter", advice);
   }
 }
@@ -166,10 +173,15 @@ export function criteriaOf(
 
 /** Returns the filter and the paging options for a list of runs. */
 export function filterOf(flags: WorkflowFlags): RunFilter & { readonly limit: number } {
-  const { after, first: maxRunCount = PAGE_SIZE.usual } = flags;
+  const { after: pageCursor, first: maxRunCount = PAGE_SIZE.usual } = flags;
   const criteria = criteriaOf(flags);
   if (!Number.isInteger(maxRunCount) || maxRunCount < 1) {
     throw wrongUse("--first must be a whole number from 1", HELP_COMMAND);
   }
-  return { ...criteria, after: after || undefined, latest: flags.latest || undefined, limit: maxRunCount };
+  return {
+    ...criteria,
+    after: pageCursor || undefined,
+    latest: flags.latest || undefined,
+    limit: maxRunCount,
+  };
 }

@@ -29,7 +29,7 @@ export interface ApiCommandOptions extends Pick<ServeOptions, "web" | "withScope
    * Called once the gateway listens. Returns the extra time that the process may need to shut down after the command
    * has ended, in ms.
    */
-  readonly started?: (line: Pick<CommandLine, "log" | "system">) => number;
+  readonly started?: (commandLine: Pick<CommandLine, "log" | "system">) => number;
 }
 
 /** Returns the `muon api` command. */
@@ -53,47 +53,49 @@ export function apiCommand({ web, withScope, started: onStarted }: ApiCommandOpt
     logLevel: "warn",
     serves: true,
     needs: "mesh",
-    async run(io, line) {
-      const [unexpectedWord] = line.words;
-      if (unexpectedWord !== undefined) {
+    async run(io, commandLine) {
+      const [unexpectedArgument] = commandLine.words;
+      if (unexpectedArgument !== undefined) {
         throw wrongUse(
-          `api takes no name, and ${unexpectedWord} was given`,
-          `muon api --expose ${unexpectedWord}`,
+          `api takes no name, and ${unexpectedArgument} was given`,
+          `muon api --expose ${unexpectedArgument}`,
         );
       }
-      const { flags } = line;
-      const handoverVariable = line.system.platform.env(API_HANDOVER_VARIABLE);
-      const isForDev = handoverVariable !== undefined;
-      const claimPort = isForDev ? () => io.out(gatewayMessageLine({ state: "loaded" })) : undefined;
-      const { onError } = line.options;
-      await using errorReporter = onError && new ErrorReports({ onError, log: line.log }, line.system.clock);
-      await using api = await serveApi({ ...line, log: errorReporter?.log ?? line.log }, {
+      const { flags } = commandLine;
+      const handoverEnvValue = commandLine.system.platform.env(API_HANDOVER_VARIABLE);
+      const isRunByDevCommand = handoverEnvValue !== undefined;
+      const claimPort = isRunByDevCommand ? () => io.out(gatewayMessageLine({ state: "loaded" })) : undefined;
+      const { onError } = commandLine.options;
+      await using errorReporter = onError &&
+        new ErrorReports({ onError, log: commandLine.log }, commandLine.system.clock);
+      await using apiServer = await serveApi({ ...commandLine, log: errorReporter?.log ?? commandLine.log }, {
         web,
         withScope,
         claimPort,
-        record: handoverVariable === HANDOVER_WITH_REQUESTS
+        record: handoverEnvValue === HANDOVER_WITH_REQUESTS
           ? (request) => io.out(gatewayMessageLine({ state: "request", request }))
           : undefined,
       });
-      const { gateway } = api;
+      const { gateway } = apiServer;
       const unmatchedPatterns = listOf(flags.expose).filter((pattern) =>
         !patternMatchesAnyRecord(pattern, gateway.catalog.records)
       );
       for (const pattern of unmatchedPatterns) {
         writeNote(io, `--expose ${pattern} matches nothing that is running now`, "muon list");
       }
-      const missingServices = listOf(flags.api_expect).filter((name) =>
-        gateway.catalog.recordsOf(name).length === 0
+      const missingServiceNames = listOf(flags.api_expect).filter((serviceName) =>
+        gateway.catalog.recordsOf(serviceName).length === 0
       );
-      for (const name of missingServices) {
+      for (const name of missingServiceNames) {
         writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
       }
-      const timeAfterDrain = (errorReporter === undefined ? 0 : REPORT_TIMEOUT) + (onStarted?.(line) ?? 0);
-      io.endWithin?.(DRAIN_TIMEOUT + timeAfterDrain + 1_000);
-      if (isForDev) io.out(gatewayMessageLine({ state: "ready", paths: gateway.paths }));
-      else printRoutes(io, { url: api.url, gateway, isWaiting: missingServices.length > 0 });
+      const extraShutdownMs = (errorReporter === undefined ? 0 : REPORT_TIMEOUT) +
+        (onStarted?.(commandLine) ?? 0);
+      io.endWithin?.(DRAIN_TIMEOUT + extraShutdownMs + 1_000);
+      if (isRunByDevCommand) io.out(gatewayMessageLine({ state: "ready", paths: gateway.paths }));
+      else printRoutes(io, { url: apiServer.url, gateway, isWaiting: missingServiceNames.length > 0 });
       await untilInterrupted(io).catch(() => {});
-      await api.drain(AbortSignal.timeout(DRAIN_TIMEOUT));
+      await apiServer.drain(AbortSignal.timeout(DRAIN_TIMEOUT));
       throw io.signal.reason;
     },
   });
@@ -102,7 +104,7 @@ export function apiCommand({ web, withScope, started: onStarted }: ApiCommandOpt
 /** Prints the gateway's URL and the routes that it serves. */
 function printRoutes(
   io: Io,
-  { url, gateway: { routes, paths }, isWaiting }: {
+  { url, gateway: { routes, paths }, isWaiting: isWaitingForServices }: {
     readonly url: string;
     readonly gateway: ListedGateway;
     readonly isWaiting: boolean;
@@ -112,30 +114,32 @@ function printRoutes(
   if (io.json) return io.out(`${jsonLine({ url, routes: routeLines, paths })}\n`);
   const { bold, dim } = styleOf(io);
   io.out(`muon api on ${bold(url)}\n`);
-  if (routeLines.length === 0 && !isWaiting) {
+  if (routeLines.length === 0 && !isWaitingForServices) {
     io.out(
       '  No method is served yet. Give one a route, as @Method({ http: "GET /users/:id" }),\n' +
         "  or name what to serve:  muon api --expose SERVICE\n",
     );
   }
   const pathWidth = Math.max(...routeLines.map(({ path }) => path.length));
-  for (const { method, path, service, methods, stream, by } of routeLines) {
-    const notesText = [stream ? "stream" : "", by].filter((note) => note !== "").join("  ");
+  for (
+    const { method, path, service: serviceName, methods, stream: isStream, by: exposureNote } of routeLines
+  ) {
+    const routeNotesText = [isStream ? "stream" : "", exposureNote].filter((note) => note !== "").join("  ");
     io.out(
-      `  ${method.padEnd(7)}${sanitize(path).padEnd(pathWidth)}  ${sanitize(service)} ${
+      `  ${method.padEnd(7)}${sanitize(path).padEnd(pathWidth)}  ${sanitize(serviceName)} ${
         sanitize(methods.join(" "))
-      }${notesText === "" ? "" : `  ${dim(notesText)}`}\n`,
+      }${routeNotesText === "" ? "" : `  ${dim(routeNotesText)}`}\n`,
     );
   }
-  const printedPaths = routeLines.flatMap(({ method, path, methods }) =>
-    methods.map((member) => `${method} ${path.replace("…", member)}`)
+  const printedRoutes = routeLines.flatMap(({ method, path, methods }) =>
+    methods.map((methodName) => `${method} ${path.replace("…", methodName)}`)
   );
-  for (const otherPath of paths.filter((path) => !printedPaths.includes(path))) {
-    io.out(`  ${dim(sanitize(otherPath.replace(/^\w+ /, (method) => method.padEnd(7))))}\n`);
+  for (const unprintedRoute of paths.filter((path) => !printedRoutes.includes(path))) {
+    io.out(`  ${dim(sanitize(unprintedRoute.replace(/^\w+ /, (method) => method.padEnd(7))))}\n`);
   }
 }
 
-interface RouteLine {
+interface RouteTableRow {
   readonly method: string;
   readonly path: string;
   readonly service: string;
@@ -148,26 +152,31 @@ interface RouteLine {
  * Returns the lines of the route table: one for each declared route, and one for each service whose methods are exposed
  * by name.
  */
-function routeLinesOf({ methods, conflicts }: Routes): readonly RouteLine[] {
+function routeLinesOf({ methods, conflicts }: Routes): readonly RouteTableRow[] {
   const servedMethods = methods.filter((method) => !conflicts.some(({ second }) => second === method));
   const declaredRouteLines = servedMethods.flatMap((
-    { route, service, member, streams },
-  ): readonly RouteLine[] =>
-    route === undefined
-      ? []
-      : [{ method: route.method, path: route.path, service, methods: [member], stream: streams, by: "" }]
+    { route, service: serviceName, member: methodName, streams: isStream },
+  ): readonly RouteTableRow[] =>
+    route === undefined ? [] : [{
+      method: route.method,
+      path: route.path,
+      service: serviceName,
+      methods: [methodName],
+      stream: isStream,
+      by: "",
+    }]
   );
-  const exposedByService = Map.groupBy(
+  const exposedMethodsByService = Map.groupBy(
     methods.filter(({ route }) => route === undefined),
-    ({ service }) => service,
+    ({ service: serviceName }) => serviceName,
   );
   return [
     ...declaredRouteLines,
-    ...[...exposedByService].map(([service, serviceMethods]): RouteLine => ({
+    ...[...exposedMethodsByService].map(([serviceName, serviceMethods]): RouteTableRow => ({
       method: "POST",
-      path: `/${service}/…`,
-      service,
-      methods: serviceMethods.map(({ member }) => member),
+      path: `/${serviceName}/…`,
+      service: serviceName,
+      methods: serviceMethods.map(({ member: methodName }) => methodName),
       stream: false,
       by: "by --expose",
     })),

@@ -35,7 +35,7 @@ export type GatewayDevMessage = { readonly state: "loaded" } | {
  * How long to wait for the previous gateway process to release the port, and the delay between two attempts to listen,
  * in ms.
  */
-const PORT_TIMEOUT = 5_000;
+const PORT_RELEASE_TIMEOUT = 5_000;
 const RETRY_DELAY = 10;
 
 /** Formats a message for `muon dev` as a line of output. */
@@ -49,7 +49,7 @@ export async function whenPortIsFree<T>(listen: () => Promise<T>): Promise<T> {
     try {
       return await listen();
     } catch (error) {
-      if (waitedMs >= PORT_TIMEOUT || errorReason(error) !== "address_in_use") throw error;
+      if (waitedMs >= PORT_RELEASE_TIMEOUT || errorReason(error) !== "address_in_use") throw error;
       await new Promise((resolve) => setTimeout(resolve, RETRY_DELAY));
     }
   }

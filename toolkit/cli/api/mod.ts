@@ -45,7 +45,7 @@ export async function runGateway(
     readonly web?: Web | undefined;
     // The hooks get no service argument. Their type also accepts the hooks of `ServiceOptions`, so that programs can
     // share options.
-    readonly afterStop?: ((...given: never[]) => unknown) | readonly ((...given: never[]) => unknown)[];
+    readonly afterStop?: ((...hookArgs: never[]) => unknown) | readonly ((...hookArgs: never[]) => unknown)[];
   } = {},
 ): Promise<never> {
   const { web, withScope, afterStop, ...meshOptions } = withoutNull(options);
@@ -56,15 +56,18 @@ export async function runGateway(
   });
   const { stopTimeout } = SERVICE_DEFAULTS;
   let startedCommandLine: Pick<CommandLine, "log" | "system"> | undefined;
-  const onStarted = (line: typeof startedCommandLine): number => {
-    startedCommandLine = line;
+  const onStarted = (commandLine: typeof startedCommandLine): number => {
+    startedCommandLine = commandLine;
     return afterStop === undefined ? 0 : stopTimeout;
   };
-  const [replacedController, endResolvers] = [new AbortController(), Promise.withResolvers<void>()];
-  const io = terminal(replacedController.signal);
+  const [hotReloadAbortController, gatewayEndResolvers] = [
+    new AbortController(),
+    Promise.withResolvers<void>(),
+  ];
+  const io = terminal(hotReloadAbortController.signal);
   const [command, args] = [apiCommand({ web, withScope, started: onStarted }), process.argv.slice(2)];
   if (asksForHelp(args)) {
-    const flagsHelp = commandFlagLines(command).map((line) => `  ${line}\n`).join("");
+    const flagsHelp = commandFlagLines(command).map((flagLine) => `  ${flagLine}\n`).join("");
     io.out(`${command.summary}.\n\n${flagsHelp}\n${await meshFlagsHelpText()}`);
     process.exit(0);
   }
@@ -73,13 +76,13 @@ export async function runGateway(
   setInterval(() => {}, 2 ** 30);
   const commandEntry = { name: "api", aliases: [], load: () => Promise.resolve({ default: command }) };
   const runOptions = { code: meshOptions, ...meshOptions.system && { system: meshOptions.system } };
-  const hotRun: HotRun = {
+  const hotReloadRegistration: HotRun = {
     evaluation: runGateway,
     services: ["muon api"],
-    isInterrupted: () => io.signal.reason !== replacedController.signal.reason,
+    isInterrupted: () => io.signal.reason !== hotReloadAbortController.signal.reason,
     stop() {
-      replacedController.abort();
-      return endResolvers.promise;
+      hotReloadAbortController.abort();
+      return gatewayEndResolvers.promise;
     },
   };
   const currentSystem = meshOptions.system ?? await system();
@@ -87,21 +90,21 @@ export async function runGateway(
   // Let the platform see Ctrl-C too: after a failed hot reload the timers are halted, and the platform must end the
   // process.
   const sigintListener = reloadsInPlace ? currentSystem.platform.onSignal("SIGINT", () => {}) : undefined;
-  if (reloadsInPlace) await replaceEarlierRuns(currentSystem, hotRun);
+  if (reloadsInPlace) await replaceEarlierRuns(currentSystem, hotReloadRegistration);
   const exitCode = await run(commandEntry, args, io, runOptions).catch((error) => reportFailure(io, error));
-  const errors: unknown[] = [];
+  const stopHookErrors: unknown[] = [];
   if (startedCommandLine !== undefined) {
     using deadline = deadlineIn(startedCommandLine.system.clock, stopTimeout);
     await runStopHooks("afterStop", {
       service: undefined as never,
       options: { afterStop },
       deadline,
-      errors,
+      errors: stopHookErrors,
     });
-    for (const error of errors) startedCommandLine.log.error("afterStop has failed", { error });
+    for (const error of stopHookErrors) startedCommandLine.log.error("afterStop has failed", { error });
   }
   sigintListener?.[Symbol.dispose]();
-  endResolvers.resolve();
-  if (hotRun.isReplaced) return new Promise(() => {});
-  process.exit(errors.length > 0 ? 1 : exitCode);
+  gatewayEndResolvers.resolve();
+  if (hotReloadRegistration.isReplaced) return new Promise(() => {});
+  process.exit(stopHookErrors.length > 0 ? 1 : exitCode);
 }

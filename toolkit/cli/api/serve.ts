@@ -69,13 +69,13 @@ export interface ApiServer extends GuardedServer {
  *
  * @throws {CommandError} If a flag is wrong.
  */
-export async function serveApi(line: ApiCommandLine, options: ServeOptions = {}): Promise<ApiServer> {
+export async function serveApi(commandLine: ApiCommandLine, options: ServeOptions = {}): Promise<ApiServer> {
   const openedResources: AsyncDisposable[] = [];
   const close = async (): Promise<void> => {
     for (const resource of openedResources.splice(0).reverse()) await resource[Symbol.asyncDispose]();
   };
   try {
-    return { ...await startGateway(line, options, openedResources), [Symbol.asyncDispose]: close };
+    return { ...await startGateway(commandLine, options, openedResources), [Symbol.asyncDispose]: close };
   } catch (error) {
     await close();
     throw error;
@@ -83,13 +83,19 @@ export async function serveApi(line: ApiCommandLine, options: ServeOptions = {})
 }
 
 async function startGateway(
-  line: ApiCommandLine,
-  { flags = line.flags, web: webFromCode, withScope, isPrivate = false, claimPort, record: recordRequest }:
-    ServeOptions,
+  commandLine: ApiCommandLine,
+  {
+    flags = commandLine.flags,
+    web: webDefinitionFromCode,
+    withScope,
+    isPrivate = false,
+    claimPort,
+    record: recordRequest,
+  }: ServeOptions,
   openedResources: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
-  const { options: { tls, policy }, system: { clock, platform } } = line;
-  const { api_address: address, api_trusted_proxies: trustedProxies } = flags;
+  const { options: { tls, policy }, system: { clock, platform } } = commandLine;
+  const { api_address: address, api_trusted_proxies: trustedProxyCount } = flags;
   const { hostname } = await checked(
     () => parseAddress(address, "--api_address"),
     "--api_address 127.0.0.1:8080",
@@ -100,22 +106,24 @@ async function startGateway(
       "--api_auth keys:FILE, an issuer's URL or the name of a service; or --api_auth none if everyone may call",
     );
   }
-  if (!(Number.isInteger(trustedProxies) && trustedProxies >= 0)) {
+  if (!(Number.isInteger(trustedProxyCount) && trustedProxyCount >= 0)) {
     throw wrongUse(
-      `--api_trusted_proxies must be a whole number: current value is ${trustedProxies}`,
+      `--api_trusted_proxies must be a whole number: current value is ${trustedProxyCount}`,
       "muon help api",
     );
   }
-  const configuredLimits = { ...line.options.limits, ...parseNumberAssignments(flags.api_limits) };
+  const configuredLimits = { ...commandLine.options.limits, ...parseNumberAssignments(flags.api_limits) };
   const limits = await checked(
     () => limitsOf(configuredLimits),
     "--api_limits maxFields=1000,bodyTimeout=30000",
   );
-  const mesh: Mesh = await line.mesh({
-    limits: meshLimits(limits, line.options.limits),
+  const mesh: Mesh = await commandLine.mesh({
+    limits: meshLimitsFor(limits, commandLine.options.limits),
     ...(flags.api_routed && { callInterceptors: [(await import("../../../os/mod.ts")).routed] }),
   });
-  const webDefinition = flags.api_web === undefined ? webFromCode : await loadWeb(flags.api_web, platform);
+  const webDefinition = flags.api_web === undefined
+    ? webDefinitionFromCode
+    : await loadWeb(flags.api_web, platform);
   const siteOptions = webDefinition &&
     await checked(() => webOptionsOf(webDefinition), "export default defineWeb({ … })");
   const hosts = [
@@ -136,14 +144,14 @@ async function startGateway(
     ? [exposedMethods, ...fileHandlers, openApiDocument, docsPage, typedCalls]
     : [...fileHandlers];
   if (flags.enable_rpc) handlers.unshift(rpc);
-  const { api_handler: handlerName, api_namespace: namespace, api_topics: topics } = flags;
+  const { api_handler: handlerName, api_namespace: namespace, api_topics: topicPatternsText } = flags;
   const goMicroHandlers = await handlersForName(handlerName, {
     mesh,
     clock,
     namespace,
-    topics,
+    topics: topicPatternsText,
     expose: exposePatterns,
-    line,
+    line: commandLine,
   });
   handlers.push(
     ...goMicroHandlers.map((handler) => withPaths([`ALL /* (--api_handler ${handlerName})`], handler)),
@@ -156,55 +164,56 @@ async function startGateway(
         mesh,
         expose: exposePatterns ?? "",
         expect: listOf(flags.api_expect),
-        authorize: await apiAuthorize(line, mesh),
+        authorize: await apiAuthorize(commandLine, mesh),
         cors: corsOrigins,
         corsFlag: "--api_cors",
         reconnectStreams: flags.api_reconnect_streams || undefined,
         rate: flags.api_rate,
         limits,
         defaultTimeout: isProvider(policy) ? undefined : policy?.timeout ?? CALL_POLICY.timeout,
-        ...trustedProxies > 0 && { trustedProxies },
+        ...trustedProxyCount > 0 && { trustedProxies: trustedProxyCount },
         details: flags.api_details,
-        overloadQueue: line.options.overloadQueue,
+        overloadQueue: commandLine.options.overloadQueue,
         clock,
         handlers,
-        log: line.log,
+        log: commandLine.log,
       }, {
         hosts,
         refusesEmbedding: true,
         hasProbe: true,
-        webTimeout: line.flags.timeout,
+        webTimeout: commandLine.flags.timeout,
         auth: flags.api_auth,
-        requests: recordRequest && new RequestRecorder(line.system, recordRequest),
+        requests: recordRequest && new RequestRecorder(commandLine.system, recordRequest),
       }),
     "muon help api",
   );
   openedResources.push(gateway);
-  const isProxy = ["http", "proxy", "web"].includes(handlerName);
-  const siteNeeds = siteOptions && serverNeedsOf(siteOptions);
-  if (siteNeeds?.native !== undefined) {
-    const otherFeatures = {
-      [`--api_handler ${handlerName}`]: isProxy,
-      "client certificates (--tls_client_ca_file)": tls?.clientCa !== undefined && line.tlsEnabled !== false,
+  const usesProxyHandler = ["http", "proxy", "web"].includes(handlerName);
+  const siteServerRequirements = siteOptions && serverNeedsOf(siteOptions);
+  if (siteServerRequirements?.native !== undefined) {
+    const isEnabledByFeatureLabel = {
+      [`--api_handler ${handlerName}`]: usesProxyHandler,
+      "client certificates (--tls_client_ca_file)": tls?.clientCa !== undefined &&
+        commandLine.tlsEnabled !== false,
     };
-    checkNativeServer(siteNeeds.native, {
+    checkNativeServer(siteServerRequirements.native, {
       runtime: platform.runtime,
       limits: configuredLimits,
-      others: otherFeatures,
+      others: isEnabledByFeatureLabel,
     });
   }
   // Use `here`, so that the scope opens inside the request's own async context, which may hold the span of a tracer.
-  const runInScope = withScope && createScopeRunner(withScope, { platform, log: line.log }).here;
+  const runInScope = withScope && createScopeRunner(withScope, { platform, log: commandLine.log }).here;
   const routeNameOf = createRouteNamer(gateway, {
-    proxies: isProxy,
+    proxies: usesProxyHandler,
     namespace,
     app: siteOptions?.app,
     prefix: siteOptions?.prefix,
   });
-  const opsEndpoints = await openOps(line, { mesh, routeOf: routeNameOf });
+  const opsEndpoints = await openOps(commandLine, { mesh, routeOf: routeNameOf });
   openedResources.push(opsEndpoints);
   const startListening = (): Promise<GuardedServer> =>
-    serveGuarded(line, {
+    serveGuarded(commandLine, {
       name: "api",
       door: webDefinition === undefined ? "gateway" : "web",
       address,
@@ -219,10 +228,10 @@ async function startGateway(
       fetch: scoped(runInScope, gateway.respond),
       // Leave out the lightweight `answer` path if a proxy handler is used: a proxy needs the real URL of a `Request`,
       // and its `Response` gets all headers of the guard.
-      ...!isProxy && { answer: scoped(runInScope, gateway.answer) },
-      ...(isProxy || siteOptions) && { upgrade: scoped(runInScope, gateway.upgrade) },
+      ...!usesProxyHandler && { answer: scoped(runInScope, gateway.answer) },
+      ...(usesProxyHandler || siteOptions) && { upgrade: scoped(runInScope, gateway.upgrade) },
       hasApp: false,
-      ...siteNeeds,
+      ...siteServerRequirements,
       sockets: gateway,
       hasTypedSockets: true,
       isReady: () => routeNameOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
@@ -264,23 +273,23 @@ function staticHandlers(
  * Returns the limits for the mesh, raised where needed so that every request that the gateway accepts can be forwarded.
  * Lower request limits are ignored, because they must not restrict the responses and schemas of services.
  */
-function meshLimits(requestLimits: Limits, meshLimitOptions: Partial<Limits> | undefined): Limits {
+function meshLimitsFor(requestLimits: Limits, meshLimitOptions: Partial<Limits> | undefined): Limits {
   const configuredLimits = limitsOf(meshLimitOptions);
-  const largerOf = (name: "maxMessage" | "maxMetadata" | "maxDepth") =>
+  const largerLimitOf = (name: "maxMessage" | "maxMetadata" | "maxDepth") =>
     Math.max(configuredLimits[name], requestLimits[name]);
   return {
     ...configuredLimits,
-    maxMessage: largerOf("maxMessage"),
-    maxMetadata: largerOf("maxMetadata"),
-    maxDepth: largerOf("maxDepth"),
+    maxMessage: largerLimitOf("maxMessage"),
+    maxMetadata: largerLimitOf("maxMetadata"),
+    maxDepth: largerLimitOf("maxDepth"),
   };
 }
 
 /** Parses a list such as `a=1,b=2`. A value that is not a number stays a string, so that the error message can show it. */
-function parseNumberAssignments(list: string | undefined): Readonly<Record<string, unknown>> {
+function parseNumberAssignments(assignmentsText: string | undefined): Readonly<Record<string, unknown>> {
   return Object.fromEntries(
-    listOf(list).map((pair) => {
-      const [name = "", value = ""] = pair.split("=");
+    listOf(assignmentsText).map((assignmentText) => {
+      const [name = "", value = ""] = assignmentText.split("=");
       return [name, Number(value) || value];
     }),
   );
@@ -289,7 +298,7 @@ function parseNumberAssignments(list: string | undefined): Readonly<Record<strin
 /** Returns the Go Micro handlers that a value of `--api_handler` selects. */
 async function handlersForName(
   handlerName: string,
-  { mesh, clock, namespace, topics, expose, line: { options, log } }: {
+  { mesh, clock, namespace, topics: topicPatternsText, expose: exposePatterns, line: { options, log } }: {
     readonly line: Pick<CommandLine, "options" | "log">;
     readonly mesh: Mesh;
     readonly clock: Clock;
@@ -302,11 +311,11 @@ async function handlersForName(
     case "rpc":
       return namespace === undefined ? [] : [seedPaths(namespace)];
     case "event": {
-      if (topics === undefined) {
+      if (topicPatternsText === undefined) {
         throw wrongUse("Which topics may requests publish to?", "--api_topics 'webhooks,user.*'");
       }
       const { events } = await import("../../../web/handlers/events.ts");
-      return [events({ mesh, clock, namespace, topics: listOf(topics) })];
+      return [events({ mesh, clock, namespace, topics: listOf(topicPatternsText) })];
     }
     case "http":
     case "proxy":
@@ -314,7 +323,7 @@ async function handlersForName(
       const { proxy } = await import("../../../web/handlers/proxy.ts");
       return [
         proxy({
-          exposure: exposureOf(expose),
+          exposure: exposureOf(exposePatterns),
           namespace,
           strip: handlerName === "web",
           ca: options.tls?.ca,

@@ -45,54 +45,60 @@ export default defineCommand({
   flags: FLAGS,
   serves: true,
   needs: "mesh",
-  async run(io, line) {
-    const { flags, words: [unexpectedWord], system: { clock } } = line;
-    if (unexpectedWord !== undefined) {
+  async run(io, commandLine) {
+    const { flags, words: [unexpectedArgument], system: { clock } } = commandLine;
+    if (unexpectedArgument !== undefined) {
       throw wrongUse(
-        `bot takes no name, and ${unexpectedWord} was given`,
-        `muon bot --inputs ${unexpectedWord}`,
+        `bot takes no name, and ${unexpectedArgument} was given`,
+        `muon bot --inputs ${unexpectedArgument}`,
       );
     }
     const inputNames = [...new Set(listOf(flags.inputs))];
-    const createBot = (exposePatterns: string | undefined, allowsChanges: boolean, outside = false) =>
+    const createBot = (exposePatterns: string | undefined, allowsChanges: boolean, isOutsideCaller = false) =>
       new Bot(
         {
-          line,
+          line: commandLine,
           exposure: exposureOf(exposePatterns),
           changes: allowsChanges,
-          outside,
+          outside: isOutsideCaller,
           callsAreChanges: true,
           report: (error) => reportBug(io, error),
         },
         flags.bot_namespace,
       );
     const bot = createBot(flags.expose, flags.allow_changes, true);
-    const allowedUsers = listOf(flags.bot_allow);
+    const allowedUserIds = listOf(flags.bot_allow);
     const endController = new AbortController();
     const signal = AbortSignal.any([io.signal, endController.signal]);
     try {
-      const chats = await Promise.all(
-        inputNames.filter((name) => name !== "terminal").map(async (name) => {
-          const log = (text: string) =>
-            io.err(`${io.json ? jsonLine({ input: name, text }) : sanitize(`${name}  ${text}`)}\n`);
+      const chatInputs = await Promise.all(
+        inputNames.filter((inputName) => inputName !== "terminal").map(async (inputName) => {
+          const log = (logMessage: string) =>
+            io.err(
+              `${
+                io.json
+                  ? jsonLine({ input: inputName, text: logMessage })
+                  : sanitize(`${inputName}  ${logMessage}`)
+              }\n`,
+            );
           const adapterContext = { clock, signal, log };
           return {
             context: adapterContext,
-            input: await createInput(name, { line, context: adapterContext }),
+            input: await createChatAdapter(inputName, { line: commandLine, context: adapterContext }),
           };
         }),
       );
-      await using _ = await openOps(line, { mesh: await line.mesh() });
-      const chatPromises = chats.map(async ({ input, context: adapterContext }) => {
-        if (allowedUsers.length === 0) {
+      await using _ = await openOps(commandLine, { mesh: await commandLine.mesh() });
+      const chatPromises = chatInputs.map(async ({ input: chatAdapter, context: adapterContext }) => {
+        if (allowedUserIds.length === 0) {
           adapterContext.log("nobody may use the bot yet: write to it, and add your id to --bot_allow");
         }
-        await serveChat(input, { bot, allowed: allowedUsers, context: adapterContext });
+        await serveChat(chatAdapter, { bot, allowed: allowedUserIds, context: adapterContext });
         return 0;
       });
       // Give the terminal user a bot without restrictions, because that user can run every command anyway.
       if (inputNames.includes("terminal") || inputNames.length === 0) {
-        chatPromises.push(runShell({ ...io, signal }, { bot: createBot("*", true), line }));
+        chatPromises.push(runShell({ ...io, signal }, { bot: createBot("*", true), line: commandLine }));
       }
       const exitCodes = await Promise.all(chatPromises);
       io.signal.throwIfAborted();
@@ -103,8 +109,8 @@ export default defineCommand({
   },
 });
 
-async function createInput(
-  name: string,
+async function createChatAdapter(
+  inputName: string,
   { line: { flags, system }, context }: {
     readonly line: CommandLine<typeof FLAGS>;
     readonly context: ChatAdapterContext;
@@ -114,13 +120,13 @@ async function createInput(
     const token = flags[flag]?.trim() ?? "";
     // Accept only visible ASCII characters: `fetch` would reject any other token with an error that reveals the token.
     if (/^[!-~]+$/.test(token)) return token;
-    throw wrongUse(`The input ${name} needs a valid --${flag}`, `set MUON_${flag.toUpperCase()}`);
+    throw wrongUse(`The input ${inputName} needs a valid --${flag}`, `set MUON_${flag.toUpperCase()}`);
   };
   const readUrlFlag = (flag: "slack_url" | "discord_url"): string => {
     if (/^https?:$/.test(URL.parse(flags[flag])?.protocol ?? "")) return flags[flag];
     throw wrongUse(`--${flag} must be an HTTP URL`, `--${flag} ${FLAGS[flag].default}`);
   };
-  if (name === "slack") {
+  if (inputName === "slack") {
     const options = {
       token: requireToken("slack_token"),
       appToken: requireToken("slack_app_token"),
@@ -128,21 +134,21 @@ async function createInput(
     };
     return (await import("../../bot/slack.ts")).slack(options, context);
   }
-  if (name === "discord") {
+  if (inputName === "discord") {
     const options = { token: requireToken("discord_token"), url: readUrlFlag("discord_url") };
     return (await import("../../bot/discord.ts")).discord(options, context);
   }
-  if (!/^(?:[./]|[a-z]:[\\/])/i.test(name)) {
-    throw wrongUse(`There is no input ${name}`, "--inputs terminal, slack, discord, or ./my_input.ts");
+  if (!/^(?:[./]|[a-z]:[\\/])/i.test(inputName)) {
+    throw wrongUse(`There is no input ${inputName}`, "--inputs terminal, slack, discord, or ./my_input.ts");
   }
   try {
-    const module = await system.platform.importModule?.(name);
+    const module = await system.platform.importModule?.(inputName);
     const chatInput = typeof module?.default === "function" ? await module.default(context) : undefined;
     if (typeof chatInput?.messages === "function" && typeof chatInput.reply === "function") return chatInput;
     throw new Error(module === undefined ? "there is no such file" : "it does not export an input");
   } catch (error) {
     throw wrongUse(
-      `Cannot load the input ${name}: ${MuonError.from(error).detail}`,
+      `Cannot load the input ${inputName}: ${MuonError.from(error).detail}`,
       "export default (context) => ({ name, messages, reply })",
     );
   }

@@ -39,13 +39,13 @@ export default defineCommand({
     first: { type: "number", help: "End a stream after so many values" },
   },
   needs: "mesh",
-  async run(io, line) {
-    const [service, methodName, ...inputWords] = line.words;
-    if (service === undefined) {
+  async run(io, commandLine) {
+    const [serviceName, methodName, ...inputArgs] = commandLine.words;
+    if (serviceName === undefined) {
       throw wrongUse("Which service? Write it and a method after call", "muon list");
     }
     if (methodName === undefined) {
-      throw wrongUse(`Which method of ${service}? Write it after the service`, `muon get ${service}`);
+      throw wrongUse(`Which method of ${serviceName}? Write it after the service`, `muon get ${serviceName}`);
     }
     const {
       why: explainsRouting,
@@ -53,48 +53,51 @@ export default defineCommand({
       metadata,
       first: maxValueCount = Infinity,
       timeout,
-    } = line.flags;
+    } = commandLine.flags;
     if (!(maxValueCount >= 1)) {
       throw wrongUse(`--first must be at least 1: current value is ${maxValueCount}`, "muon help call");
     }
-    const mesh = await line.mesh();
+    const mesh = await commandLine.mesh();
     // Accept a direct address only from a local user: a remote user must not choose where this process connects to.
-    const address = io.guest === undefined && /^wss?:\/\//.test(nodeIdOrAddress ?? "")
+    const directNodeAddress = io.guest === undefined && /^wss?:\/\//.test(nodeIdOrAddress ?? "")
       ? nodeIdOrAddress
       : undefined;
-    const recordAtAddress = address === undefined ? undefined : await checked(
-      () => describeAt(mesh, service, { address, timeout, metadata, signal: io.signal }),
+    const recordAtAddress = directNodeAddress === undefined ? undefined : await checked(
+      () =>
+        describeAt(mesh, serviceName, { address: directNodeAddress, timeout, metadata, signal: io.signal }),
       "muon help call",
     );
     const records = recordAtAddress === undefined
-      ? await withAllMethods(line, await findService(mesh.registry, service, io.signal), io.signal)
+      ? await withAllMethods(commandLine, await findService(mesh.registry, serviceName, io.signal), io.signal)
       : [recordAtAddress];
     const endpoint = io.guest?.method(records, methodName) ?? findMethod(records, methodName);
-    const { kind, stream: streamMarker } = endpoint?.metadata ?? {};
+    const { kind: methodKind, stream: streamMetadataValue } = endpoint?.metadata ?? {};
     const inputOptions = { io, type: endpoint?.request };
     let descriptionPromise: Promise<EndpointDescription | undefined> | undefined;
     const describeEndpoint = () =>
       descriptionPromise ??= Promise.resolve(
-        recordAtAddress ?? describeRecord(line, records.at(-1)!, io.signal),
+        recordAtAddress ?? describeRecord(commandLine, records.at(-1)!, io.signal),
       ).then((
-        { describe },
-      ) => describe?.endpoints.find(({ name }) => name === endpoint!.name));
+        { describe: serviceDescription },
+      ) => serviceDescription?.endpoints.find(({ name }) => name === endpoint!.name));
     // Fetch the input schema if the registry record has fields without a type. These may be dates or bytes, which JSON
     // cannot express, so the input must be converted.
-    const schema = endpoint?.metadata.schema !== undefined && hasUntypedField(endpoint.request)
+    const inputSchema = endpoint?.metadata.schema !== undefined && hasUntypedField(endpoint.request)
       ? (await describeEndpoint())?.input
       : undefined;
-    const toNativeTypes = (value: unknown) => schema ? withNativeTypes(Shape.of(schema), value) : value;
-    let input = kind === "client" || kind === "bidi"
-      ? mapAsync(readItems(inputWords, inputOptions), toNativeTypes)
-      : toNativeTypes(await readInput(inputWords, inputOptions));
+    const toNativeTypes = (value: unknown) =>
+      inputSchema ? withNativeTypes(Shape.of(inputSchema), value) : value;
+    let input = methodKind === "client" || methodKind === "bidi"
+      ? mapAsync(readItems(inputArgs, inputOptions), toNativeTypes)
+      : toNativeTypes(await readInput(inputArgs, inputOptions));
     const fieldNames = endpoint?.request?.values?.map(({ name }) => name);
     if (fieldNames !== undefined && (input === undefined || unknownFields(input, fieldNames).length > 0)) {
-      const description = await describeEndpoint();
-      if (input !== undefined) warnOfIgnoredFields(io, { input, schema: description?.input });
+      const endpointDescription = await describeEndpoint();
+      if (input !== undefined) warnOfIgnoredFields(io, { input, schema: endpointDescription?.input });
       // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
       else if (
-        description === undefined || description.input?.type === "object" && !description.inputOptional
+        endpointDescription === undefined ||
+        endpointDescription.input?.type === "object" && !endpointDescription.inputOptional
       ) input = {};
     }
     // Send `{}` instead of no input to a program behind a sidecar: it expects JSON, and an empty body is not valid
@@ -104,15 +107,15 @@ export default defineCommand({
     // Read the routes only if several versions are running. Routes only choose among versions, so most calls need no
     // store.
     const routeWeights = records.length > 1 && nodeIdOrAddress === undefined
-      ? await routeWeightsOf(io, { mesh, service, sent: sentMetadata })
+      ? await routeWeightsOf(io, { mesh, service: serviceName, sent: sentMetadata })
       : [];
     let routingDecision: Decision | undefined;
-    const { clock } = line.system;
+    const { clock } = commandLine.system;
     const startedAt = clock.now();
     const startCall = () =>
-      mesh.call(service, endpoint?.name ?? methodName, input, {
-        ...(address !== undefined
-          ? { address, retries: 0 }
+      mesh.call(serviceName, endpoint?.name ?? methodName, input, {
+        ...(directNodeAddress !== undefined
+          ? { address: directNodeAddress, retries: 0 }
           : nodeIdOrAddress === undefined
           ? {}
           : pinToNodeOptions(findNode(records, nodeIdOrAddress))),
@@ -127,20 +130,20 @@ export default defineCommand({
       });
     // Wrap the call in an object, so that `await` does not wait for the call itself.
     const { call } = await checked(() => ({ call: startCall() }), "muon help call");
-    const isStream = streamMarker === "true" && kind !== "client";
+    const isStream = streamMetadataValue === "true" && methodKind !== "client";
     const formatValue = (value: unknown) =>
       io.json || !io.terminal || isStream ? jsonLine(value) : jsonText(value, io.width);
-    let outputCount = 0;
+    let printedValueCount = 0;
     try {
       // This loop also handles a unary call, which iterates as a stream with one value.
       for await (const value of call) {
         io.out(`${formatValue(value)}\n`);
-        if (++outputCount >= maxValueCount) break;
+        if (++printedValueCount >= maxValueCount) break;
       }
     } finally {
       if (explainsRouting && routingDecision !== undefined) {
-        const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${outputCount} ${
-          outputCount === 1 ? "answer" : "answers"
+        const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${printedValueCount} ${
+          printedValueCount === 1 ? "answer" : "answers"
         }`;
         io.err(
           io.json
@@ -150,7 +153,7 @@ export default defineCommand({
       }
     }
     // Read the warning header only from muon's own services, because only they set it.
-    const warning = isOsService(service) ? (await call.header).get(WARNING_HEADER) : undefined;
+    const warning = isOsService(serviceName) ? (await call.header).get(WARNING_HEADER) : undefined;
     if (warning !== undefined) printWarning(io, warning);
     return 0;
   },
@@ -160,14 +163,14 @@ export default defineCommand({
  * Returns the weights that direct a call according to the stored routes. If the routes cannot be read, it warns and
  * returns no weights.
  */
-async function routeWeightsOf(io: Io, { mesh, service, sent: sentMetadata }: {
+async function routeWeightsOf(io: Io, { mesh, service: serviceName, sent: sentMetadata }: {
   readonly mesh: Mesh;
   readonly service: string;
   readonly sent: Readonly<Record<string, string>>;
 }): Promise<readonly Weight[]> {
   const { routeOfCall } = await import("../../../os/router/for_tools.ts");
   try {
-    return await untilAborted(mesh.use(routeOfCall)(service, sentMetadata), io.signal);
+    return await untilAborted(mesh.use(routeOfCall)(serviceName, sentMetadata), io.signal);
   } catch (error) {
     io.signal.throwIfAborted();
     // Hide the error's text from a remote user, because it may reveal the store's location.
@@ -177,9 +180,10 @@ async function routeWeightsOf(io: Io, { mesh, service, sent: sentMetadata }: {
   }
 }
 
-function hasUntypedField(value: ValueRecord | null): boolean {
-  if (value === null) return false;
-  return value.values?.some(hasUntypedField) ?? !/(?:string|int64|float64|bool)$/.test(value.type);
+function hasUntypedField(valueRecord: ValueRecord | null): boolean {
+  if (valueRecord === null) return false;
+  return valueRecord.values?.some(hasUntypedField) ??
+    !/(?:string|int64|float64|bool)$/.test(valueRecord.type);
 }
 
 async function* mapAsync(
@@ -207,19 +211,28 @@ function unknownFields(input: unknown, fieldNames: readonly string[]): readonly 
  */
 function warnOfIgnoredFields(
   io: Io,
-  { input, schema }: { readonly input: unknown; readonly schema: Record<string, unknown> | null | undefined },
+  { input, schema: inputSchema }: {
+    readonly input: unknown;
+    readonly schema: Record<string, unknown> | null | undefined;
+  },
 ): void {
-  if (!schema?.properties || schema.additionalProperties !== undefined) return;
-  const fieldNames = Object.keys(schema.properties);
+  if (!inputSchema?.properties || inputSchema.additionalProperties !== undefined) return;
+  const fieldNames = Object.keys(inputSchema.properties);
   for (const key of unknownFields(input, fieldNames)) {
-    const suggestion = nearest(key, fieldNames);
+    const suggestedFieldName = nearest(key, fieldNames);
     printWarning(
       io,
-      `The method has no field ${key}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
+      `The method has no field ${key}${
+        suggestedFieldName === undefined ? "" : `; did you mean ${suggestedFieldName}?`
+      }`,
     );
   }
 }
 
-function printWarning(io: Io, note: string): void {
-  io.err(`${io.json ? jsonLine({ note }) : `${styleOf(io).yellow("warning")}  ${sanitize(note)}`}\n`);
+function printWarning(io: Io, warningText: string): void {
+  io.err(
+    `${
+      io.json ? jsonLine({ note: warningText }) : `${styleOf(io).yellow("warning")}  ${sanitize(warningText)}`
+    }\n`,
+  );
 }

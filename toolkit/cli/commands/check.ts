@@ -34,7 +34,7 @@ interface VersionPair {
 }
 
 /** A change that breaks callers or stored data. */
-interface Finding {
+interface BreakingChangeFinding {
   readonly service: string;
   /** The affected endpoint, or the holder of the affected data, such as `topic renewal.due`. */
   readonly endpoint: string;
@@ -63,20 +63,22 @@ export default defineCommand({
     "prints its schemas. Of a service, the running versions are compared with each other.\n" +
     "Without a word, it checks the files that muon.json lists for muon dev.",
   needs: "mesh",
-  async run(io, line) {
-    const { save: savePath, against: baselinePath } = line.flags;
+  async run(io, commandLine) {
+    const { save: savePath, against: baselinePath } = commandLine.flags;
     const isOffline = (savePath ?? baselinePath) !== undefined;
     const { pairs: versionPairs, alone: unpairedServices, checked: checkedServices } =
-      await (isOffline ? pairsWithSaved(io, line, baselinePath) : pairsWithRunning(io, line));
-    const acceptedNames = line.flags.accept?.split(",").map((name) => name.trim()) ?? [];
+      await (isOffline ? pairsWithSaved(io, commandLine, baselinePath) : pairsWithRunning(io, commandLine));
+    const acceptedNames = commandLine.flags.accept?.split(",").map((name) => name.trim()) ?? [];
     const findings = [
-      ...isOffline ? findingsIn(versionPairs) : await withCallers(io, line, findingsIn(versionPairs)),
-      ...versionPairs.flatMap((pair) => dataFindings(pair, acceptedNames)),
+      ...isOffline ? findingsIn(versionPairs) : await withCallers(io, commandLine, findingsIn(versionPairs)),
+      ...versionPairs.flatMap((versionPair) => dataFindings(versionPair, acceptedNames)),
     ];
     if (io.json) {
       io.out(`${jsonLine(findings)}\n`);
-      for (const pair of versionPairs) {
-        for (const warning of warningsOf(pair, acceptedNames)) writeNote(io, `${titleOf(pair)}: ${warning}`);
+      for (const versionPair of versionPairs) {
+        for (const warning of warningsOf(versionPair, acceptedNames)) {
+          writeNote(io, `${titleOf(versionPair)}: ${warning}`);
+        }
       }
     } else {printReport(io, {
         pairs: versionPairs,
@@ -86,10 +88,10 @@ export default defineCommand({
         against: baselinePath,
       });}
     for (const service of checkedServices) writeEditionAdvice(io, service);
-    const cannotStart = checkedServices.some(({ edition, editionRows }) =>
+    const violatesItsEdition = checkedServices.some(({ edition, editionRows }) =>
       edition !== undefined && editionRows !== undefined
     );
-    if (findings.length > 0 || isOffline && cannotStart) return 1;
+    if (findings.length > 0 || isOffline && violatesItsEdition) return 1;
     if (savePath !== undefined) {
       await saveServices(savePath, checkedServices);
       if (!io.json) {
@@ -111,65 +113,69 @@ interface Comparison {
   readonly checked: readonly ServiceDescription[];
 }
 
-async function pairsWithRunning(io: Io, line: CheckCommandLine): Promise<Comparison> {
-  const [targetWord, unexpectedWord] = line.words;
-  const entryPaths = targetWord === undefined && io.guest === undefined ? await projectFiles("dev") : [];
-  if (targetWord === undefined && entryPaths.length === 0) {
+async function pairsWithRunning(io: Io, commandLine: CheckCommandLine): Promise<Comparison> {
+  const [fileOrServiceArgument, unexpectedArgument] = commandLine.words;
+  const entryPaths = fileOrServiceArgument === undefined && io.guest === undefined
+    ? await projectFiles("dev")
+    : [];
+  if (fileOrServiceArgument === undefined && entryPaths.length === 0) {
     throw wrongUse("Which file or service? Write it after check", "muon check orders.ts");
   }
-  if (unexpectedWord !== undefined) {
-    throw wrongUse(`check takes one file or service, but also got ${unexpectedWord}`, "muon help check");
+  if (unexpectedArgument !== undefined) {
+    throw wrongUse(`check takes one file or service, but also got ${unexpectedArgument}`, "muon help check");
   }
-  return targetWord === undefined
+  return fileOrServiceArgument === undefined
     ? await pairWithRunningVersions(
       io,
-      line,
+      commandLine,
       await requireEntries(entryPaths, ({ message }) => writeNote(io, message)),
     )
-    : namesFile(io, targetWord)
-    ? await pairWithRunningVersions(io, line, [targetWord])
-    : await pairsOfService(io, line, targetWord);
+    : namesFile(io, fileOrServiceArgument)
+    ? await pairWithRunningVersions(io, commandLine, [fileOrServiceArgument])
+    : await pairsOfService(io, commandLine, fileOrServiceArgument);
 }
 
 async function pairsWithSaved(
   io: Io,
-  line: CheckCommandLine,
+  commandLine: CheckCommandLine,
   baselinePath: string | undefined,
 ): Promise<Comparison> {
   const savedServices = baselinePath === undefined
     ? undefined
     : await readServices(baselinePath, `muon check --save ${baselinePath}`);
-  const entryPaths = line.words.length > 0 ? line.words : await projectFiles("dev");
+  const entryPaths = commandLine.words.length > 0 ? commandLine.words : await projectFiles("dev");
   const checkedServices: ServiceDescription[] = [];
   for (const file of await requireEntries(entryPaths, ({ message }) => writeNote(io, message))) {
-    checkedServices.push(...await servicesOfEntry(file, describeOptionsOf(io, line)));
+    checkedServices.push(...await servicesOfEntry(file, describeOptionsOf(io, commandLine)));
   }
   if (savedServices === undefined) return { pairs: [], alone: [], checked: checkedServices };
   const services = toStableFormat(checkedServices);
-  const versionPairs = savedServices.flatMap((before): VersionPair | VersionPair[] => {
-    const { name, version } = before;
+  const versionPairs = savedServices.flatMap((oldDescription): VersionPair | VersionPair[] => {
+    const { name, version } = oldDescription;
     const servicesOfSameName = services.filter((service) => service.name === name);
     if (servicesOfSameName.length === 0) {
       // Keep the buckets that other services still declare, so that they are not reported as removed. A service's
       // description lists the buckets of its whole process.
       const buckets = services.flatMap((service) => service.buckets ?? [])
-        .filter((bucket) => before.buckets?.some((old) => old.name === bucket.name));
+        .filter((bucket) => oldDescription.buckets?.some((oldBucket) => oldBucket.name === bucket.name));
       return {
-        before,
+        before: oldDescription,
         after: { name, version: "removed", endpoints: [], subscriptions: [], buckets },
         isRemoved: true,
       };
     }
     // Prefer the service with the same version, because a project may run two versions of a service side by side.
     const servicesOfSameVersion = servicesOfSameName.filter((service) => service.version === version);
-    return (servicesOfSameVersion.length > 0 ? servicesOfSameVersion : servicesOfSameName).map((after) => ({
-      before,
-      after,
+    return (servicesOfSameVersion.length > 0 ? servicesOfSameVersion : servicesOfSameName).map((
+      newDescription,
+    ) => ({
+      before: oldDescription,
+      after: newDescription,
     }));
   });
   return {
     pairs: versionPairs,
-    alone: services.filter(({ name }) => !savedServices.some((old) => old.name === name)),
+    alone: services.filter(({ name }) => !savedServices.some((savedService) => savedService.name === name)),
     checked: checkedServices,
   };
 }
@@ -184,11 +190,11 @@ async function servicesOfEntry(
 ): Promise<readonly ServiceDescription[]> {
   try {
     return await describeFile<ServiceDescription>(file, options);
-  } catch (processError) {
+  } catch (errorAsProcess) {
     return await describeFile<ServiceDescription>(file, { ...options, isWorker: true }).catch(
-      (workerError) => {
+      (errorAsWorker) => {
         const hasCrashed = (error: unknown): boolean => Object(error).status === "failed_precondition";
-        throw hasCrashed(processError) && !hasCrashed(workerError) ? processError : workerError;
+        throw hasCrashed(errorAsProcess) && !hasCrashed(errorAsWorker) ? errorAsProcess : errorAsWorker;
       },
     );
   }
@@ -200,14 +206,14 @@ function describeOptionsOf({ signal }: Io, { flags, system }: CheckCommandLine):
 
 async function pairWithRunningVersions(
   io: Io,
-  line: CheckCommandLine,
+  commandLine: CheckCommandLine,
   files: readonly string[],
 ): Promise<Comparison> {
   const services: ServiceDescription[] = [];
   for (const file of files) {
-    services.push(...await describeFile<ServiceDescription>(file, describeOptionsOf(io, line)));
+    services.push(...await describeFile<ServiceDescription>(file, describeOptionsOf(io, commandLine)));
   }
-  const registry = await line.registry();
+  const registry = await commandLine.registry();
   const otherServices = (await allServices(registry, io.signal)).filter(({ name }) =>
     !services.some((service) => service.name === name)
   );
@@ -216,16 +222,18 @@ async function pairWithRunningVersions(
   );
   const versionPairs: VersionPair[] = [];
   const unpairedServices: ServiceDescription[] = [];
-  for (const newVersion of services) {
-    const records = await registry.getService(newVersion.name, { signal: io.signal });
-    if (records.length === 0) unpairedServices.push(newVersion);
-    for (const [index, before] of (await describeRecords(io, line, records)).entries()) {
-      const isShared = registeredNodesOf([records[index]!]).some((location) =>
-        otherProcessKeys.has(processKey(location))
+  for (const newServiceDescription of services) {
+    const records = await registry.getService(newServiceDescription.name, { signal: io.signal });
+    if (records.length === 0) unpairedServices.push(newServiceDescription);
+    for (const [index, oldDescription] of (await describeRecords(io, commandLine, records)).entries()) {
+      const sharesProcessWithOthers = registeredNodesOf([records[index]!]).some((registeredNode) =>
+        otherProcessKeys.has(processKey(registeredNode))
       );
       versionPairs.push({
-        before: isShared ? withOwnBuckets({ before, after: newVersion }) : before,
-        after: newVersion,
+        before: sharesProcessWithOthers
+          ? withOwnBuckets({ before: oldDescription, after: newServiceDescription })
+          : oldDescription,
+        after: newServiceDescription,
       });
     }
   }
@@ -236,23 +244,27 @@ async function pairWithRunningVersions(
  * Returns the old description without the buckets that may belong to other services, because a node describes the
  * buckets of its whole process. A bucket stays if the service lists it in `uses`, or if the new version has it too.
  */
-function withOwnBuckets({ before, after }: VersionPair): ServiceDescription {
-  const buckets = before.buckets?.filter(({ kind, name }) =>
-    before.uses?.includes(`${kind === "table" ? kind : "kv"} ${name}`) ||
-    after.buckets?.some((newBucket) => newBucket.name === name)
+function withOwnBuckets({ before: oldDescription, after: newDescription }: VersionPair): ServiceDescription {
+  const buckets = oldDescription.buckets?.filter(({ kind, name }) =>
+    oldDescription.uses?.includes(`${kind === "table" ? kind : "kv"} ${name}`) ||
+    newDescription.buckets?.some((newBucket) => newBucket.name === name)
   );
-  return { ...before, buckets };
+  return { ...oldDescription, buckets };
 }
 
-async function pairsOfService(io: Io, line: CheckCommandLine, name: string): Promise<Comparison> {
+async function pairsOfService(
+  io: Io,
+  commandLine: CheckCommandLine,
+  serviceName: string,
+): Promise<Comparison> {
   const versionDescriptions = await describeRecords(
     io,
-    line,
-    await findService(await line.registry(), name, io.signal),
+    commandLine,
+    await findService(await commandLine.registry(), serviceName, io.signal),
   );
-  const versionPairs = versionDescriptions.slice(1).map((after, index) => ({
+  const versionPairs = versionDescriptions.slice(1).map((newDescription, index) => ({
     before: versionDescriptions[index]!,
-    after,
+    after: newDescription,
   }));
   return {
     pairs: versionPairs,
@@ -263,14 +275,14 @@ async function pairsOfService(io: Io, line: CheckCommandLine, name: string): Pro
 
 async function describeRecords(
   io: Io,
-  line: CheckCommandLine,
+  commandLine: CheckCommandLine,
   records: readonly ServiceRecord[],
 ): Promise<readonly ServiceDescription[]> {
   const describedRecords = await Promise.all(
-    records.map((record) => describeRecord(line, record, io.signal)),
+    records.map((record) => describeRecord(commandLine, record, io.signal)),
   );
-  return describedRecords.map(({ name, version, describe }) => {
-    if (describe !== null) return describe;
+  return describedRecords.map(({ name, version, describe: serviceDescription }) => {
+    if (serviceDescription !== null) return serviceDescription;
     throw new CommandError(`Cannot check ${name} ${version}: its nodes do not respond, or have no schemas`, {
       next: `muon health ${name}`,
       status: "unavailable",
@@ -278,16 +290,19 @@ async function describeRecords(
   });
 }
 
-function findingsIn(versionPairs: readonly VersionPair[]): readonly Finding[] {
-  return versionPairs.flatMap(({ before, after, isRemoved }) => {
+function findingsIn(versionPairs: readonly VersionPair[]): readonly BreakingChangeFinding[] {
+  return versionPairs.flatMap(({ before: oldDescription, after: newDescription, isRemoved }) => {
     const changes = isRemoved
-      ? [{ endpoint: before.name, path: "", reason: "is in none of the checked files" }]
-      : [...breakingChanges(before, after), ...changedRoutes(before, after)];
-    return changes.map(({ endpoint, path, reason }) => ({
-      service: after.name,
-      endpoint,
+      ? [{ endpoint: oldDescription.name, path: "", reason: "is in none of the checked files" }]
+      : [
+        ...breakingChanges(oldDescription, newDescription),
+        ...changedRoutes(oldDescription, newDescription),
+      ];
+    return changes.map(({ endpoint: endpointName, path, reason }) => ({
+      service: newDescription.name,
+      endpoint: endpointName,
       what: `${path}${path === "" ? "" : " "}${reason}`,
-      versions: [before.version, after.version] as const,
+      versions: [oldDescription.version, newDescription.version] as const,
       callers: [],
     }));
   });
@@ -295,37 +310,47 @@ function findingsIn(versionPairs: readonly VersionPair[]): readonly Finding[] {
 
 async function withCallers(
   io: Io,
-  line: CheckCommandLine,
-  findings: readonly Finding[],
-): Promise<readonly Finding[]> {
+  commandLine: CheckCommandLine,
+  findings: readonly BreakingChangeFinding[],
+): Promise<readonly BreakingChangeFinding[]> {
   if (findings.length === 0) return [];
-  const callersByEndpoint = await callersOf(io, line);
+  const callersByEndpoint = await callersOf(io, commandLine);
   return findings.map((finding) => ({
     ...finding,
     callers: callersByEndpoint.get(`${finding.service} ${finding.endpoint}`) ?? [],
   }));
 }
 
-function dataFindings({ before, after }: VersionPair, acceptedNames: readonly string[]): readonly Finding[] {
-  const changes = dataChanges(before, after).breaking.filter(({ name }) => !acceptedNames.includes(name));
-  return changes.map(({ reason, ...data }): Finding => ({
-    service: after.name,
-    endpoint: `${data.kind} ${data.name}`,
-    data,
+function dataFindings(
+  { before: oldDescription, after: newDescription }: VersionPair,
+  acceptedNames: readonly string[],
+): readonly BreakingChangeFinding[] {
+  const changes = dataChanges(oldDescription, newDescription).breaking.filter(({ name }) =>
+    !acceptedNames.includes(name)
+  );
+  return changes.map(({ reason, ...dataChange }): BreakingChangeFinding => ({
+    service: newDescription.name,
+    endpoint: `${dataChange.kind} ${dataChange.name}`,
+    data: dataChange,
     what: reason,
-    versions: [before.version, after.version],
+    versions: [oldDescription.version, newDescription.version],
     callers: [],
   }));
 }
 
 /** Returns the warnings about a pair of versions. Warnings do not fail the check. */
-function warningsOf(pair: VersionPair, acceptedNames: readonly string[]): readonly string[] {
-  const { breaking, warnings } = dataChanges(pair.before, pair.after);
+function warningsOf(versionPair: VersionPair, acceptedNames: readonly string[]): readonly string[] {
+  const { breaking: breakingDataChanges, warnings } = dataChanges(versionPair.before, versionPair.after);
   return [
-    ...Array.from(uncomparableValues(pair), (value) => `${value} is not compared: it has no JSON Schema`),
-    ...lostGuards(pair).map((endpoint) => `${endpoint} has lost its last guard, so anyone can call it`),
+    ...Array.from(
+      uncomparableValueLabels(versionPair),
+      (valueLabel) => `${valueLabel} is not compared: it has no JSON Schema`,
+    ),
+    ...endpointsThatLostGuards(versionPair).map((endpointName) =>
+      `${endpointName} has lost its last guard, so anyone can call it`
+    ),
     ...warnings,
-    ...breaking.filter(({ name }) => acceptedNames.includes(name))
+    ...breakingDataChanges.filter(({ name }) => acceptedNames.includes(name))
       .map(({ kind, name, reason }) => `${kind} ${name}: ${reason} (accepted)`),
   ];
 }
@@ -334,49 +359,55 @@ function warningsOf(pair: VersionPair, acceptedNames: readonly string[]): readon
  * Returns the methods that have a guard in the old version, and none in the new. `ignoresToken` also counts as a guard,
  * because that is the only way `allowPublic` appears in a description.
  */
-function lostGuards({ before, after }: VersionPair): readonly string[] {
+function endpointsThatLostGuards(
+  { before: oldDescription, after: newDescription }: VersionPair,
+): readonly string[] {
   const hasGuard = (method: ServiceDescription["endpoints"][number]): boolean =>
     method.guards !== undefined || method.ignoresToken === true;
-  const guardedEndpointNames = new Set(before.endpoints.filter(hasGuard).map(({ name }) => name));
-  return after.endpoints.filter((method) => guardedEndpointNames.has(method.name) && !hasGuard(method)).map((
+  const guardedEndpointNames = new Set(oldDescription.endpoints.filter(hasGuard).map(({ name }) => name));
+  return newDescription.endpoints.filter((method) =>
+    guardedEndpointNames.has(method.name) && !hasGuard(method)
+  ).map((
     { name },
   ) => name);
 }
 
 /** Returns advice on how to make a breaking change safely. */
-function adviceFor({ data }: Finding): string {
-  if (data === undefined) {
+function adviceFor({ data: dataChange }: BreakingChangeFinding): string {
+  if (dataChange === undefined) {
     return "keep what callers use, or run both versions until they have moved: docs/guides/versions.md";
   }
-  if (data.kind === "workflow") {
-    return data.effect === "unreadable"
+  if (dataChange.kind === "workflow") {
+    return dataChange.effect === "unreadable"
       ? "old runs get their stored values without a new default: keep the old form in the type, as optional or a union"
       : "keep the workflow, its version and its signals until muon workflows shows no run that needs them";
   }
-  if (data.effect === "unreadable") {
-    const consequence = data.kind === "topic"
+  if (dataChange.effect === "unreadable") {
+    const consequence = dataChange.kind === "topic"
       ? "waiting events would become dead letters"
       : "reads of stored values would fail";
     return `${consequence}: let the schema take the old form too, with a default or a union`;
   }
-  return data.kind === "topic"
+  return dataChange.kind === "topic"
     ? "keep the old subscription until muon events shows nothing in its queue or for later"
     : "keep the old name, or declare both names until you have copied the values";
 }
 
-function titleOf({ before, after }: VersionPair): string {
-  return `${sanitize(after.name)} ${sanitize(before.version)} → ${sanitize(after.version)}`;
+function titleOf({ before: oldDescription, after: newDescription }: VersionPair): string {
+  return `${sanitize(newDescription.name)} ${sanitize(oldDescription.version)} → ${
+    sanitize(newDescription.version)
+  }`;
 }
 
 /** Returns a breaking change for each HTTP route that was removed or changed. */
-function changedRoutes(before: ServiceDescription, after: ServiceDescription) {
-  return before.endpoints.flatMap(({ name, http }) => {
-    const newEndpoint = after.endpoints.find((endpoint) => endpoint.name === name);
-    if (http === undefined || newEndpoint === undefined || newEndpoint.http === http) return [];
+function changedRoutes(oldDescription: ServiceDescription, newDescription: ServiceDescription) {
+  return oldDescription.endpoints.flatMap(({ name, http: httpRoute }) => {
+    const newEndpoint = newDescription.endpoints.find((endpoint) => endpoint.name === name);
+    if (httpRoute === undefined || newEndpoint === undefined || newEndpoint.http === httpRoute) return [];
     return [{
       endpoint: name,
       path: "http",
-      reason: `was ${http}, and is ${newEndpoint.http ?? "gone"} now`,
+      reason: `was ${httpRoute}, and is ${newEndpoint.http ?? "gone"} now`,
     }];
   });
 }
@@ -385,18 +416,24 @@ function changedRoutes(before: ServiceDescription, after: ServiceDescription) {
  * Returns labels such as `Catalog.Find output` for the values that cannot be compared, because their schema in one of
  * the versions cannot be converted to JSON Schema.
  */
-function uncomparableValues({ before, after }: VersionPair): ReadonlySet<string> {
-  const isEmpty = (schema: Schema | null) => schema !== null && Object.keys(schema).length === 0;
-  const pathsOf = (method: EndpointDescription) => [
-    ...(["input", "output"] as const).filter((side) => isEmpty(method[side]) && !isVoid(method, side)),
-    ...Object.entries(method.errors ?? {}).filter(([, { data }]) => isEmpty(data))
+function uncomparableValueLabels(
+  { before: oldDescription, after: newDescription }: VersionPair,
+): ReadonlySet<string> {
+  const isEmptySchema = (schema: Schema | null) => schema !== null && Object.keys(schema).length === 0;
+  const emptySchemaPathsOf = (method: EndpointDescription) => [
+    ...(["input", "output"] as const).filter((inputOrOutput) =>
+      isEmptySchema(method[inputOrOutput]) && !isVoid(method, inputOrOutput)
+    ),
+    ...Object.entries(method.errors ?? {}).filter(([, { data: errorDataSchema }]) =>
+      isEmptySchema(errorDataSchema)
+    )
       .map(([type]) => `errors.${type}.data`),
   ];
-  return new Set(before.endpoints.flatMap((oldEndpoint) => {
-    const newEndpoint = after.endpoints.find(({ name }) => name === oldEndpoint.name);
+  return new Set(oldDescription.endpoints.flatMap((oldEndpoint) => {
+    const newEndpoint = newDescription.endpoints.find(({ name }) => name === oldEndpoint.name);
     return newEndpoint === undefined
       ? []
-      : [oldEndpoint, newEndpoint].flatMap(pathsOf).map((path) => `${oldEndpoint.name} ${path}`);
+      : [oldEndpoint, newEndpoint].flatMap(emptySchemaPathsOf).map((path) => `${oldEndpoint.name} ${path}`);
   }));
 }
 
@@ -404,25 +441,32 @@ function uncomparableValues({ before, after }: VersionPair): ReadonlySet<string>
  * Returns the callers of each endpoint, by service and endpoint. They come from `Debug.Stats`, where each process
  * counts the calls that it makes.
  */
-async function callersOf(io: Io, line: CheckCommandLine): Promise<ReadonlyMap<string, readonly string[]>> {
-  const records = (await allServices(await line.registry(), io.signal)).flatMap((service) => service.records);
+async function callersOf(
+  io: Io,
+  commandLine: CheckCommandLine,
+): Promise<ReadonlyMap<string, readonly string[]>> {
+  const records = (await allServices(await commandLine.registry(), io.signal)).flatMap((service) =>
+    service.records
+  );
   const callersByEndpoint = new Map<string, Set<string>>();
   for (
-    const { record, value } of await callEachNode<Stats>(line, records, {
+    const { record, value: nodeStats } of await callEachNode<Stats>(commandLine, records, {
       endpoint: "Debug.Stats",
       signal: io.signal,
     })
   ) {
-    const outgoingCallStats = readStats(value).calls.filter(({ from }) => from === undefined);
-    for (const { service, endpoint } of outgoingCallStats) {
-      const key = `${service} ${endpoint}`;
+    const outgoingCallStats = readStats(nodeStats).calls.filter(({ from: callerName }) =>
+      callerName === undefined
+    );
+    for (const { service: serviceName, endpoint: endpointName } of outgoingCallStats) {
+      const key = `${serviceName} ${endpointName}`;
       callersByEndpoint.set(
         key,
         (callersByEndpoint.get(key) ?? new Set()).add(`${record.name} ${record.version}`),
       );
     }
   }
-  return new Map([...callersByEndpoint].map(([key, names]) => [key, [...names].sort()]));
+  return new Map([...callersByEndpoint].map(([key, callerLabels]) => [key, [...callerLabels].sort()]));
 }
 
 function printReport(
@@ -431,29 +475,36 @@ function printReport(
     & Omit<Comparison, "checked">
     & {
       readonly against: string | undefined;
-      readonly findings: readonly Finding[];
+      readonly findings: readonly BreakingChangeFinding[];
       readonly accepted: readonly string[];
     },
 ): void {
   const { green, red, yellow, dim } = styleOf(io);
-  const reason = baselinePath === undefined ? "no other version is running" : `it is not in ${baselinePath}`;
+  const noComparisonReason = baselinePath === undefined
+    ? "no other version is running"
+    : `it is not in ${baselinePath}`;
   for (const { name, version } of unpairedServices) {
     io.out(
-      `${yellow("!")} ${sanitize(name)} ${sanitize(version)}: nothing to compare, ${reason}\n`,
+      `${yellow("!")} ${sanitize(name)} ${sanitize(version)}: nothing to compare, ${noComparisonReason}\n`,
     );
   }
-  for (const { before, after } of versionPairs) {
-    const title = titleOf({ before, after });
-    const pairFindings = findings.filter(({ service, versions: [from, to] }) =>
-      service === after.name && from === before.version && to === after.version
+  for (const { before: oldDescription, after: newDescription } of versionPairs) {
+    const title = titleOf({ before: oldDescription, after: newDescription });
+    const pairFindings = findings.filter(({ service: serviceName, versions: [oldVersion, newVersion] }) =>
+      serviceName === newDescription.name && oldVersion === oldDescription.version &&
+      newVersion === newDescription.version
     );
     if (pairFindings.length === 0) io.out(`${green("✓")} ${title}: breaks no caller\n`);
     else io.out(`${red("✗")} ${title}\n`);
-    for (const { endpoint, data, what, callers } of pairFindings) {
+    for (const { endpoint, data: dataChange, what: changeDescription, callers } of pairFindings) {
       const callersText = callers.length === 0 ? "" : dim(`  called by ${sanitize(callers.join(", "))}`);
-      io.out(`    ${sanitize(endpoint)}${data === undefined ? "" : ":"} ${sanitize(what)}${callersText}\n`);
+      io.out(
+        `    ${sanitize(endpoint)}${dataChange === undefined ? "" : ":"} ${
+          sanitize(changeDescription)
+        }${callersText}\n`,
+      );
     }
-    for (const warning of warningsOf({ before, after }, acceptedNames)) {
+    for (const warning of warningsOf({ before: oldDescription, after: newDescription }, acceptedNames)) {
       io.out(`    ${yellow("!")} ${sanitize(warning)}\n`);
     }
   }
@@ -461,9 +512,9 @@ function printReport(
   if (baselinePath !== undefined && findings.length > 0) {
     io.err(`    → if you intend these changes, replace --against with --save once\n`);
   }
-  const dataNames = new Set(findings.flatMap(({ data }) => data?.name ?? []));
-  if (dataNames.size > 0) {
-    const acceptFlagValue = sanitize([...acceptedNames, ...dataNames].join(","));
+  const changedDataNames = new Set(findings.flatMap(({ data: dataChange }) => dataChange?.name ?? []));
+  if (changedDataNames.size > 0) {
+    const acceptFlagValue = sanitize([...acceptedNames, ...changedDataNames].join(","));
     io.err(
       `    → once no such data is left, add --accept ${acceptFlagValue}: docs/guides/versions.md#stored-data\n`,
     );

@@ -51,38 +51,40 @@ export default defineCommand({
   usage: "bash|zsh|fish",
   words: ["shell"],
   examples: ["completion bash"],
-  details: `To install it:\n${Object.values(INSTALL_COMMANDS).map((line) => `  ${line}`).join("\n")}`,
+  details: `To install it:\n${
+    Object.values(INSTALL_COMMANDS).map((installCommand) => `  ${installCommand}`).join("\n")
+  }`,
   needs: "registry",
-  async run(io, line) {
-    const [shell = "", ...words] = line.words;
-    if (shell === "words") {
+  async run(io, commandLine) {
+    const [shellName = "", ...typedWords] = commandLine.words;
+    if (shellName === "words") {
       // On a timeout or an error, offer no completions: the shell must not wait, and cannot use an error.
-      const emptyAfterTimeout = new Promise<readonly string[]>((resolve) =>
+      const emptyOnTimeoutPromise = new Promise<readonly string[]>((resolve) =>
         setTimeout(resolve, COMPLETION_TIMEOUT, []).unref()
       );
       const completions = await Promise.race([
-        completionCandidates(line, words).catch(() => []),
-        emptyAfterTimeout,
+        completionCandidates(commandLine, typedWords).catch(() => []),
+        emptyOnTimeoutPromise,
       ]);
       io.out(completions.map((word) => `${word}\n`).join(""));
       return 0;
     }
-    if (!Object.hasOwn(SCRIPTS_BY_SHELL, shell)) {
-      const problem = shell === "" ? "Which shell?" : `There is no completion for ${shell}:`;
-      throw wrongUse(`${problem} Write bash, zsh or fish after completion`, "muon completion bash");
+    if (!Object.hasOwn(SCRIPTS_BY_SHELL, shellName)) {
+      const problemText = shellName === "" ? "Which shell?" : `There is no completion for ${shellName}:`;
+      throw wrongUse(`${problemText} Write bash, zsh or fish after completion`, "muon completion bash");
     }
-    io.out(SCRIPTS_BY_SHELL[shell]!);
+    io.out(SCRIPTS_BY_SHELL[shellName]!);
     return 0;
   },
 });
 
 /** Returns the completions for the last word. Commands and flags are followed by a tab and their description. */
 export async function completionCandidates(
-  line: CommandLine,
-  words: readonly string[],
+  commandLine: CommandLine,
+  typedWords: readonly string[],
 ): Promise<readonly string[]> {
-  const lastWord = unquoteWord(words.at(-1) ?? "");
-  const earlierWords = words.slice(0, -1).filter((word) => !word.startsWith("-"));
+  const lastWord = unquoteWord(typedWords.at(-1) ?? "");
+  const earlierWords = typedWords.slice(0, -1).filter((word) => !word.startsWith("-"));
   const [commandName, ...commandArgs] = earlierWords;
   const commandEntry = findCommand(commandName ?? "");
   const command = commandEntry === undefined ? undefined : (await commandEntry.load()).default;
@@ -97,7 +99,7 @@ export async function completionCandidates(
     : command?.words[commandArgs.length];
   const completions = argumentKind === undefined
     ? []
-    : await completionsOfKind(argumentKind, line, commandArgs);
+    : await completionsOfKind(argumentKind, commandLine, commandArgs);
   return completions.filter((word) => word.startsWith(lastWord));
 }
 
@@ -108,7 +110,7 @@ function unquoteWord(word: string): string {
 
 async function completionsOfKind(
   kind: ArgumentKind,
-  line: CommandLine,
+  commandLine: CommandLine,
   commandArgs: readonly string[],
 ): Promise<readonly string[]> {
   switch (kind) {
@@ -119,17 +121,17 @@ async function completionsOfKind(
     case "shell":
       return Object.keys(SCRIPTS_BY_SHELL);
     case "service":
-      return (await allServices(await line.registry())).map(({ name }) => sanitize(name));
+      return (await allServices(await commandLine.registry())).map(({ name }) => sanitize(name));
     case "method": {
-      const records = await (await line.registry()).getService(commandArgs[0]!);
+      const records = await (await commandLine.registry()).getService(commandArgs[0]!);
       return methodsOf(records).map((method) => sanitize(memberOf(method)));
     }
     case "topic": {
-      const services = await allServices(await line.registry());
+      const services = await allServices(await commandLine.registry());
       const topics = services.flatMap(({ records }) =>
         records.flatMap(({ endpoints }) => endpoints.flatMap(({ metadata }) => metadata.topic ?? []))
       );
-      const brokerTopics = (await (await line.registry()).getService(BROKER_SERVICE))
+      const brokerTopics = (await (await commandLine.registry()).getService(BROKER_SERVICE))
         .flatMap(({ nodes }) => nodes.flatMap(({ metadata }) => metadata.topic ?? []));
       return [...new Set([...topics, ...brokerTopics])].map(sanitize).sort();
     }

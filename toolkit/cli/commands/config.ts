@@ -50,20 +50,20 @@ export default defineCommand({
   },
   needs: "mesh",
   changes: true,
-  async run(io, line) {
-    const [action, givenName, ...words] = line.words;
-    const environment = line.flags.shared ? undefined : line.setting("environment");
-    const name = environment && givenName?.includes("@") === false
-      ? `${givenName}@${environment}`
-      : givenName;
-    const { platform } = line.system;
+  async run(io, commandLine) {
+    const [action, configNameArgument, ...actionArgs] = commandLine.words;
+    const environment = commandLine.flags.shared ? undefined : commandLine.setting("environment");
+    const configName = environment && configNameArgument?.includes("@") === false
+      ? `${configNameArgument}@${environment}`
+      : configNameArgument;
+    const { platform } = commandLine.system;
     const { comment, author = platform.env("USER") || platform.env("USERNAME") || platform.hostname } =
-      line.flags;
-    const mesh = await line.mesh();
-    const kv = mesh.use(stores).of(CONFIG_BUCKET);
-    kv.leaveEvents();
+      commandLine.flags;
+    const mesh = await commandLine.mesh();
+    const configKvStore = mesh.use(stores).of(CONFIG_BUCKET);
+    configKvStore.leaveEvents();
     const store = mesh.use(
-      /^muon:?$/.test(kv.url) ? remoteConfigStore : configStore,
+      /^muon:?$/.test(configKvStore.url) ? remoteConfigStore : configStore,
     );
     await checked(async () => {
       if (action === undefined) {
@@ -74,34 +74,39 @@ export default defineCommand({
           ),
         );
       }
-      if (name === undefined) {
+      if (configName === undefined) {
         throw wrongUse("Write an action and the name of a config", "muon config get shop");
       }
-      if (action === "log" && words.length === 0) return await printAuditLog(io, store, name);
-      if (action === "get" && words.length === 0 && name !== givenName) {
-        const environmentConfig = await store.read(name);
+      if (action === "log" && actionArgs.length === 0) return await printAuditLog(io, store, configName);
+      if (action === "get" && actionArgs.length === 0 && configName !== configNameArgument) {
+        const environmentConfig = await store.read(configName);
         return printConfigs(io, [
-          await store.read(givenName!),
+          await store.read(configNameArgument!),
           ...environmentConfig.version > 0 ? [environmentConfig] : [],
         ]);
       }
-      if (action === "get" && words.length === 0) return printConfigs(io, [await store.read(name)]);
-      const { config, paths } = await applyChange(store, {
+      if (action === "get" && actionArgs.length === 0) {
+        return printConfigs(io, [await store.read(configName)]);
+      }
+      const { config, paths: settingPaths } = await applyChange(store, {
         action,
-        name,
-        words,
+        name: configName,
+        words: actionArgs,
         io,
         options: { author, comment },
       });
       printConfigs(io, [config]);
-      const otherStoreUsers = await warnOfOtherStores(io, line, { config: name.split("@")[0]!, url: kv.url });
+      const servicesWithOtherStore = await warnOfOtherStores(io, commandLine, {
+        config: configName.split("@")[0]!,
+        url: configKvStore.url,
+      });
       const storedPaths = [...leaves(config.values).keys()];
-      await reportConfigEffect(io, line, {
-        layer: name,
+      await reportConfigEffect(io, commandLine, {
+        layer: configName,
         version: config.version,
-        paths,
+        paths: settingPaths,
         stored: storedPaths,
-        elsewhere: otherStoreUsers,
+        elsewhere: servicesWithOtherStore,
       });
     }, HELP_COMMAND);
     return 0;
@@ -109,39 +114,42 @@ export default defineCommand({
 });
 
 /** Performs `set`, `unset` or `rollback`. Returns the new config, and the paths of the settings that the action affects. */
-async function applyChange(store: ConfigStore, { action, name, words, io, options }: {
+async function applyChange(store: ConfigStore, { action, name: configName, words: actionArgs, io, options }: {
   readonly action: string;
   readonly name: string;
   readonly words: readonly string[];
   readonly io: Io;
   readonly options: ChangeOptions;
 }): Promise<{ readonly config: StoredConfig; readonly paths: readonly string[] }> {
-  if (action === "set" && words.length > 0) {
-    const configPatch = await parseSettingValues(words, io);
-    return { config: await store.update(name, configPatch, options), paths: [...leaves(configPatch).keys()] };
+  if (action === "set" && actionArgs.length > 0) {
+    const configPatch = await parseSettingValues(actionArgs, io);
+    return {
+      config: await store.update(configName, configPatch, options),
+      paths: [...leaves(configPatch).keys()],
+    };
   }
-  if (action === "unset" && words.length > 0) {
-    const { values } = await store.read(name);
-    const configPatch = words.reduce<Tree>((mergedPatch, path) => {
+  if (action === "unset" && actionArgs.length > 0) {
+    const { values } = await store.read(configName);
+    const configPatch = actionArgs.reduce<Tree>((mergedPatch, path) => {
       const keys = splitPathIntoKeys(values, path);
       if (keys === undefined) {
         throw wrongUse(
-          `The store has no setting ${path} for ${name}`,
-          `muon config get ${name.split("@")[0]}`,
+          `The store has no setting ${path} for ${configName}`,
+          `muon config get ${configName.split("@")[0]}`,
         );
       }
       return merge(mergedPatch, treeOf(keys, null));
     }, {});
-    return { config: await store.update(name, configPatch, options), paths: words };
+    return { config: await store.update(configName, configPatch, options), paths: actionArgs };
   }
-  if (action === "rollback" && /^\d{1,9}$/.test(words.join(" "))) {
-    const leavesBefore = leaves((await store.read(name)).values);
-    const config = await store.rollback(name, Number(words[0]), options);
-    const leavesAfter = leaves(config.values);
-    const settingPaths = [...new Set([...leavesBefore.keys(), ...leavesAfter.keys()])];
+  if (action === "rollback" && /^\d{1,9}$/.test(actionArgs.join(" "))) {
+    const oldValuesByPath = leaves((await store.read(configName)).values);
+    const config = await store.rollback(configName, Number(actionArgs[0]), options);
+    const newValuesByPath = leaves(config.values);
+    const settingPaths = [...new Set([...oldValuesByPath.keys(), ...newValuesByPath.keys()])];
     return {
       config,
-      paths: settingPaths.filter((path) => !isEqual(leavesBefore.get(path), leavesAfter.get(path))),
+      paths: settingPaths.filter((path) => !isEqual(oldValuesByPath.get(path), newValuesByPath.get(path))),
     };
   }
   throw wrongUse(
@@ -150,15 +158,15 @@ async function applyChange(store: ConfigStore, { action, name, words, io, option
   );
 }
 
-async function parseSettingValues(words: readonly string[], io: Io): Promise<Tree> {
-  const assignmentMatches = words.map((word) => /^([^\s{@:=]+):?=(.*)$/s.exec(word));
-  if (!assignmentMatches.every((pair) => pair !== null)) {
-    return toStorable(await readInput(words, { io })) as Tree;
+async function parseSettingValues(actionArgs: readonly string[], io: Io): Promise<Tree> {
+  const assignmentMatches = actionArgs.map((assignmentText) => /^([^\s{@:=]+):?=(.*)$/s.exec(assignmentText));
+  if (!assignmentMatches.every((assignmentMatch) => assignmentMatch !== null)) {
+    return toStorable(await readInput(actionArgs, { io })) as Tree;
   }
-  return assignmentMatches.reduce<Tree>((mergedPatch, [word, path, text]) => {
-    const [value] = jsonOrText(text!);
-    if (typeof value === "number" && String(value) !== text && word.startsWith(`${path}=`)) {
-      writeNote(io, `${path} is stored as the number ${value}`, `for a text, write ${path}='"${text}"'`);
+  return assignmentMatches.reduce<Tree>((mergedPatch, [assignmentText, path, valueText]) => {
+    const [value] = jsonOrText(valueText!);
+    if (typeof value === "number" && String(value) !== valueText && assignmentText.startsWith(`${path}=`)) {
+      writeNote(io, `${path} is stored as the number ${value}`, `for a text, write ${path}='"${valueText}"'`);
     }
     return merge(mergedPatch, treeOf(path!.split("."), toStorable(value)));
   }, {});
@@ -189,7 +197,7 @@ function splitPathIntoKeys(tree: unknown, path: string): string[] | undefined {
   return undefined;
 }
 
-async function fetchAllPages<T>(fetchPage: (last: T | undefined) => Promise<T[]>): Promise<T[]> {
+async function fetchAllPages<T>(fetchPage: (lastItem: T | undefined) => Promise<T[]>): Promise<T[]> {
   for (const allItems: T[] = [];;) {
     const page = await fetchPage(allItems.at(-1));
     allItems.push(...page);
@@ -198,25 +206,25 @@ async function fetchAllPages<T>(fetchPage: (last: T | undefined) => Promise<T[]>
 }
 
 function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
-  if (io.json) return configs.forEach((entry) => io.out(`${jsonLine(entry)}\n`));
-  const rows = configs.flatMap(({ name, version, values, authors }) =>
+  if (io.json) return configs.forEach((config) => io.out(`${jsonLine(config)}\n`));
+  const tableRows = configs.flatMap(({ name, version, values, authors: authorByPath }) =>
     [...leaves(values)].map((
       [path, value],
-    ) => [name, String(version), path, formatSetting(path, value), authors[path] ?? ""])
+    ) => [name, String(version), path, formatSetting(path, value), authorByPath[path] ?? ""])
   );
   const columns = ["CONFIG", "VERSION", "SETTING", "VALUE", "SET BY"].map((title) => ({
     title,
     flexible: title === "VALUE",
   }));
-  io.out(rows.length === 0 ? "No settings in the store\n" : table(columns, rows, { io }));
+  io.out(tableRows.length === 0 ? "No settings in the store\n" : table(columns, tableRows, { io }));
 }
 
-async function printAuditLog(io: Io, store: ConfigStore, name: string): Promise<void> {
-  const auditEntries = await fetchAllPages<AuditEntry>((last) =>
-    store.auditLog(name, { limit: PAGE_SIZE, ...last && { before: last.version } })
+async function printAuditLog(io: Io, store: ConfigStore, configName: string): Promise<void> {
+  const auditEntries = await fetchAllPages<AuditEntry>((lastItem) =>
+    store.auditLog(configName, { limit: PAGE_SIZE, ...lastItem && { before: lastItem.version } })
   );
-  if (io.json) return auditEntries.forEach((entry) => io.out(`${jsonLine(entry)}\n`));
-  const rows = auditEntries.map(({ version, time, author, comment, paths, values }) => {
+  if (io.json) return auditEntries.forEach((auditEntry) => io.out(`${jsonLine(auditEntry)}\n`));
+  const tableRows = auditEntries.map(({ version, time, author, comment, paths, values }) => {
     const currentValues = leaves(values);
     const changeTexts = paths.map((path) =>
       currentValues.has(path) ? `${path}=${formatSetting(path, currentValues.get(path))}` : `${path} removed`
@@ -233,5 +241,5 @@ async function printAuditLog(io: Io, store: ConfigStore, name: string): Promise<
     title,
     flexible: title === "CHANGE",
   }));
-  io.out(rows.length === 0 ? `No changes of ${name}\n` : table(columns, rows, { io }));
+  io.out(tableRows.length === 0 ? `No changes of ${configName}\n` : table(columns, tableRows, { io }));
 }

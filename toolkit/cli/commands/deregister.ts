@@ -11,9 +11,9 @@ export default defineCommand({
   details: "A node that runs comes back with its next renewal, within 20 seconds.",
   needs: "registry",
   changes: true,
-  async run(io, line) {
-    const record = await readRecord(io, { words: line.words, command: "deregister" });
-    const registry = await line.registry();
+  async run(io, commandLine) {
+    const record = await readRecord(io, { words: commandLine.words, command: "deregister" });
+    const registry = await commandLine.registry();
     if (registry.name === "gossip" && io.guest === undefined) {
       throw wrongUse("With gossip, only a node's own process can deregister it", "stop that process");
     }

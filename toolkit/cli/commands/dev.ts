@@ -39,11 +39,14 @@ export default defineCommand({
   needs: "mesh",
   hasProjectSection: true,
   withoutVariables: Object.keys(API_FLAGS).filter((name) => name !== "api_address" && name !== "api_cors"),
-  async run(io, line) {
-    const words = line.words.slice(0, line.words.length - line.afterDashes.length);
-    const entryPaths = words.length > 0 ? words : await projectFiles("dev");
-    const addresses = { web: line.flags.web_address, api: line.flags.api_address };
-    for (const [serverName, address] of line.flags.no_web ? [] : Object.entries(addresses)) {
+  async run(io, commandLine) {
+    const fileArguments = commandLine.words.slice(
+      0,
+      commandLine.words.length - commandLine.afterDashes.length,
+    );
+    const entryPaths = fileArguments.length > 0 ? fileArguments : await projectFiles("dev");
+    const addressByServer = { web: commandLine.flags.web_address, api: commandLine.flags.api_address };
+    for (const [serverName, address] of commandLine.flags.no_web ? [] : Object.entries(addressByServer)) {
       const { hostname } = await checked(
         () => parseAddress(address, `--${serverName}_address`),
         "muon help dev",
@@ -55,35 +58,35 @@ export default defineCommand({
         );
       }
     }
-    const registry = await line.registry();
+    const registry = await commandLine.registry();
     if (registry.name === "memory") {
       throw wrongUse(
         "The memory registry is within one process, and dev starts others",
         "muon dev --registry file",
       );
     }
-    let lastWarning: string | undefined;
+    let lastWarningText: string | undefined;
     const warnOnce = ({ message }: Error): void => {
-      if (message !== lastWarning) writeNote(io, message);
-      lastWarning = message;
+      if (message !== lastWarningText) writeNote(io, message);
+      lastWarningText = message;
     };
     const initialEntryFiles = await requireEntries(entryPaths, warnOnce);
     using watcher = new Watcher();
     await watcher.add({ files: initialEntryFiles, folders: [process.cwd()] });
-    const runtimes = new FileRuntimes({ runtimeArgs: line.afterDashes, signal: io.signal });
+    const fileRuntimes = new FileRuntimes({ runtimeArgs: commandLine.afterDashes, signal: io.signal });
     const workspace = new Workspace(watcher, {
       folder: process.cwd(),
-      runtimeArgs: line.afterDashes,
-      runtimes,
+      runtimeArgs: commandLine.afterDashes,
+      runtimes: fileRuntimes,
     });
-    const editionHint = new EditionHint(io, line);
+    const editionHint = new EditionHint(io, commandLine);
     await using supervisor = new Supervisor({
       registry,
-      clock: line.system.clock,
+      clock: commandLine.system.clock,
       signal: io.signal,
-      env: line.variables,
-      runtimes,
-      runtimeArgs: line.afterDashes,
+      env: commandLine.variables,
+      runtimes: fileRuntimes,
+      runtimeArgs: commandLine.afterDashes,
       output: io.json ? 2 : 1,
       brokenFile: (file) => workspace.brokenFile(file),
       report(event) {
@@ -97,37 +100,40 @@ export default defineCommand({
     ]);
     io.signal.throwIfAborted();
     // Load the dashboard and the gateway only after the services have started, because the services matter most.
-    await using servers = line.flags.no_web
+    await using servers = commandLine.flags.no_web
       ? undefined
-      : await (await import("../dev/servers.ts")).startDevServers(line, {
-        web: addresses.web,
-        runtimes,
-        note: (text) => writeNote(io, text),
-        write: (text) => io.json ? io.err(text) : io.out(text),
+      : await (await import("../dev/servers.ts")).startDevServers(commandLine, {
+        web: addressByServer.web,
+        runtimes: fileRuntimes,
+        note: (noticeText) => writeNote(io, noticeText),
+        write: (outputText) => io.json ? io.err(outputText) : io.out(outputText),
         report: (event) => void (io.signal.aborted || reportDevEvent(io, event, { isGuess: false })),
       });
-    const site = servers?.site;
-    if (site !== undefined) {
-      await Promise.race([Promise.all([site.start(), workspace.track([site.file])]), untilInterrupted(io)]);
+    const siteProcess = servers?.site;
+    if (siteProcess !== undefined) {
+      await Promise.race([
+        Promise.all([siteProcess.start(), workspace.track([siteProcess.file])]),
+        untilInterrupted(io),
+      ]);
     }
     if (servers !== undefined) reportServers(io, servers);
     for (let changedFiles: readonly string[] = [];;) {
       try {
         if (changedFiles.length === 0) changedFiles = await watcher.next(io.signal);
         const entryFiles = await findEntries(entryPaths, warnOnce);
-        const affectedEntries = await workspace.affected(
+        const affectedEntryFiles = await workspace.affected(
           changedFiles,
-          entryFiles.concat(site?.file ?? []),
-          site?.file,
+          entryFiles.concat(siteProcess?.file ?? []),
+          siteProcess?.file,
         );
         changedFiles = [];
-        lastWarning = undefined;
+        lastWarningText = undefined;
         for (const file of supervisor.files) if (!entryFiles.includes(file)) supervisor.stop(file);
         // Do not await the restarts, so that a start that hangs does not delay the handling of the next saved file.
-        for (const file of affectedEntries) {
-          void (file === site?.file ? site.start() : supervisor.replace(file));
+        for (const file of affectedEntryFiles) {
+          void (file === siteProcess?.file ? siteProcess.start() : supervisor.replace(file));
         }
-        await workspace.track(affectedEntries);
+        await workspace.track(affectedEntryFiles);
       } catch (error) {
         io.signal.throwIfAborted();
         // Report the error and retry, so that the services keep running while the files cannot be read.
@@ -139,19 +145,36 @@ export default defineCommand({
 });
 
 /** Prints the URLs of the dashboard and the API. */
-function reportServers(io: Io, { web, api, paths }: DevServers): void {
-  if (io.json) return io.out(`${jsonLine({ event: "serving", web, api, ...paths && { paths } })}\n`);
+function reportServers(io: Io, { web: dashboardUrl, api: apiUrl, paths: servedRoutes }: DevServers): void {
+  if (io.json) {
+    return io.out(
+      `${
+        jsonLine({
+          event: "serving",
+          web: dashboardUrl,
+          api: apiUrl,
+          ...servedRoutes && { paths: servedRoutes },
+        })
+      }\n`,
+    );
+  }
   const { bold, dim } = styleOf(io);
-  const servedText = paths === undefined ? "every method, " : "";
-  io.out(`web  ${bold(web)}      api  ${bold(api)}  ${dim(`(${servedText}this machine only)`)}\n`);
-  for (const path of paths ?? []) io.out(`  ${dim(sanitize(path))}\n`);
+  const allMethodsNote = servedRoutes === undefined ? "every method, " : "";
+  io.out(
+    `web  ${bold(dashboardUrl)}      api  ${bold(apiUrl)}  ${dim(`(${allMethodsNote}this machine only)`)}\n`,
+  );
+  for (const path of servedRoutes ?? []) io.out(`  ${dim(sanitize(path))}\n`);
 }
 
 /**
  * Prints an event of a supervised process, such as a start or a failure. `isGuess` means that the entry files were
  * detected, and not named by the user.
  */
-function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolean }): void {
+function reportDevEvent(
+  io: Io,
+  event: DevEvent,
+  { isGuess: wereEntriesDetected }: { readonly isGuess: boolean },
+): void {
   const file = relative("", event.file);
   const brokenFile = event.event === "failed" && event.broken ? relative("", event.broken) : undefined;
   if (io.json) {
@@ -183,12 +206,14 @@ function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess
   if (event.event === "starting") {
     return io.out(`${yellow("starting")}  ${fileLabel}  ${sanitize(event.detail)}\n`);
   }
-  if (isGuess && event.event === "failed" && event.detail === NO_SERVICE_DETAIL && !event.running) {
+  if (
+    wereEntriesDetected && event.event === "failed" && event.detail === NO_SERVICE_DETAIL && !event.running
+  ) {
     io.err(`${yellow("skipped")}  ${fileLabel}  imports run or createService, but starts no service\n`);
     return io.err(`    → ${NAME_ENTRIES_ADVICE}\n`);
   }
-  const oldProcessText = event.event === "failed" && event.running ? "; the old process keeps running" : "";
-  io.err(`${red(event.event)}  ${fileLabel}: ${sanitize(event.detail)}${oldProcessText}\n`);
+  const oldProcessNote = event.event === "failed" && event.running ? "; the old process keeps running" : "";
+  io.err(`${red(event.event)}  ${fileLabel}: ${sanitize(event.detail)}${oldProcessNote}\n`);
   io.err(`    → fix ${sanitize(brokenFile ?? file)} and save it to start it again\n`);
   if (event.event === "failed" && event.hint !== undefined) io.err(`    → ${sanitize(event.hint)}\n`);
 }

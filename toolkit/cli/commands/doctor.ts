@@ -21,17 +21,17 @@ export default defineCommand({
   examples: ["doctor", "doctor --registry mdns"],
   details: "It ends with 1 if something is broken.",
   needs: "mesh",
-  async run(io, line) {
-    const [unexpectedWord] = line.words;
-    if (unexpectedWord !== undefined) {
+  async run(io, commandLine) {
+    const [unexpectedArgument] = commandLine.words;
+    if (unexpectedArgument !== undefined) {
       throw wrongUse(
-        `doctor takes no name, and ${unexpectedWord} was given`,
-        `muon health ${unexpectedWord}`,
+        `doctor takes no name, and ${unexpectedArgument} was given`,
+        `muon health ${unexpectedArgument}`,
       );
     }
-    const { clock, platform } = line.system;
-    const findings: Finding[] = line.notes.map((findingText) => ({ ok: "warn", what: findingText }));
-    const registry = await line.registry();
+    const { clock, platform } = commandLine.system;
+    const findings: Finding[] = commandLine.notes.map((findingText) => ({ ok: "warn", what: findingText }));
+    const registry = await commandLine.registry();
     const runtimeName = RUNTIME_NAMES[platform.runtime] ?? platform.runtime;
     const namespaceText = registry.namespace === undefined ? "" : `; namespace ${registry.namespace}`;
     findings.unshift({
@@ -62,47 +62,50 @@ export default defineCommand({
       io.signal.throwIfAborted();
       findings.push(registryFailure(registry, error));
     }
-    const responses = (await callEachNode(line, records, { endpoint: "Debug.Stats", signal: io.signal }))
-      .map(({ value, ...answer }) =>
-        answer.error === undefined ? { ...answer, value: readStats(value) } : answer
-      );
+    const statsResponses =
+      (await callEachNode(commandLine, records, { endpoint: "Debug.Stats", signal: io.signal }))
+        .map(({ value: rawStats, ...responseWithoutValue }) =>
+          responseWithoutValue.error === undefined
+            ? { ...responseWithoutValue, value: readStats(rawStats) }
+            : responseWithoutValue
+        );
     const snapshot: MeshSnapshot = {
-      line,
+      line: commandLine,
       registry,
       registered: records,
-      records: responses.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] })),
-      answers: responses,
+      records: statsResponses.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] })),
+      answers: statsResponses,
       ids: shortIds(records),
       signal: io.signal,
-      timeout: line.flags.timeout,
+      timeout: commandLine.flags.timeout,
     };
     for (const { find: runCheck } of CHECKS) findings.push(...await runCheck(snapshot));
-    const findingsWithCauses = await withCauses(findings, { ...snapshot, line });
+    const findingsWithCauses = await withCauses(findings, { ...snapshot, line: commandLine });
     if (io.json) {
       io.out(
         `${
           jsonLine(
-            findingsWithCauses.map(({ ok, what: findingText, next, cause }) => ({
-              ok,
+            findingsWithCauses.map(({ ok: severity, what: findingText, next: advice, cause: causeText }) => ({
+              ok: severity,
               what: findingText,
-              next,
-              cause,
+              next: advice,
+              cause: causeText,
             })),
           )
         }\n`,
       );
     } else {
       const { green, yellow, red, dim } = styleOf(io);
-      for (const { ok, what: findingText, next, cause } of findingsWithCauses) {
-        const statusSymbol = ok === true ? green("✓") : ok === "warn" ? yellow("!") : red("✗");
+      for (const { ok: severity, what: findingText, next: advice, cause: causeText } of findingsWithCauses) {
+        const statusSymbol = severity === true ? green("✓") : severity === "warn" ? yellow("!") : red("✗");
         io.out(
           `${statusSymbol} ${sanitize(findingText)}\n${
-            next === undefined ? "" : dim(`    → ${sanitize(next)}\n`)
+            advice === undefined ? "" : dim(`    → ${sanitize(advice)}\n`)
           }`,
         );
-        if (cause !== undefined) io.out(`    cause: ${sanitize(cause)}\n`);
+        if (causeText !== undefined) io.out(`    cause: ${sanitize(causeText)}\n`);
       }
     }
-    return findings.some(({ ok }) => ok === false) ? 1 : 0;
+    return findings.some(({ ok: severity }) => severity === false) ? 1 : 0;
   },
 });

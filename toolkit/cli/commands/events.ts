@@ -64,98 +64,116 @@ export default defineCommand({
     "now. Dead letters are events that no handler could process. With topics, it prints their stored events.",
   needs: "mesh",
   changes: (flags) => ACTION_FLAGS.some((name) => flags[name] !== undefined),
-  async run(io, line) {
+  async run(io, commandLine) {
     const {
-      again: idToRedeliver,
-      discard: idToDiscard,
+      again: deadLetterIdToRedeliver,
+      discard: deadLetterIdToDiscard,
       delete_queue: queueToDelete,
       topic,
       reassign: oldBrokerName,
       to: newBrokerName,
       timeout,
-    } = line.flags;
-    const { later: listsDelayedEvents, id, now: idToDeliverNow } = line.flags;
-    const [firstAction, secondAction] = [...ACTION_FLAGS, "later" as const].filter((name) =>
-      (line.flags[name] ?? false) !== false
+    } = commandLine.flags;
+    const { later: listsDelayedEvents, id: eventId, now: idToDeliverNow } = commandLine.flags;
+    const [firstActionFlag, secondActionFlag] = [...ACTION_FLAGS, "later" as const].filter((flagName) =>
+      (commandLine.flags[flagName] ?? false) !== false
     );
-    if (secondAction !== undefined) {
-      throw wrongUse(`Choose --${firstAction} or --${secondAction}, not both`, "muon help events");
+    if (secondActionFlag !== undefined) {
+      throw wrongUse(`Choose --${firstActionFlag} or --${secondActionFlag}, not both`, "muon help events");
     }
-    if (id !== undefined && !listsDelayedEvents) throw wrongUse("--id goes with --later", "muon help events");
+    if (eventId !== undefined && !listsDelayedEvents) {
+      throw wrongUse("--id goes with --later", "muon help events");
+    }
     if (newBrokerName !== undefined && oldBrokerName === undefined) {
       throw wrongUse("--to goes with --reassign", "muon help events");
     }
-    if (topic !== undefined && (oldBrokerName !== undefined || line.words.length > 0)) {
+    if (topic !== undefined && (oldBrokerName !== undefined || commandLine.words.length > 0)) {
       throw wrongUse("--topic goes neither with --reassign nor with topics after events", "muon help events");
     }
-    const concernsDeadLetters = line.words.length === 0 &&
-      (firstAction === undefined || firstAction === "again" || firstAction === "discard");
-    if (line.flags.queue !== undefined && !concernsDeadLetters) {
+    const concernsDeadLetters = commandLine.words.length === 0 &&
+      (firstActionFlag === undefined || firstActionFlag === "again" || firstActionFlag === "discard");
+    if (commandLine.flags.queue !== undefined && !concernsDeadLetters) {
       throw wrongUse("--queue goes with --again, --discard or the list of dead letters", "muon help events");
     }
-    if (line.words.length > 0) {
-      if (firstAction !== undefined) throw wrongUse(`--${firstAction} takes no topics`, "muon help events");
-      await warnOfOtherBrokers(io, line);
-      return await (await import("../event_history.ts")).printEvents(io, line, line.flags);
+    if (commandLine.words.length > 0) {
+      if (firstActionFlag !== undefined) {
+        throw wrongUse(`--${firstActionFlag} takes no topics`, "muon help events");
+      }
+      await warnOfOtherBrokers(io, commandLine);
+      return await (await import("../event_history.ts")).printEvents(io, commandLine, commandLine.flags);
     }
-    const givenFilterFlag = FILTER_FLAGS.find((name) => (line.flags[name] ?? false) !== false);
+    const givenFilterFlag = FILTER_FLAGS.find((flagName) => (commandLine.flags[flagName] ?? false) !== false);
     if (givenFilterFlag !== undefined && !(listsDelayedEvents && givenFilterFlag === "first")) {
       throw wrongUse(`--${givenFilterFlag} needs topics: write them after events`, "muon events");
     }
-    const records = (await allServices(await line.registry(), io.signal)).flatMap(({ records }) => records);
-    await warnOfOtherBrokers(io, line);
+    const records = (await allServices(await commandLine.registry(), io.signal)).flatMap(({ records }) =>
+      records
+    );
+    await warnOfOtherBrokers(io, commandLine);
     const queryOptions = { records, signal: io.signal, timeout };
     if (listsDelayedEvents) {
-      return await printDelayedEvents(io, line, { ...queryOptions, topic, id, limit: line.flags.first });
+      return await printDelayedEvents(io, commandLine, {
+        ...queryOptions,
+        topic,
+        id: eventId,
+        limit: commandLine.flags.first,
+      });
     }
     if (idToDeliverNow !== undefined) {
-      return await deliverDelayedEvent(io, line, { ...queryOptions, topic, id: idToDeliverNow });
+      return await deliverDelayedEvent(io, commandLine, { ...queryOptions, topic, id: idToDeliverNow });
     }
-    const deadLetterQuery = { ...queryOptions, topic, queue: line.flags.queue };
-    if (idToRedeliver !== undefined) {
-      return await actions.redeliverAction(io, line, { ...deadLetterQuery, id: idToRedeliver });
+    const deadLetterQuery = { ...queryOptions, topic, queue: commandLine.flags.queue };
+    if (deadLetterIdToRedeliver !== undefined) {
+      return await actions.redeliverAction(io, commandLine, {
+        ...deadLetterQuery,
+        id: deadLetterIdToRedeliver,
+      });
     }
-    if (idToDiscard !== undefined) {
-      return await actions.discardAction(io, line, { ...deadLetterQuery, id: idToDiscard });
+    if (deadLetterIdToDiscard !== undefined) {
+      return await actions.discardAction(io, commandLine, { ...deadLetterQuery, id: deadLetterIdToDiscard });
     }
     if (queueToDelete !== undefined) {
-      return await actions.deleteQueue(io, line, { ...queryOptions, queue: queueToDelete, topic });
+      return await actions.deleteQueue(io, commandLine, { ...queryOptions, queue: queueToDelete, topic });
     }
     if (oldBrokerName !== undefined) {
-      return await actions.reassignAction(io, line, {
+      return await actions.reassignAction(io, commandLine, {
         ...queryOptions,
         from: oldBrokerName,
         to: newBrokerName,
       });
     }
-    const deadLettersPromise = readDeadLetters(line, {
+    const deadLettersPromise = readDeadLetters(commandLine, {
       ...deadLetterQuery,
       most: io.json ? Infinity : MAX_SHOWN_DEAD_LETTERS,
       connectTimeout: timeout,
     });
     const [deadLetterSummary, publishersByTopic, backlog] = await Promise.all([
       deadLettersPromise.catch((): undefined => undefined),
-      publishersOf(line, queryOptions),
-      readBacklog(line, { ...queryOptions, topic, patience: timeout }),
+      publishersOf(commandLine, queryOptions),
+      readBacklog(commandLine, { ...queryOptions, topic, patience: timeout }),
     ]);
-    const filterArguments = (["topic", "queue"] as const).flatMap((name) =>
-      deadLetterQuery[name] === undefined ? [] : ` --${name} ${deadLetterQuery[name]}`
+    const filterArguments = (["topic", "queue"] as const).flatMap((flagName) =>
+      deadLetterQuery[flagName] === undefined ? [] : ` --${flagName} ${deadLetterQuery[flagName]}`
     ).join("");
-    const broker = await line.broker();
+    const broker = await commandLine.broker();
     printTopics(io, {
       letters: deadLetterSummary,
       isCounted: (topic) =>
-        !deadLetterSummary?.unreadBrokers.some((entry) => entry.broker === brokerOf(broker, topic)),
+        !deadLetterSummary?.unreadBrokers.some((unreadSource) =>
+          unreadSource.broker === brokerOf(broker, topic)
+        ),
       handlers: subscribersByTopicOf(records),
       publishers: publishersByTopic,
       backlog,
       only: filterArguments,
-      now: line.system.clock.wall(),
+      now: commandLine.system.clock.wall(),
     });
-    const unreadByNode = new Map(
-      [...backlog.unread, ...deadLetterSummary?.unread ?? []].map((entry) => [entry.node, entry]),
+    const readFailureByNode = new Map(
+      [...backlog.unread, ...deadLetterSummary?.unread ?? []].map((
+        unreadSource,
+      ) => [unreadSource.node, unreadSource]),
     );
-    reportUnreadNodes(io, [...unreadByNode.values()], { all: false });
+    reportUnreadNodes(io, [...readFailureByNode.values()], { all: false });
     const unreadBrokers = mergeUnreadBrokers(
       deadLetterSummary?.unreadBrokers ?? [],
       backlog.unreadBrokers ?? [],
@@ -181,7 +199,7 @@ function subscribersByTopicOf(records: readonly ServiceRecord[]): ReadonlyMap<st
 }
 
 /** The services that publish on a topic, and how many events they publish. */
-interface Publishers {
+interface TopicPublishers {
   readonly services: Set<string>;
   /** Number of events published since the services started. */
   events: number;
@@ -191,24 +209,27 @@ interface Publishers {
 
 /** Returns the publishers of each topic. A process that runs several services is queried only once. */
 async function publishersOf(
-  line: Parameters<typeof callEachNode>[0],
+  commandLine: Parameters<typeof callEachNode>[0],
   { records, signal }: { readonly records: readonly ServiceRecord[]; readonly signal: AbortSignal },
-): Promise<ReadonlyMap<string, Publishers>> {
+): Promise<ReadonlyMap<string, TopicPublishers>> {
   const processes = processesOf(records);
   const processRecords = processes.map(({ record, node }) => ({ ...record, nodes: [node] }));
-  const publishersByTopic = new Map<string, Publishers>();
+  const publishersByTopic = new Map<string, TopicPublishers>();
   for (
-    const { record, value } of await callEachNode<Stats>(line, processRecords, {
+    const { record, value: nodeStats } of await callEachNode<Stats>(commandLine, processRecords, {
       endpoint: "Debug.Stats",
       signal,
     })
   ) {
-    for (const { topic, requests, from = record.name } of readStats(value).published) {
-      const totals = publishersByTopic.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
-      totals.services.add(from);
-      totals.events += requests;
-      totals.rate += requests / Math.max(1, value!.uptime);
-      publishersByTopic.set(topic, totals);
+    for (
+      const { topic, requests: publishedCount, from: publisherName = record.name } of readStats(nodeStats)
+        .published
+    ) {
+      const topicPublishers = publishersByTopic.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
+      topicPublishers.services.add(publisherName);
+      topicPublishers.events += publishedCount;
+      topicPublishers.rate += publishedCount / Math.max(1, nodeStats!.uptime);
+      publishersByTopic.set(topic, topicPublishers);
     }
   }
   return publishersByTopic;
@@ -233,7 +254,7 @@ function printTopics(
     readonly now: number;
     readonly letters: LetterList | undefined;
     readonly handlers: ReadonlyMap<string, ReadonlySet<string>>;
-    readonly publishers: ReadonlyMap<string, Publishers>;
+    readonly publishers: ReadonlyMap<string, TopicPublishers>;
   },
 ): void {
   const topicNames = new Set([
@@ -249,12 +270,12 @@ function printTopics(
     handledBy: [...subscribersByTopic.get(topic) ?? []],
     deadLetters: deadLetterList === undefined || !hasDeadLetterCountFor(topic)
       ? null
-      : deadLetterList.topics.find((row) => row.topic === topic)?.count ?? 0,
+      : deadLetterList.topics.find((topicCount) => topicCount.topic === topic)?.count ?? 0,
   }));
   if (io.json) {
-    const deadLetters = deadLetterList?.latest.map((letter) => ({
-      ...letter,
-      time: new Date(letter.time).toISOString(),
+    const deadLetters = deadLetterList?.latest.map((deadLetter) => ({
+      ...deadLetter,
+      time: new Date(deadLetter.time).toISOString(),
     })) ?? null;
     return io.out(`${jsonLine({ topics: topicSummaries, deadLetters, ...backlogJson(backlog) })}\n`);
   }
@@ -268,15 +289,15 @@ function printTopics(
       { title: "PER S", right: true },
       { title: "DEAD LETTERS", right: true },
     ];
-    const rows = topicSummaries.map((row) => [
-      row.topic,
-      row.publishedBy.join(", ") || "–",
-      row.handledBy.join(", ") || "–",
-      String(row.events),
-      row.perSecond.toFixed(1),
-      String(row.deadLetters ?? "?"),
+    const tableRows = topicSummaries.map((topicSummary) => [
+      topicSummary.topic,
+      topicSummary.publishedBy.join(", ") || "–",
+      topicSummary.handledBy.join(", ") || "–",
+      String(topicSummary.events),
+      topicSummary.perSecond.toFixed(1),
+      String(topicSummary.deadLetters ?? "?"),
     ]);
-    io.out(table(columns, rows, { io }));
+    io.out(table(columns, tableRows, { io }));
   }
   io.out(backlogText(backlog, { io, now }));
   if (deadLetterList === undefined) return;
@@ -288,11 +309,11 @@ function printTopics(
     "QUEUE",
     { title: "REASON", flexible: true },
   ];
-  const rows = deadLetterList.latest.map(({ id, uniqueId, letterId, topic, queue, reason }) => {
+  const tableRows = deadLetterList.latest.map(({ id, uniqueId, letterId, topic, queue, reason }) => {
     // Fall back to the event's id, because a node of an earlier release reports no id for the dead letter itself.
     return [letterId ?? uniqueId ?? id, topic, queue, reason];
   });
-  io.out(`\n${table(columns, rows, { io })}`);
+  io.out(`\n${table(columns, tableRows, { io })}`);
   if (deadLetterCount > MAX_SHOWN_DEAD_LETTERS) {
     io.out(`The latest ${MAX_SHOWN_DEAD_LETTERS} of ${deadLetterCount}; --json has more.\n`);
   }

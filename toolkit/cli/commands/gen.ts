@@ -27,18 +27,18 @@ export default defineCommand({
     "is proto, or the current one. It needs the packages @bufbuild/buf and @bufbuild/protoc-gen-es.",
   flags: { out: { type: "string", help: "Folder for the generated files (default: FOLDER)" } },
   needs: "nothing",
-  async run(io, line) {
-    const [folder = pathExists("proto") ? "proto" : ".", unexpectedWord] = line.words;
-    if (unexpectedWord !== undefined) {
-      throw wrongUse(`gen takes one folder, but also got ${unexpectedWord}`, "muon help gen");
+  async run(io, commandLine) {
+    const [folder = pathExists("proto") ? "proto" : ".", unexpectedArgument] = commandLine.words;
+    if (unexpectedArgument !== undefined) {
+      throw wrongUse(`gen takes one folder, but also got ${unexpectedArgument}`, "muon help gen");
     }
     if (!pathExists(folder)) throw wrongUse(`There is no folder ${folder}`, "muon help gen");
     if (!statSync(folder).isDirectory()) {
       throw wrongUse("gen takes a folder, not a file", `muon gen ${dirname(folder)}`);
     }
-    const { out: outputFolder = folder } = line.flags;
+    const { out: outputFolder = folder } = commandLine.flags;
     const nodeModulesPath = join(folder, "node_modules");
-    const inputArgs = [
+    const bufInputArgs = [
       `${folder}#format=dir`,
       ...pathExists(nodeModulesPath) ? ["--exclude-path", nodeModulesPath] : [],
     ];
@@ -48,18 +48,18 @@ export default defineCommand({
     };
 
     // Set `erasable_syntax`, because the generated code would otherwise contain enums, which Node cannot run.
-    const plugin = {
+    const bufPluginConfig = {
       local: protobufToolCommand("protoc-gen-es"),
       out: outputFolder,
       opt: `${PLUGIN_OPTIONS},erasable_syntax=true`,
       strategy: "all",
     };
-    const bufTemplate = JSON.stringify({ version: "v2", plugins: [plugin] });
+    const bufTemplate = JSON.stringify({ version: "v2", plugins: [bufPluginConfig] });
     const bufImage: BufImage = JSON.parse(
-      await runBuf(["build", ...inputArgs, "--output", "-#format=json"], bufOptions),
+      await runBuf(["build", ...bufInputArgs, "--output", "-#format=json"], bufOptions),
     );
     checkDeclarations(io, bufImage, folder);
-    await runBuf(["generate", ...inputArgs, "--include-imports", "--template", bufTemplate], bufOptions);
+    await runBuf(["generate", ...bufInputArgs, "--include-imports", "--template", bufTemplate], bufOptions);
 
     const sourceFiles = bufImage.file.filter(({ bufExtension }) => !bufExtension?.isImport).map(({ name }) =>
       name
@@ -87,16 +87,18 @@ function checkDeclarations(io: Io, bufImage: BufImage, folder: string): void {
     // Skip a file that is not at this path: with a `buf.yaml`, file names are relative to their module, and not to the
     // folder.
     if (!pathExists(path)) continue;
-    const text = readFileSync(path, "utf8");
-    if (text.trim() === "") writeNote(io, `${path} is empty`);
-    if (/\/\/[^\r\n]*\r+[^\r\n]/.test(text)) {
+    const protoSource = readFileSync(path, "utf8");
+    if (protoSource.trim() === "") writeNote(io, `${path} is empty`);
+    if (/\/\/[^\r\n]*\r+[^\r\n]/.test(protoSource)) {
       throw new CommandError(`The lines of ${path} end in CR alone, so a comment hides the lines after it`, {
         next: "save the file with LF or CRLF as line ends",
         status: "invalid_argument",
       });
     }
   }
-  if (sourceFiles.some((file) => DECLARATION_FIELDS.some((kind) => kind in file))) return;
+  if (sourceFiles.some((file) => DECLARATION_FIELDS.some((declarationField) => declarationField in file))) {
+    return;
+  }
   throw new CommandError(
     `There is no message, enum or service in ${sourceFiles.map(({ name }) => join(folder, name)).join(", ")}`,
     {
@@ -107,12 +109,12 @@ function checkDeclarations(io: Io, bufImage: BufImage, folder: string): void {
 }
 
 /** Runs `protoc-gen-muon` in this process, because there is no script that buf could start if muon is a single binary. */
-function generateServices(bufImage: BufImage, fileToGenerate: string[]) {
+function generateServices(bufImage: BufImage, protoFileNames: string[]) {
   const protobufLibraries = loadPackages();
-  const request = protobufLibraries.protobuf.fromJson(
+  const codeGeneratorRequest = protobufLibraries.protobuf.fromJson(
     protobufLibraries.wkt.CodeGeneratorRequestSchema,
-    { fileToGenerate, parameter: PLUGIN_OPTIONS, protoFile: bufImage.file },
+    { fileToGenerate: protoFileNames, parameter: PLUGIN_OPTIONS, protoFile: bufImage.file },
     { ignoreUnknownFields: true },
   );
-  return createPlugin(protobufLibraries).run(request).file;
+  return createPlugin(protobufLibraries).run(codeGeneratorRequest).file;
 }

@@ -47,31 +47,31 @@ export default defineCommand({
   words: ["service", "method"],
   examples: ["get shop.orders", "get shop.orders place", "get shop.orders --json"],
   needs: "mesh",
-  async run(io, line) {
-    const [name, methodName, unexpectedWord] = withoutLeadingWord(line.words, "service");
-    if (name === undefined) throw wrongUse("Which service? Write its name after get", "muon list");
-    if (unexpectedWord !== undefined) {
-      throw wrongUse(`get takes a service and a method, but also got ${unexpectedWord}`, "muon help get");
+  async run(io, commandLine) {
+    const [serviceName, methodName, unexpectedArgument] = withoutLeadingWord(commandLine.words, "service");
+    if (serviceName === undefined) throw wrongUse("Which service? Write its name after get", "muon list");
+    if (unexpectedArgument !== undefined) {
+      throw wrongUse(`get takes a service and a method, but also got ${unexpectedArgument}`, "muon help get");
     }
-    const registeredRecords = await findService(await line.registry(), name, io.signal);
+    const registeredRecords = await findService(await commandLine.registry(), serviceName, io.signal);
     const records = methodName === undefined
       ? registeredRecords
-      : await withAllMethods(line, registeredRecords, io.signal);
+      : await withAllMethods(commandLine, registeredRecords, io.signal);
     const endpoint = methodName === undefined ? undefined : findMethod(records, methodName);
     if (methodName !== undefined && endpoint === undefined) throw noSuchMethod(records, methodName);
     const describedRecords = await Promise.all(records.map(async (record) => {
-      const [description, resourceUsage] = await Promise.all([
-        describeRecord(line, record, io.signal),
-        endpoint === undefined ? readResourceUsage(line, record, io.signal) : undefined,
+      const [describedRecord, resourceUsage] = await Promise.all([
+        describeRecord(commandLine, record, io.signal),
+        endpoint === undefined ? readResourceUsage(commandLine, record, io.signal) : undefined,
       ]);
-      return { ...description, uses: resourceUsage };
+      return { ...describedRecord, uses: resourceUsage };
     }));
     if (io.json) io.out(`${jsonLine(describedRecords)}\n`);
     else if (endpoint !== undefined) showMethod(io, describedRecords, endpoint);
     else {
-      for (const [index, entry] of describedRecords.entries()) {
-        showService(io, entry, index > 0);
-        showUsage(io, entry, entry.uses!);
+      for (const [index, describedRecord] of describedRecords.entries()) {
+        showService(io, describedRecord, index > 0);
+        showResourceUsage(io, describedRecord, describedRecord.uses!);
       }
     }
     return 0;
@@ -84,7 +84,7 @@ function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): 
   const ownerText = metadata.owner === undefined ? "" : style.dim(`  owner ${sanitize(metadata.owner)}`);
   io.out(`${needsSeparator ? "\n" : ""}${style.bold(sanitize(name))} ${sanitize(version)}${ownerText}\n\n`);
   const shortIdByNode = shortIds([record]);
-  const rows = nodes.map((node) => [
+  const tableRows = nodes.map((node) => [
     shortIdByNode.get(node)!,
     node.address,
     node.metadata.muon ?? node.metadata.protocol ?? "",
@@ -99,22 +99,24 @@ function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): 
     "SPEAKS",
     { title: "LABELS", flexible: true },
   ];
-  io.out(`${table(columns, rows, { io, indent: "  " })}\n`);
+  io.out(`${table(columns, tableRows, { io, indent: "  " })}\n`);
   if (isUnlisted(record) && record.describe === null) {
     io.out(`  ${style.dim(sanitize(unlistedReasonOf(record)))}\n`);
   }
   for (const endpoint of methodsOf([record])) {
-    const { signature, description, notes } = methodText(record, endpoint, style);
+    const { signature, description, notes: idempotentNote } = methodTextPartsOf(record, endpoint, style);
     // Truncate a long signature instead of wrapping it, because `muon get SERVICE METHOD` shows it in full.
     const signatureLine = `  ${memberOf(endpoint)}${
       truncateToWidth(sanitize(signature), io.width - memberOf(endpoint).length - 2)
     }`;
     io.out(
-      `${signatureLine.replace(memberOf(endpoint), style.green(sanitize(memberOf(endpoint))))}${notes}\n`,
+      `${
+        signatureLine.replace(memberOf(endpoint), style.green(sanitize(memberOf(endpoint))))
+      }${idempotentNote}\n`,
     );
     if (description !== undefined) io.out(`      ${style.dim(sanitize(description))}\n`);
   }
-  for (const subscription of subscriptionsOf(record)) {
+  for (const subscription of subscriptionTextsOf(record)) {
     io.out(
       `  ${style.yellow("on")} ${sanitize(subscription.topic)}${subscription.queue}${
         sanitize(subscription.event)
@@ -123,21 +125,27 @@ function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): 
   }
 }
 
-function showUsage(io: Io, record: DescribedRecord, { node, resources, error }: Usage): void {
+function showResourceUsage(
+  io: Io,
+  record: DescribedRecord,
+  { node: reportingNodeId, resources: resourceReports, error: errorMessage }: Usage,
+): void {
   const { dim } = styleOf(io);
-  if (error !== undefined && record.describe?.uses !== undefined) {
-    io.out(`\n  uses ${sanitize(String(record.describe.uses))}\n  ${dim(sanitize(error))}\n`);
+  if (errorMessage !== undefined && record.describe?.uses !== undefined) {
+    io.out(`\n  uses ${sanitize(String(record.describe.uses))}\n  ${dim(sanitize(errorMessage))}\n`);
   }
-  if (resources.length === 0) return;
-  const rows = resources.flatMap(({ name, problem, facts }) => {
-    const stateRows = problem !== undefined
-      ? [["state", "not ready", problem]]
-      : facts.length === 0
+  if (resourceReports.length === 0) return;
+  const tableRows = resourceReports.flatMap(({ name, problem: notReadyReason, facts: resourceFacts }) => {
+    const stateRows = notReadyReason !== undefined
+      ? [["state", "not ready", notReadyReason]]
+      : resourceFacts.length === 0
       ? [["state", "ready", ""]]
       : [];
     return [
       ...stateRows,
-      ...facts.map(({ name, value, note = "" }) => [name, name === IGNORED_FACT ? "see below" : value, note]),
+      ...resourceFacts.map((
+        { name, value, note = "" },
+      ) => [name, name === IGNORED_FACT ? "see below" : value, note]),
     ]
       .map((row, index) => [index === 0 ? name : "", ...row]);
   });
@@ -147,11 +155,11 @@ function showUsage(io: Io, record: DescribedRecord, { node, resources, error }: 
     { title: "VALUE", flexible: true },
     { title: "NOTE", flexible: true },
   ];
-  io.out(`\n${table(columns, rows, { io, indent: "  " })}`);
-  if (record.nodes.length > 1) io.out(`  ${dim(`as reported by ${sanitize(node!)}`)}\n`);
+  io.out(`\n${table(columns, tableRows, { io, indent: "  " })}`);
+  if (record.nodes.length > 1) io.out(`  ${dim(`as reported by ${sanitize(reportingNodeId!)}`)}\n`);
   // Print the reason for an ignored change below the table. It is long, so the table would truncate it, or every row
   // would become wider.
-  for (const { name, value } of resources.flatMap(({ facts }) => facts)) {
+  for (const { name, value } of resourceReports.flatMap(({ facts: resourceFacts }) => resourceFacts)) {
     if (name === IGNORED_FACT) io.out(`\n${wrapParagraph(`Ignored change: ${sanitize(value)}`, io)}`);
   }
 }
@@ -167,19 +175,19 @@ function wrapParagraph(text: string, { width }: Io): string {
   return `${lines.join("\n")}\n`;
 }
 
-function methodText(record: DescribedRecord, endpoint: EndpointRecord, { dim }: Style) {
+function methodTextPartsOf(record: DescribedRecord, endpoint: EndpointRecord, { dim }: Style) {
   const description = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
-  const takesNothing = description === undefined ? endpoint.request === null : description.input === null;
+  const hasNoInput = description === undefined ? endpoint.request === null : description.input === null;
   const methodKind = description?.kind ?? endpoint.metadata.kind;
   const [inputType, outputType] = OS_SIGNATURES.get(`${record.name} ${memberOf(endpoint)}`) ?? [
-    takesNothing ? "" : description === undefined ? valueText(endpoint.request) : typeText(description.input),
+    hasNoInput ? "" : description === undefined ? valueText(endpoint.request) : typeText(description.input),
     description === undefined ? valueText(endpoint.response) : typeText(description.output),
   ];
   const takesStream = methodKind === "client" || methodKind === "bidi";
-  const givesStream = methodKind === "server" || methodKind === "bidi" ||
+  const returnsStream = methodKind === "server" || methodKind === "bidi" ||
     methodKind === undefined && endpoint.metadata.stream === "true";
   const signature = `(${takesStream ? "stream of " : ""}${inputType}) → ${
-    givesStream ? "stream of " : ""
+    returnsStream ? "stream of " : ""
   }${outputType}`;
   const idempotentNote = endpoint.metadata.idempotent === "true" ? dim("  idempotent") : "";
   const errorTexts = Object.entries(description?.errors ?? {}).map(([type, { status, data, message }]) =>
@@ -191,18 +199,18 @@ function methodText(record: DescribedRecord, endpoint: EndpointRecord, { dim }: 
     output: outputType,
     errors: errorTexts,
     takesStream,
-    givesStream,
+    givesStream: returnsStream,
     description: description?.description,
     notes: idempotentNote,
   };
 }
 
-function subscriptionsOf({ describe, endpoints }: DescribedRecord) {
-  if (describe !== null) {
-    return describe.subscriptions.map(({ topic, queue, event }) => ({
+function subscriptionTextsOf({ describe: serviceDescription, endpoints }: DescribedRecord) {
+  if (serviceDescription !== null) {
+    return serviceDescription.subscriptions.map(({ topic, queue, event: eventSchema }) => ({
       topic,
       queue: queue === undefined ? "" : `  queue ${queue}`,
-      event: `  ${typeText(event)}`,
+      event: `  ${typeText(eventSchema)}`,
     }));
   }
   return endpoints
@@ -217,21 +225,23 @@ function showMethod(io: Io, records: readonly DescribedRecord[], endpoint: Endpo
   );
   const printedSignatureKeys = new Set<string>();
   const signatureKeyOf = (record: DescribedRecord) => {
-    const { signature, errors } = methodText(record, endpoint, style);
+    const { signature, errors } = methodTextPartsOf(record, endpoint, style);
     return [signature, ...errors].join("\n");
   };
   for (const record of recordsWithMethod) {
-    const methodTextParts = methodText(record, endpoint, style);
-    const key = signatureKeyOf(record);
-    if (printedSignatureKeys.has(key)) continue;
-    const recordsWithSameMethod = recordsWithMethod.filter((entry) => signatureKeyOf(entry) === key);
+    const methodTextParts = methodTextPartsOf(record, endpoint, style);
+    const signatureKey = signatureKeyOf(record);
+    if (printedSignatureKeys.has(signatureKey)) continue;
+    const recordsWithSameMethod = recordsWithMethod.filter((describedRecord) =>
+      signatureKeyOf(describedRecord) === signatureKey
+    );
     const title = `${style.bold(sanitize(record.name))} ${style.green(sanitize(memberOf(endpoint)))}`;
     io.out(
       `${printedSignatureKeys.size > 0 ? "\n" : ""}${title}  ${
         recordsWithSameMethod.map(({ version }) => sanitize(version)).join(", ")
       }${methodTextParts.notes}\n`,
     );
-    printedSignatureKeys.add(key);
+    printedSignatureKeys.add(signatureKey);
     if (methodTextParts.description !== undefined) io.out(`    ${sanitize(methodTextParts.description)}\n`);
     io.out(
       `\n  ${style.dim(methodTextParts.takesStream ? "takes a stream of" : "takes")}  ${
@@ -243,7 +253,9 @@ function showMethod(io: Io, records: readonly DescribedRecord[], endpoint: Endpo
         sanitize(methodTextParts.output)
       }\n`,
     );
-    for (const error of methodTextParts.errors) io.out(`  ${style.dim("fails")}  ${sanitize(error)}\n`);
+    for (const errorText of methodTextParts.errors) {
+      io.out(`  ${style.dim("fails")}  ${sanitize(errorText)}\n`);
+    }
   }
   const exampleArgumentsText = endpoint.request?.values?.map(({ name }) => ` ${name}=…`).join("") ?? "";
   io.out(

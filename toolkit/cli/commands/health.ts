@@ -19,10 +19,10 @@ export default defineCommand({
   details:
     "It ends with 1 if a node is not well. MS is the time of a second call, as the first one connects.",
   needs: "mesh",
-  run: (io, line) =>
-    runOrWatch(io, line, async (io) => {
-      const records = await servicesOf(line, io.signal);
-      const responses = await healthOfNodes(line, records, { signal: io.signal, warm: true });
+  run: (io, commandLine) =>
+    runOrWatch(io, commandLine, async (io) => {
+      const records = await servicesOf(commandLine, io.signal);
+      const responses = await healthOfNodes(commandLine, records, { signal: io.signal, warm: true });
       const responsesWithStatus = responses.map((response) => ({ ...response, status: statusOf(response) }));
       if (io.json) {
         const nodeSummaries = responsesWithStatus.map((
@@ -30,10 +30,10 @@ export default defineCommand({
             record: { name, version },
             node: { id, address },
             status,
-            ms,
+            ms: responseTimeMs,
             error,
             failing: failingChecks,
-            value,
+            value: healthReport,
           },
         ) => ({
           service: name,
@@ -41,17 +41,19 @@ export default defineCommand({
           node: id,
           address,
           status,
-          ms: Math.round(ms * 10) / 10,
+          ms: Math.round(responseTimeMs * 10) / 10,
           ...(status === "ok" || error === undefined ? {} : { error: error.detail }),
           ...(failingChecks === undefined ? {} : { failing: failingChecks }),
-          ...(value?.warnings === undefined ? {} : { warnings: value.warnings }),
-          ...(value?.stalled === undefined ? {} : { stalled: value.stalled }),
+          ...(healthReport?.warnings === undefined ? {} : { warnings: healthReport.warnings }),
+          ...(healthReport?.stalled === undefined ? {} : { stalled: healthReport.stalled }),
         }));
         io.out(`${jsonLine(nodeSummaries)}\n`);
-      } else if (records.length === 0) io.out(emptyRegistryText(await line.registry()));
+      } else if (records.length === 0) io.out(emptyRegistryText(await commandLine.registry()));
       else {
         const shortIdByNode = shortIds(records);
-        const rows = responsesWithStatus.map(({ record: { name, version }, node, status, ms, error }) => [
+        const tableRows = responsesWithStatus.map((
+          { record: { name, version }, node, status, ms: responseTimeMs, error },
+        ) => [
           name,
           version,
           shortIdByNode.get(node)!,
@@ -59,7 +61,7 @@ export default defineCommand({
           status === "ok"
             ? { text: "ok", colour: "green" as const }
             : { text: error === undefined ? status : shortReasonOf(error), colour: "red" as const },
-          formatMillis(ms),
+          formatMillis(responseTimeMs),
         ]);
         const columns = [
           "SERVICE",
@@ -69,13 +71,17 @@ export default defineCommand({
           { title: "STATUS", flexible: true },
           { title: "MS", right: true },
         ];
-        io.out(table(columns, rows, { io }));
-        for (const { record, node, failing: failingChecks, value } of responsesWithStatus) {
-          for (const [subscription, warning] of Object.entries(Object(value?.warnings))) {
-            io.out(`${sanitize(`${record.name} ${shortIdByNode.get(node)}, ${subscription}: ${warning}`)}\n`);
+        io.out(table(columns, tableRows, { io }));
+        for (const { record, node, failing: failingChecks, value: healthReport } of responsesWithStatus) {
+          for (const [subscriptionLabel, warning] of Object.entries(Object(healthReport?.warnings))) {
+            io.out(
+              `${sanitize(`${record.name} ${shortIdByNode.get(node)}, ${subscriptionLabel}: ${warning}`)}\n`,
+            );
           }
-          for (const [outbox, reason] of Object.entries(Object(value?.stalled))) {
-            io.out(`${sanitize(`${record.name} ${shortIdByNode.get(node)}, outbox ${outbox}: ${reason}`)}\n`);
+          for (const [outboxName, reason] of Object.entries(Object(healthReport?.stalled))) {
+            io.out(
+              `${sanitize(`${record.name} ${shortIdByNode.get(node)}, outbox ${outboxName}: ${reason}`)}\n`,
+            );
           }
           if (failingChecks === undefined) continue;
           io.out(

@@ -22,35 +22,42 @@ export default defineCommand({
   words: ["command"],
   examples: ["help call", "help flags"],
   needs: "nothing",
-  async run(io, line) {
-    const [topic] = line.words;
-    if (topic === undefined) await showAllCommands(io);
-    else if (topic === "flags") {
-      const proxyFlagsHelp = flagLines(PROXY_FLAGS).map((line) => `  ${line}\n`).join("");
+  async run(io, commandLine) {
+    const [helpTopic] = commandLine.words;
+    if (helpTopic === undefined) await showAllCommands(io);
+    else if (helpTopic === "flags") {
+      const proxyFlagsHelp = flagLines(PROXY_FLAGS).map((flagLine) => `  ${flagLine}\n`).join("");
       const workerFlagsHelp = `For a Cloudflare Worker, with ${WORKER_COMMANDS.join(", ")}:\n  ${
         flagLines(WORKER_FLAGS)[0]
       }\n`;
       const flagsHelpText =
         `${await meshFlagsHelpText()}\nFor services that this machine cannot reach:\n${proxyFlagsHelp}\n${workerFlagsHelp}`;
       io.out(io.json ? `${jsonLine({ text: flagsHelpText })}\n` : flagsHelpText);
-    } else await showCommandHelp(io, topic);
+    } else await showCommandHelp(io, helpTopic);
     return 0;
   },
 });
 
 async function showAllCommands(io: Io): Promise<void> {
   const commands = await Promise.all(
-    COMMANDS.map(async (entry) => ({ entry, command: (await entry.load()).default })),
+    COMMANDS.map(async (commandEntry) => ({
+      entry: commandEntry,
+      command: (await commandEntry.load()).default,
+    })),
   );
   if (io.json) {
-    return io.out(`${jsonLine(commands.map(({ entry, command }) => commandJsonOf(entry, command)))}\n`);
+    return io.out(
+      `${
+        jsonLine(commands.map(({ entry: commandEntry, command }) => commandJsonOf(commandEntry, command)))
+      }\n`,
+    );
   }
   const { bold, dim } = styleOf(io);
-  const usages = commands.map(({ entry: { name }, command: { usage } }) => `${name} ${usage}`.trimEnd());
-  const usageWidth = Math.max(...usages.map((usage) => usage.length));
+  const usageTexts = commands.map(({ entry: { name }, command: { usage } }) => `${name} ${usage}`.trimEnd());
+  const usageWidth = Math.max(...usageTexts.map((usage) => usage.length));
   io.out("muon COMMAND [FLAGS]\n\n");
   for (const [index, { entry: { name }, command: { summary } }] of commands.entries()) {
-    io.out(`  ${usages[index]!.padEnd(usageWidth).replace(name, bold(name))}  ${dim(summary)}\n`);
+    io.out(`  ${usageTexts[index]!.padEnd(usageWidth).replace(name, bold(name))}  ${dim(summary)}\n`);
   }
   io.out(
     "\nmuon help COMMAND: its flags, with examples.   muon help flags: registry, TLS, timeouts and the rest.\n",
@@ -58,12 +65,14 @@ async function showAllCommands(io: Io): Promise<void> {
 }
 
 /** Prints the help of one command. */
-export async function showCommandHelp(io: Io, topic: string): Promise<void> {
-  const commandEntry = findCommand(topic);
+export async function showCommandHelp(io: Io, commandName: string): Promise<void> {
+  const commandEntry = findCommand(commandName);
   if (commandEntry === undefined) {
-    const suggestion = nearest(topic, COMMANDS.map(({ name }) => name));
+    const suggestedCommandName = nearest(commandName, COMMANDS.map(({ name }) => name));
     throw wrongUse(
-      `There is no command ${topic}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
+      `There is no command ${commandName}${
+        suggestedCommandName === undefined ? "" : `; did you mean ${suggestedCommandName}?`
+      }`,
       "muon help",
     );
   }
@@ -76,8 +85,8 @@ export async function showCommandHelp(io: Io, topic: string): Promise<void> {
   if (commandEntry.aliases) {
     io.out(`Also: ${commandEntry.aliases.map((alias) => `muon ${alias}`).join(", ")}\n`);
   }
-  const lines = commandFlagLines(command);
-  io.out(`\n${dim("Flags")}\n${lines.map((line) => `  ${line}\n`).join("")}`);
+  const flagHelpLines = commandFlagLines(command);
+  io.out(`\n${dim("Flags")}\n${flagHelpLines.map((flagLine) => `  ${flagLine}\n`).join("")}`);
   io.out("  and those of muon help flags\n");
   io.out(`\n${dim("Examples")}\n${examples.map((example) => `  muon ${example}\n`).join("")}`);
 }

@@ -17,18 +17,22 @@ export default defineCommand({
   details: "JOB is a method with @Every. A run in progress ends first, and the schedule stays as it is.\n" +
     "Here, --timeout has no default. A run that has begun goes on if the command ends.",
   needs: "mesh",
-  async run(io, line) {
-    const [service, name, unexpectedWord] = line.words;
-    if (service === undefined || name === undefined || unexpectedWord !== undefined) {
+  async run(io, commandLine) {
+    const [serviceName, jobArgument, unexpectedArgument] = commandLine.words;
+    if (serviceName === undefined || jobArgument === undefined || unexpectedArgument !== undefined) {
       throw wrongUse("job takes a service and one of its jobs", "muon help job");
     }
     // Accept `SERVICE/JOB` too, because `muon get` prints the names of jobs in that format.
-    const jobName = name.startsWith(`${service}/`) ? name.slice(service.length + 1) : name;
-    const registeredNodes = registeredNodesOf(await findService(await line.registry(), service, io.signal));
+    const jobName = jobArgument.startsWith(`${serviceName}/`)
+      ? jobArgument.slice(serviceName.length + 1)
+      : jobArgument;
+    const registeredNodes = registeredNodesOf(
+      await findService(await commandLine.registry(), serviceName, io.signal),
+    );
     const nodeAccess = {
-      caller: await line.mesh(),
-      system: line.system,
-      timeout: line.flags.timeout ?? Infinity,
+      caller: await commandLine.mesh(),
+      system: commandLine.system,
+      timeout: commandLine.flags.timeout ?? Infinity,
     };
     const runJobRequest = { endpoint: "Debug.RunJob", input: { job: jobName }, signal: io.signal };
     let refusalError: Error | undefined;
@@ -38,23 +42,25 @@ export default defineCommand({
         Number(isReady(b.node)) - Number(isReady(a.node))
       )
     ) {
-      const result = await callAsOwner<JobResult>(nodeAccess, registeredNode, runJobRequest).catch((error) =>
-        MuonError.from(error)
-      );
-      if (!(result instanceof MuonError)) return reportJobResult(io, `${service} ${jobName}`, result);
-      if (!result.notProcessed && !lacksEndpoint(result)) {
-        if (!["deadline_exceeded", "unavailable"].includes(result.status)) throw result;
-        const advice = `the job may have run, or may still be running: muon logs ${service}`;
-        throw new CommandError(result.detail, { next: advice, status: result.status });
+      const resultOrError = await callAsOwner<JobResult>(nodeAccess, registeredNode, runJobRequest).catch((
+        error,
+      ) => MuonError.from(error));
+      if (!(resultOrError instanceof MuonError)) {
+        return reportJobResult(io, `${serviceName} ${jobName}`, resultOrError);
       }
-      if (result.status === "not_found") {
-        refusalError ??= new CommandError(result.detail, {
-          next: `muon get ${service}`,
+      if (!resultOrError.notProcessed && !lacksEndpoint(resultOrError)) {
+        if (!["deadline_exceeded", "unavailable"].includes(resultOrError.status)) throw resultOrError;
+        const advice = `the job may have run, or may still be running: muon logs ${serviceName}`;
+        throw new CommandError(resultOrError.detail, { next: advice, status: resultOrError.status });
+      }
+      if (resultOrError.status === "not_found") {
+        refusalError ??= new CommandError(resultOrError.detail, {
+          next: `muon get ${serviceName}`,
           status: "not_found",
         });
-      } else if (result.status !== "unimplemented") refusalError ??= result;
+      } else if (resultOrError.status !== "unimplemented") refusalError ??= resultOrError;
     }
-    throw refusalError ?? new CommandError(`No node of ${service} can run a job on demand`, {
+    throw refusalError ?? new CommandError(`No node of ${serviceName} can run a job on demand`, {
       next: "upgrade its muon; on the edge, only the platform starts jobs",
       status: "unimplemented",
     });
@@ -62,9 +68,12 @@ export default defineCommand({
 });
 
 function reportJobResult(io: Io, jobLabel: string, result: JobResult): number {
-  const { status, detail, trace } = result;
+  const { status, detail: errorDetail, trace: traceId } = result;
   if (status !== "ok") {
-    throw new CommandError(`${jobLabel} has failed: ${detail}`, { next: `muon trace ${trace}`, status });
+    throw new CommandError(`${jobLabel} has failed: ${errorDetail}`, {
+      next: `muon trace ${traceId}`,
+      status,
+    });
   }
   io.out(io.json ? `${jsonLine(result)}\n` : `${styleOf(io).green("✓")} ${sanitize(jobLabel)} is done\n`);
   return 0;

@@ -23,16 +23,19 @@ export default defineCommand({
   flags: { watch: { type: "boolean", help: "Keep running, and print each start and stop" } },
   details: "In a pipe it prints names, one a line.",
   needs: "registry",
-  async run(io, line) {
-    const unexpectedWord = line.words.find((word) => word !== "services");
-    if (unexpectedWord !== undefined) {
-      throw wrongUse(`list takes no name, and ${unexpectedWord} was given`, `muon get ${unexpectedWord}`);
+  async run(io, commandLine) {
+    const unexpectedArgument = commandLine.words.find((argument) => argument !== "services");
+    if (unexpectedArgument !== undefined) {
+      throw wrongUse(
+        `list takes no name, and ${unexpectedArgument} was given`,
+        `muon get ${unexpectedArgument}`,
+      );
     }
-    const registry = await line.registry();
+    const registry = await commandLine.registry();
     const services = await allServices(registry, io.signal);
-    const unreadableText = unreadableRecordText(registry);
-    if (unreadableText !== undefined) writeNote(io, unreadableText);
-    if (!line.flags.watch) {
+    const unreadableRecordMessage = unreadableRecordText(registry);
+    if (unreadableRecordMessage !== undefined) writeNote(io, unreadableRecordMessage);
+    if (!commandLine.flags.watch) {
       printServices(io, services, registry);
       return 0;
     }
@@ -44,18 +47,18 @@ export default defineCommand({
 
 function printServices(io: Io, services: readonly KnownService[], registry: Registry): void {
   if (io.json) {
-    const summaries = services.map(({ name, records }) => ({
+    const serviceSummaries = services.map(({ name, records }) => ({
       name,
       versions: records.map(({ version, nodes }) => ({ version, nodes: nodes.length })),
       methods: methodsOf(records).map(memberOf),
     }));
-    return io.out(`${jsonLine(summaries)}\n`);
+    return io.out(`${jsonLine(serviceSummaries)}\n`);
   }
   if (!io.terminal) return io.out(services.map(({ name }) => `${sanitize(name)}\n`).join(""));
   if (services.length === 0) {
     return io.out(emptyRegistryText(registry));
   }
-  const rows = services.map(({ name, records }) => [
+  const tableRows = services.map(({ name, records }) => [
     { text: name, colour: "bold" as const },
     records.map(({ version }) => version).join(", "),
     String(records.reduce((sum, { nodes }) => sum + nodes.length, 0)),
@@ -67,7 +70,7 @@ function printServices(io: Io, services: readonly KnownService[], registry: Regi
     { title: "NODES", right: true },
     { title: "METHODS", flexible: true },
   ];
-  io.out(table(columns, rows, { io }));
+  io.out(table(columns, tableRows, { io }));
 }
 
 const EVENT_LABELS = { create: "started", update: "changed", delete: "stopped" } as const;
@@ -85,7 +88,7 @@ async function watchRegistry(io: Io, registry: Registry): Promise<void> {
   io.signal.throwIfAborted();
 
   function printChange(
-    type: keyof typeof EVENT_LABELS,
+    changeType: keyof typeof EVENT_LABELS,
     service: {
       readonly name: string;
       readonly version: string;
@@ -94,14 +97,23 @@ async function watchRegistry(io: Io, registry: Registry): Promise<void> {
   ) {
     const { name, version, nodes } = service;
     if (name === BROKER_SERVICE) return;
-    const event = EVENT_LABELS[type];
+    const eventLabel = EVENT_LABELS[changeType];
     if (io.json) {
       return io.out(
-        `${jsonLine({ event, name, version, nodes: nodes.map(({ id, address }) => ({ id, address })) })}\n`,
+        `${
+          jsonLine({
+            event: eventLabel,
+            name,
+            version,
+            nodes: nodes.map(({ id, address }) => ({ id, address })),
+          })
+        }\n`,
       );
     }
-    const colourize = type === "delete" ? red : green;
-    const addresses = nodes.map(({ address }) => address).join(", ");
-    io.out(`${colourize(event)}  ${sanitize(name)} ${sanitize(version)}  ${dim(sanitize(addresses))}\n`);
+    const colourize = changeType === "delete" ? red : green;
+    const addressListText = nodes.map(({ address }) => address).join(", ");
+    io.out(
+      `${colourize(eventLabel)}  ${sanitize(name)} ${sanitize(version)}  ${dim(sanitize(addressListText))}\n`,
+    );
   }
 }

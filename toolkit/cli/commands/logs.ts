@@ -26,47 +26,54 @@ export default defineCommand({
   },
   details: "Each node keeps its latest 1,000 lines in memory.",
   needs: "mesh",
-  async run(io, line) {
-    const { level = "debug", since: maxAgeMs, follow } = line.flags;
+  async run(io, commandLine) {
+    const { level = "debug", since: maxAgeMs, follow: shouldFollow } = commandLine.flags;
     const minLevel = LOG_LEVELS.find((candidate) => candidate === level);
     if (minLevel === undefined) {
       throw wrongUse(`There is no level ${level}; it is one of ${LOG_LEVELS.join(", ")}`, "muon help logs");
     }
-    const query = {
+    const logQuery = {
       level: minLevel,
-      since: maxAgeMs === undefined ? undefined : line.system.clock.wall() - maxAgeMs,
+      since: maxAgeMs === undefined ? undefined : commandLine.system.clock.wall() - maxAgeMs,
     };
-    let neighbourServiceNames: ReadonlySet<unknown> = new Set();
+    let colocatedServiceNames: ReadonlySet<unknown> = new Set();
     // Hide the lines that concern only other services of the same process. A log line about a call has the caller in
     // `from`, and the called service in `service`.
-    const isLineOfOtherService = ({ record, line: { from, service } }: NodeLine): boolean =>
-      ![from, service].includes(record.name) &&
-      (neighbourServiceNames.has(from) || neighbourServiceNames.has(service));
+    const isLineOfOtherService = (
+      { record, line: { from: callerName, service: serviceName } }: NodeLine,
+    ): boolean =>
+      ![callerName, serviceName].includes(record.name) &&
+      (colocatedServiceNames.has(callerName) || colocatedServiceNames.has(serviceName));
     const printLines = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {
       // Look up short ids by the node's id, because a followed stream keeps the node object from when it began, which
       // may not be in `records`.
       const shortIdByNodeId = new Map(Array.from(shortIds(records), ([{ id }, shortId]) => [id, shortId]));
       const shortIdByNode = new Map(lines.map(({ node }) => [node, shortIdByNodeId.get(node.id) ?? node.id]));
-      const matchingLines = lines.filter((entry) =>
-        matchesLogQuery(entry.line, query) && !isLineOfOtherService(entry)
+      const matchingLines = lines.filter((nodeLogLine) =>
+        matchesLogQuery(nodeLogLine.line, logQuery) && !isLineOfOtherService(nodeLogLine)
       );
-      for (const entry of matchingLines) io.out(formatNodeLogLine(entry, { io, ids: shortIdByNode }));
+      for (const nodeLogLine of matchingLines) {
+        io.out(formatNodeLogLine(nodeLogLine, { io, ids: shortIdByNode }));
+      }
       return matchingLines.length;
     };
-    const findRecords = () => servicesOf(line, io.signal);
+    const findRecords = () => servicesOf(commandLine, io.signal);
     const records = await findRecords();
-    if (line.words.length > 0) {
-      neighbourServiceNames = await servicesInSameProcesses(records, await line.registry(), io.signal);
+    if (commandLine.words.length > 0) {
+      colocatedServiceNames = await servicesInSameProcesses(records, await commandLine.registry(), io.signal);
     }
-    if (!follow) {
-      const recordings = await readRecordings(line, records, { request: { what: ["lines"] }, io });
+    if (!shouldFollow) {
+      const recordings = await readRecordings(commandLine, records, { request: { what: ["lines"] }, io });
       if (printLines(linesOf(recordings), records) === 0) {
         writeNote(io, "No log lines found. Each node keeps its latest 1,000.");
       }
       return 0;
     }
-    const batches = followLines(await nodeAccessOf(line), { records: findRecords, signal: io.signal });
-    for await (const { lines, records, unread: unreadNodes } of batches) {
+    const logLineBatches = followLines(await nodeAccessOf(commandLine), {
+      records: findRecords,
+      signal: io.signal,
+    });
+    for await (const { lines, records, unread: unreadNodes } of logLineBatches) {
       reportUnreadNodes(io, unreadNodes, { all: false });
       printLines(lines, records);
     }
@@ -86,31 +93,35 @@ async function servicesInSameProcesses(
   const processKeys = new Set(registeredNodesOf(records).map(processKey));
   // Ignore a failure here, because a registry may allow looking up a service, but not listing all services.
   const registeredServices = await allServices(registry, signal).catch(() => []);
-  const neighbourNames = new Set(
-    registeredServices.filter((other) =>
-      registeredNodesOf(other.records).some((location) => processKeys.has(processKey(location)))
+  const colocatedServiceNames = new Set(
+    registeredServices.filter((otherService) =>
+      registeredNodesOf(otherService.records).some((registeredNode) =>
+        processKeys.has(processKey(registeredNode))
+      )
     )
       .map(({ name }) => name),
   );
-  for (const { name } of records) neighbourNames.delete(name);
-  return neighbourNames;
+  for (const { name } of records) colocatedServiceNames.delete(name);
+  return colocatedServiceNames;
 }
 
 /** Formats a node's log line, as text for people or as JSON. */
 export function formatNodeLogLine(
-  { record, node, line }: NodeLine,
+  { record, node, line: logLine }: NodeLine,
   { io, ids: shortIdByNode }: {
     readonly io: Pick<Io, "json" | "colour">;
     readonly ids: ReadonlyMap<Node, string>;
   },
 ): string {
-  const { time, level, message, service = record.name, ...fields } = line;
-  if (io.json) return `${jsonLine({ time, level, message, service, node: node.id, ...fields })}\n`;
+  const { time, level, message, service: serviceName = record.name, ...extraLogFields } = logLine;
+  if (io.json) {
+    return `${jsonLine({ time, level, message, service: serviceName, node: node.id, ...extraLogFields })}\n`;
+  }
   const style = styleOf(io);
-  const fieldTexts = Object.entries(fields).map(([key, value]) =>
+  const fieldTexts = Object.entries(extraLogFields).map(([key, value]) =>
     `${key}=${typeof value === "string" && /^[^\s"=]+$/.test(value) ? value : jsonLine(value)}`
   );
-  const prefix = `${String(time).slice(11, 19)} ${service} ${shortIdByNode.get(node) ?? node.id}`;
+  const prefix = `${String(time).slice(11, 19)} ${serviceName} ${shortIdByNode.get(node) ?? node.id}`;
   const colour = LEVEL_COLOURS[level];
   const paddedLevel = String(level).padEnd(5);
   return `${style.dim(sanitize(prefix))} ${colour === undefined ? paddedLevel : style[colour](paddedLevel)} ${

@@ -45,12 +45,12 @@ export default defineCommand({
   serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
   serves: true,
   needs: "mesh",
-  async run(io, line) {
-    const [unexpectedWord] = line.words;
-    if (unexpectedWord !== undefined) {
+  async run(io, commandLine) {
+    const [unexpectedArgument] = commandLine.words;
+    if (unexpectedArgument !== undefined) {
       throw wrongUse(
-        `mcp takes no name, and ${unexpectedWord} was given`,
-        `muon mcp --expose ${unexpectedWord}`,
+        `mcp takes no name, and ${unexpectedArgument} was given`,
+        `muon mcp --expose ${unexpectedArgument}`,
       );
     }
     const {
@@ -59,8 +59,8 @@ export default defineCommand({
       mcp_address: address,
       mcp_host: host,
       mcp_token: token,
-    } = line.flags;
-    const { mcp_max_result: maxResultLength } = line.flags;
+    } = commandLine.flags;
+    const { mcp_max_result: maxResultLength } = commandLine.flags;
     if (maxResultLength !== undefined && maxResultLength < 1) {
       throw wrongUse(
         `--mcp_max_result must be at least 1: current value is ${maxResultLength}`,
@@ -68,33 +68,33 @@ export default defineCommand({
       );
     }
     const exposure = exposureOf(exposePatterns);
-    const mesh = await line.mesh();
-    const { clock } = line.system;
+    const mesh = await commandLine.mesh();
+    const { clock } = commandLine.system;
     const isOverHttp = address !== undefined;
-    const { mcp_auth: authSetting, mcp_rules: usesRules } = line.flags;
+    const { mcp_auth: authSetting, mcp_rules: usesRules } = commandLine.flags;
     if (!isOverHttp && (authSetting !== undefined || usesRules)) {
       throw wrongUse("--mcp_auth and --mcp_rules are for callers over HTTP", "--mcp_address 127.0.0.1:8083");
     }
-    const identifyCaller = await serverIdentify(line, { server: "mcp", mesh });
+    const identifyCaller = await serverIdentify(commandLine, { server: "mcp", mesh });
     let onCatalogChange = () => {};
     await using catalog = await Catalog.open({ mesh, clock, changed: () => onCatalogChange() });
     const toolOptions = { catalog, mesh, clock, exposure, allowChanges, maxResult: maxResultLength };
     const tools = new MeshTools(toolOptions);
-    const server = new McpServer(tools, { notifies: !isOverHttp });
-    const lookupInfo = {
+    const mcpServer = new McpServer(tools, { notifies: !isOverHttp });
+    const registryHintInfo = {
       registry: mesh.registry,
       lacksExpose: exposePatterns === undefined && catalog.records.length > 0,
     };
-    await using opsEndpoints = await openOps(line, { mesh });
+    await using opsEndpoints = await openOps(commandLine, { mesh });
     if (!isOverHttp) {
-      await reportOfferedTools(io, tools, lookupInfo);
+      await reportOfferedTools(io, tools, registryHintInfo);
       const sendMessage = (message: McpMessage | readonly McpMessage[]) =>
         io.out(`${JSON.stringify(message)}\n`);
-      onCatalogChange = () => server.toolsChanged().forEach(sendMessage);
-      await serveStdio(io, server, sendMessage);
+      onCatalogChange = () => mcpServer.toolsChanged().forEach(sendMessage);
+      await serveStdio(io, mcpServer, sendMessage);
       return 0;
     }
-    await using listener = await serveGuarded(line, {
+    await using httpServer = await serveGuarded(commandLine, {
       name: "mcp",
       address,
       hosts: host === undefined ? [] : [host],
@@ -102,43 +102,46 @@ export default defineCommand({
       authenticates: authSetting !== undefined,
       ops: opsEndpoints,
       fetch: identifyCaller === undefined
-        ? (request) => handleMcpRequest(request, server)
+        ? (request) => handleMcpRequest(request, mcpServer)
         : createPerCallerHandler(handleMcpRequest, {
           identify: identifyCaller,
           tools: toolOptions,
           host,
-          issuers: issuersOf(line),
+          issuers: issuersOf(commandLine),
         }),
     });
-    const url = `${listener.url}/mcp`;
+    const url = `${httpServer.url}/mcp`;
     io.out(io.json ? `${jsonLine({ url })}\n` : `muon mcp on ${styleOf(io).bold(url)}\n`);
-    await reportOfferedTools(io, tools, lookupInfo);
+    await reportOfferedTools(io, tools, registryHintInfo);
     return await untilInterrupted(io);
   },
 });
 
 /** Returns the OpenID providers whose tokens are accepted. */
-function issuersOf({ flags, setting }: CommandLine): readonly string[] {
-  const acceptedIssuers = listOf(String(flags.mcp_auth)).flatMap((credential) =>
-    credential === "auth:" ? listOf(setting("auth")) : credential
+function issuersOf({ flags, setting: readSetting }: CommandLine): readonly string[] {
+  const acceptedIssuers = listOf(String(flags.mcp_auth)).flatMap((credentialSource) =>
+    credentialSource === "auth:" ? listOf(readSetting("auth")) : credentialSource
   );
-  return acceptedIssuers.filter((credential) => /^https?:/.test(credential));
+  return acceptedIssuers.filter((credentialSource) => /^https?:/.test(credentialSource));
 }
 
 /** Reports on stderr how many tools are offered, and why other methods are not. */
 async function reportOfferedTools(
   io: Io,
   tools: MeshTools,
-  { registry, lacksExpose }: { readonly registry: Registry; readonly lacksExpose: boolean },
+  { registry, lacksExpose: isExposeFlagMissing }: {
+    readonly registry: Registry;
+    readonly lacksExpose: boolean;
+  },
 ): Promise<void> {
   const offeredTools = await tools.list();
   const { leftOut: omittedMethodCount } = tools;
-  const countText = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
-  const summary = `muon mcp: ${countText(offeredTools.length, "tool")}`;
+  const countText = (count: number, noun: string) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+  const toolCountMessage = `muon mcp: ${countText(offeredTools.length, "tool")}`;
   if (omittedMethodCount > 0) {
     writeNote(
       io,
-      `${summary}; ${countText(omittedMethodCount, "method")} may change something, and ${
+      `${toolCountMessage}; ${countText(omittedMethodCount, "method")} may change something, and ${
         omittedMethodCount === 1 ? "is" : "are"
       } left out`,
       "declare readOnly: true at those that do not, or start it with --allow_changes",
@@ -146,31 +149,31 @@ async function reportOfferedTools(
   } else if (offeredTools.length === 0) {
     writeNote(
       io,
-      `${summary} in the ${registryLabelOf(registry)}${
+      `${toolCountMessage} in the ${registryLabelOf(registry)}${
         registry.address === undefined ? "" : ` at ${registry.address}`
       }`,
-      lacksExpose
+      isExposeFlagMissing
         ? "name the methods that assistants may call: muon mcp --expose SERVICE"
         : "check --expose, that the services run, and that this command has their TMPDIR, --registry and --namespace",
     );
-  } else writeNote(io, summary);
+  } else writeNote(io, toolCountMessage);
 }
 
 /** Handles each line of stdin as an MCP message, until stdin ends. */
 async function serveStdio(
   io: Io,
-  server: McpServer,
+  mcpServer: McpServer,
   send: (message: McpMessage | readonly McpMessage[]) => void,
 ): Promise<void> {
   const decoder = new TextDecoder();
   const pendingRequests = new Set<Promise<void>>();
   let partialLine = "";
-  const handleMessage = (text: string) => {
-    const whenHandled = server.handle(text, { signal: io.signal }).then((response) =>
+  const handleMessage = (messageJson: string) => {
+    const handlingPromise = mcpServer.handle(messageJson, { signal: io.signal }).then((response) =>
       response && send(response)
     );
-    pendingRequests.add(whenHandled);
-    void whenHandled.finally(() => pendingRequests.delete(whenHandled));
+    pendingRequests.add(handlingPromise);
+    void handlingPromise.finally(() => pendingRequests.delete(handlingPromise));
   };
   for await (const chunk of iterateUntil(io.input(), io.signal)) {
     const lines = (partialLine + decoder.decode(chunk, { stream: true })).split("\n");
@@ -178,7 +181,7 @@ async function serveStdio(
     if (partialLine.length > MAX_MCP_MESSAGE_SIZE) {
       throw wrongUse("A message on stdin is longer than 4 MiB", "send smaller messages, one on each line");
     }
-    for (const text of lines) if (text.trim() !== "") handleMessage(text);
+    for (const messageJson of lines) if (messageJson.trim() !== "") handleMessage(messageJson);
   }
   if (partialLine.trim() !== "") handleMessage(partialLine);
   await Promise.all(pendingRequests);

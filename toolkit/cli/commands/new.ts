@@ -26,21 +26,22 @@ export default defineCommand({
   },
   needs: "nothing",
   changes: true,
-  async run(io, line) {
-    const [name, unexpectedWord] = line.words;
-    if (name === undefined) throw wrongUse("Which name? Write it after new", "muon new hello");
-    if (unexpectedWord !== undefined) {
-      throw wrongUse(`new takes one name, but also got ${unexpectedWord}`, "muon help new");
+  async run(io, commandLine) {
+    const [serviceName, unexpectedArgument] = commandLine.words;
+    if (serviceName === undefined) throw wrongUse("Which name? Write it after new", "muon new hello");
+    if (unexpectedArgument !== undefined) {
+      throw wrongUse(`new takes one name, but also got ${unexpectedArgument}`, "muon help new");
     }
-    await checked(() => checkServiceName(name), "muon new hello");
-    const { edge: isForEdge = false, drizzle: usesDrizzle = false } = line.flags;
+    await checked(() => checkServiceName(serviceName), "muon new hello");
+    const { edge: isForEdge = false, drizzle: usesDrizzle = false } = commandLine.flags;
     if (isForEdge && usesDrizzle) {
       throw wrongUse(
         "--drizzle cannot be combined with --edge. The guide drizzle.md shows how to add a Worker to such a project",
         "muon new hello --drizzle",
       );
     }
-    const runtimeName = line.flags.runtime ?? (isForEdge ? "node" : line.system.platform.runtime);
+    const runtimeName = commandLine.flags.runtime ??
+      (isForEdge ? "node" : commandLine.system.platform.runtime);
     if (isForEdge && !Object.hasOwn(EDGE_TEMPLATES, runtimeName)) {
       throw wrongUse(
         "--edge takes the runtime node for Cloudflare Workers, or deno for Deno Deploy",
@@ -55,64 +56,68 @@ export default defineCommand({
     }
     const edgeTemplate = isForEdge ? EDGE_TEMPLATES[runtimeName] : undefined;
     const template = edgeTemplate ?? TEMPLATES[runtimeName]!;
-    await mkdir(name).catch((cause: NodeJS.ErrnoException) => {
+    await mkdir(serviceName).catch((cause: NodeJS.ErrnoException) => {
       if (cause.code === "EEXIST") {
-        throw new CommandError(`${name} already exists`, {
+        throw new CommandError(`${serviceName} already exists`, {
           status: "already_exists",
           next: "choose another name",
           cause,
         });
       }
-      throw new CommandError(`Cannot create the folder ${name}: ${describeFileError(cause)}`, {
+      throw new CommandError(`Cannot create the folder ${serviceName}: ${describeFileError(cause)}`, {
         status: "failed_precondition",
         next: "go to a folder that you may write to",
         cause,
       });
     });
-    const folder = resolve(name);
-    const muonPackage = await shareOwnPackage(folder);
-    if (isForEdge && muonPackage?.isClone === false) await useFullDeclarationNames(folder);
+    const projectFolder = resolve(serviceName);
+    const muonPackage = await shareOwnPackage(projectFolder);
+    if (isForEdge && muonPackage?.isClone === false) await useFullDeclarationNames(projectFolder);
     const muonLocation = muonPackage ?? { path: VENDOR_FOLDER, isClone: true };
-    const project = { template, runtime: runtimeName, muon: muonPackage };
+    const projectChoices = { template, runtime: runtimeName, muon: muonPackage };
     const baseContentByPath = {
-      ...projectSourcesOf(name, { route: isForEdge }),
-      ...template.manifests(name, muonLocation),
-      "README.md": readmeOf(name, project),
+      ...projectSourcesOf(serviceName, { route: isForEdge }),
+      ...template.manifests(serviceName, muonLocation),
+      "README.md": readmeOf(serviceName, projectChoices),
       ...!isForEdge && imageFilesOf(runtimeName, muonLocation),
     };
-    const contentByPath = usesDrizzle ? withDrizzle(name, baseContentByPath, project) : baseContentByPath;
-    for (const [file, text] of Object.entries(contentByPath)) {
-      await mkdir(dirname(join(folder, file)), { recursive: true });
-      await writeFile(join(folder, file), text);
+    const contentByPath = usesDrizzle
+      ? withDrizzle(serviceName, baseContentByPath, projectChoices)
+      : baseContentByPath;
+    for (const [file, fileContent] of Object.entries(contentByPath)) {
+      await mkdir(dirname(join(projectFolder, file)), { recursive: true });
+      await writeFile(join(projectFolder, file), fileContent);
     }
-    const paths = Object.keys(contentByPath).map((file) => `${name}/${file}`);
-    if (muonPackage?.isClone === false) paths.push(`${name}/${VENDOR_FOLDER.slice(2)}`);
+    const createdPaths = Object.keys(contentByPath).map((file) => `${serviceName}/${file}`);
+    if (muonPackage?.isClone === false) createdPaths.push(`${serviceName}/${VENDOR_FOLDER.slice(2)}`);
     if (muonPackage === undefined) {
       writeNote(
         io,
         "This binary has no package of muon to copy",
-        `first clone muon into ${join(name, VENDOR_FOLDER)}`,
+        `first clone muon into ${join(serviceName, VENDOR_FOLDER)}`,
       );
     }
     if (io.json) {
-      io.out(`${jsonLine({ files: paths })}\n`);
+      io.out(`${jsonLine({ files: createdPaths })}\n`);
       return 0;
     }
     const { bold } = styleOf(io);
-    const exampleCall = usesDrizzle ? "register email=ada@example.com name=Ada" : "hello name=John";
+    const exampleCallArguments = usesDrizzle ? "register email=ada@example.com name=Ada" : "hello name=John";
     const followUpText = edgeTemplate
       ? `Then:  ${bold(`curl http://localhost:${edgeTemplate.port}/hello/John`)}`
-      : `Then open the page that it prints, or:  ${bold(`${template.muon} call ${name} ${exampleCall}`)}`;
+      : `Then open the page that it prints, or:  ${
+        bold(`${template.muon} call ${serviceName} ${exampleCallArguments}`)
+      }`;
     const devCommand = edgeTemplate?.dev ?? `${template.muon} dev`;
-    io.out(`${paths.join("  ")}\n`);
+    io.out(`${createdPaths.join("  ")}\n`);
     // Print no namespace for a service on the edge, because it is called by its URL, and not through a registry.
     if (!isForEdge) {
-      const namespace = namespaceOf(name);
+      const namespace = namespaceOf(serviceName);
       io.out(
         `Namespace:  ${namespace} (in muon.json). A client needs connect({ namespace: "${namespace}" })\n`,
       );
     }
-    io.out(`Next:  ${bold(`cd ${name} && ${template.install} && ${devCommand}`)}\n${followUpText}\n`);
+    io.out(`Next:  ${bold(`cd ${serviceName} && ${template.install} && ${devCommand}`)}\n${followUpText}\n`);
     return 0;
   },
 });

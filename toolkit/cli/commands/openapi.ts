@@ -20,14 +20,14 @@ export default defineCommand({
     api_auth: { type: "string", help: "The --api_auth of muon api, for the security schemes" },
   },
   needs: "mesh",
-  async run(io, line) {
-    const records = await describedServices(io, line);
+  async run(io, commandLine) {
+    const records = await describedServices(io, commandLine);
     const routes = new Routes({ records }, {
-      exposure: exposureOf(line.words.length > 0 ? "*" : ""),
+      exposure: exposureOf(commandLine.words.length > 0 ? "*" : ""),
     });
     const { methods: exposedMethods } = routes;
-    if (exposedMethods.length === 0 && line.words.length > 0) {
-      throw new CommandError(`No method of ${line.words.join(", ")} can be served over HTTP`, {
+    if (exposedMethods.length === 0 && commandLine.words.length > 0) {
+      throw new CommandError(`No method of ${commandLine.words.join(", ")} can be served over HTTP`, {
         next: `muon get ${records[0]?.name ?? "SERVICE"}`,
       });
     }
@@ -36,13 +36,13 @@ export default defineCommand({
     }
     const describeRecord = (record: unknown) =>
       Promise.resolve(records.find((candidate) => candidate === record)?.describe ?? undefined);
-    const document = await buildOpenApiDocument({ routes, catalog: { describe: describeRecord } }, {
-      auth: line.flags.api_auth,
+    const openApiDocument = await buildOpenApiDocument({ routes, catalog: { describe: describeRecord } }, {
+      auth: commandLine.flags.api_auth,
     });
     await writeOutput(
       io,
-      `${escapeControlCharacters(JSON.stringify(document, undefined, io.json ? 0 : 2))}\n`,
-      line.flags.out,
+      `${escapeControlCharacters(JSON.stringify(openApiDocument, undefined, io.json ? 0 : 2))}\n`,
+      commandLine.flags.out,
     );
     return 0;
   },

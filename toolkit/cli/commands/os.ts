@@ -44,27 +44,27 @@ export default defineCommand({
   serves: true,
   needs: "mesh",
   changes: true,
-  async run(io, line) {
-    const osParts = line.words.length === 0 ? OS_PARTS : [...new Set(line.words)] as OsPart[];
-    const { read_only: readOnly } = line.flags;
-    if (readOnly) checkReadOnlyFlag(line, osParts);
-    const service = readOnly ? await createDiscoveryReader(line) : await line.service({});
+  async run(io, commandLine) {
+    const osParts = commandLine.words.length === 0 ? OS_PARTS : [...new Set(commandLine.words)] as OsPart[];
+    const { read_only: readOnly } = commandLine.flags;
+    if (readOnly) checkReadOnlyFlag(commandLine, osParts);
+    const service = readOnly ? await createDiscoveryReader(commandLine) : await commandLine.service({});
     if (!readOnly) await checked(() => serveOs(service, osParts), "muon help os");
-    checkSettings(line, readOnly ? [] : osParts);
-    io.endWithin?.((line.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
-    const whenStopped = new Promise((resolve) =>
+    checkSettings(commandLine, readOnly ? [] : osParts);
+    io.endWithin?.((commandLine.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
+    const serviceStoppedPromise = new Promise((resolve) =>
       io.signal.addEventListener("abort", () => resolve(service.stop()))
     );
     io.signal.throwIfAborted();
     await service.start();
     const { address = "" } = service;
-    const serviceNames = osParts.map((part) => `muon.${part}`);
+    const serviceNames = osParts.map((osPart) => `muon.${osPart}`);
     io.out(
       io.json
         ? `${jsonLine({ address, services: serviceNames })}\n`
         : `muon os on ${styleOf(io).bold(address)}\n${serviceNames.map((name) => `  ${name}\n`).join("")}`,
     );
-    await whenStopped;
+    await serviceStoppedPromise;
     throw io.signal.reason;
   },
 });
@@ -73,16 +73,18 @@ export default defineCommand({
  * Creates a discovery reader, which serves a read-only copy of the registry. The reader does not register itself, so it
  * can start while the writer is down, and gets none of the writer's calls.
  */
-async function createDiscoveryReader(line: Pick<CommandLine, "registry" | "service">): Promise<Service> {
-  const sourceRegistry = await line.registry();
+async function createDiscoveryReader(
+  commandLine: Pick<CommandLine, "registry" | "service">,
+): Promise<Service> {
+  const sourceRegistry = await commandLine.registry();
   return serveDiscoveryReader(
-    await line.service({ registry: withoutOwnRecord(sourceRegistry) }),
+    await commandLine.service({ registry: withoutOwnRecord(sourceRegistry) }),
     sourceRegistry,
   );
 }
 
 /** Returns the settings of the registry plugin if that plugin is `muon`, and otherwise `undefined`. */
-function muonRegistryOf(
+function muonRegistrySettingsOf(
   { options: { registry } }: Pick<CommandLine, "options">,
 ): Readonly<Record<string, unknown>> | undefined {
   return typeof registry === "object" && "plugin" in registry && registry.plugin.name === "muon"
@@ -94,11 +96,11 @@ function muonRegistryOf(
  * @throws {CommandError} If `--read_only` is used with any part other than `discovery`, or if the reader could end up
  *   copying from itself.
  */
-function checkReadOnlyFlag(line: Pick<CommandLine, "options">, osParts: readonly string[]): void {
+function checkReadOnlyFlag(commandLine: Pick<CommandLine, "options">, osParts: readonly string[]): void {
   if (osParts.join() !== "discovery") {
     throw wrongUse("--read_only is for the part discovery alone", "muon os discovery --read_only");
   }
-  if (muonRegistryOf(line)?.discovery_readers) {
+  if (muonRegistrySettingsOf(commandLine)?.discovery_readers) {
     throw wrongUse(
       "A reader takes no --discovery_readers: it could copy itself, and would never see a change",
       "name only the writer, in --registry_address",
@@ -110,23 +112,29 @@ function checkReadOnlyFlag(line: Pick<CommandLine, "options">, osParts: readonly
  * @throws {CommandError} If unauthenticated callers on other hosts could reach the services, or if a service would call
  *   itself.
  */
-function checkSettings(line: Pick<CommandLine, "options" | "setting">, osParts: readonly string[]): void {
-  const { address = "" } = line.options;
-  if (!isLoopback(parseAddress(address).hostname) && line.setting("auth") === undefined) {
+function checkSettings(
+  commandLine: Pick<CommandLine, "options" | "setting">,
+  osParts: readonly string[],
+): void {
+  const { address = "" } = commandLine.options;
+  if (!isLoopback(parseAddress(address).hostname) && commandLine.setting("auth") === undefined) {
     throw wrongUse(
       `muon os does not listen on ${address} without --auth, which says whose tokens it accepts`,
       "add --auth https://your.issuer",
     );
   }
-  if (osParts.includes("discovery") && muonRegistryOf(line) !== undefined) {
+  if (osParts.includes("discovery") && muonRegistrySettingsOf(commandLine) !== undefined) {
     throw wrongUse(
       "muon.discovery cannot use the registry muon, which is itself",
       "muon os --registry file, or muon os discovery --read_only",
     );
   }
-  for (const part of ["kv", "db"]) {
-    if (osParts.includes(part) && /(^|[,=])\s*muon:?\s*(,|$)/.test(line.setting(part) ?? "")) {
-      throw wrongUse(`muon.${part} cannot use the store muon:, which is itself`, `muon os --${part} sqlite:`);
+  for (const osPart of ["kv", "db"]) {
+    if (osParts.includes(osPart) && /(^|[,=])\s*muon:?\s*(,|$)/.test(commandLine.setting(osPart) ?? "")) {
+      throw wrongUse(
+        `muon.${osPart} cannot use the store muon:, which is itself`,
+        `muon os --${osPart} sqlite:`,
+      );
     }
   }
 }

@@ -25,50 +25,53 @@ export default defineCommand({
     against: { type: "string", help: "An earlier .proto file: list the changes that break its clients" },
   },
   needs: "nothing",
-  async run(io, line) {
-    const [file, service, unexpectedWord] = line.words;
-    const { out: outputPath, against: baselinePath } = line.flags;
-    if (file === undefined || unexpectedWord !== undefined) {
+  async run(io, commandLine) {
+    const [file, serviceName, unexpectedArgument] = commandLine.words;
+    const { out: outputPath, against: baselinePath } = commandLine.flags;
+    if (file === undefined || unexpectedArgument !== undefined) {
       throw wrongUse("proto takes the file that starts a service", "muon proto main.ts");
     }
     for (const path of [file, baselinePath ?? file]) {
       if (!pathExists(path)) throw wrongUse(`There is no file ${path}`, "muon help proto");
     }
-    const sources = await describeFile<ProtoSource>(file, {
+    const protoSources = await describeFile<ProtoSource>(file, {
       flag: "--describe=proto",
       signal: io.signal,
-      timeout: line.flags.timeout,
-      clock: line.system.clock,
+      timeout: commandLine.flags.timeout,
+      clock: commandLine.system.clock,
     });
-    const source = chooseSource(sources, { file, service });
+    const protoSource = chooseProtoSource(protoSources, { file, service: serviceName });
     if (baselinePath === undefined) {
       await writeOutput(
         io,
-        io.json && outputPath === undefined ? `${jsonLine(source)}\n` : source.proto,
+        io.json && outputPath === undefined ? `${jsonLine(protoSource)}\n` : protoSource.proto,
         outputPath,
       );
       return 0;
     }
-    const changes = await breakingChanges(source.proto, { against: baselinePath, signal: io.signal });
-    printChanges(io, changes, baselinePath);
-    if (changes.length > 0) return 1;
-    if (outputPath !== undefined) await writeOutput(io, source.proto, outputPath);
+    const breakingChangeMessages = await breakingChanges(protoSource.proto, {
+      against: baselinePath,
+      signal: io.signal,
+    });
+    printChanges(io, breakingChangeMessages, baselinePath);
+    if (breakingChangeMessages.length > 0) return 1;
+    if (outputPath !== undefined) await writeOutput(io, protoSource.proto, outputPath);
     return 0;
   },
 });
 
-function chooseSource(
-  sources: readonly ProtoSource[],
-  { file, service }: { readonly file: string; readonly service: string | undefined },
+function chooseProtoSource(
+  protoSources: readonly ProtoSource[],
+  { file, service: serviceName }: { readonly file: string; readonly service: string | undefined },
 ): ProtoSource {
-  if (sources.length === 0) {
+  if (protoSources.length === 0) {
     throw new CommandError(`The services of ${file} come from .proto files, or have no methods`, {
       next: "give clients those files",
     });
   }
-  const matchingSources = sources.filter(({ name }) => name === (service ?? name));
+  const matchingSources = protoSources.filter(({ name }) => name === (serviceName ?? name));
   if (matchingSources.length === 1) return matchingSources[0]!;
-  const serviceNames = sources.map(({ name }) => name);
+  const serviceNames = protoSources.map(({ name }) => name);
   throw wrongUse(
     `Name one of the services of ${file}: ${serviceNames.join(", ")}`,
     `muon proto ${file} ${serviceNames[0]}`,
@@ -83,16 +86,16 @@ async function breakingChanges(
   newProtoText: string,
   { against: baselinePath, signal }: { readonly against: string; readonly signal: AbortSignal },
 ): Promise<string[]> {
-  const folder = await mkdtemp(join(tmpdir(), "muon-proto-"));
+  const temporaryFolder = await mkdtemp(join(tmpdir(), "muon-proto-"));
   const bufOptions = { signal, next: "--against takes a file that muon proto --out wrote" };
-  const compileProto = async (version: string, content: string) => {
-    const path = join(folder, version);
+  const compileProto = async (oldOrNew: string, protoText: string) => {
+    const path = join(temporaryFolder, oldOrNew);
     await mkdir(path);
-    await writeFile(join(path, `${basename(baselinePath, ".proto")}.proto`), content);
+    await writeFile(join(path, `${basename(baselinePath, ".proto")}.proto`), protoText);
     // Compile in a separate step, because `buf breaking` would report a syntax error as if it were a breaking change.
     await runBuf(["build", path, "--output", `${path}.binpb`], bufOptions).catch((error) => {
       // Replace the path of the temporary copy in the message with the path that the user gave.
-      if (error instanceof CommandError && version === "old") {
+      if (error instanceof CommandError && oldOrNew === "old") {
         error.message = error.message.replaceAll(/^.*?\.proto(?=:\d)/gm, () => baselinePath);
       }
       throw error;
@@ -100,32 +103,34 @@ async function breakingChanges(
     return `${path}.binpb`;
   };
   try {
-    const oldImage = await compileProto("old", await readInputFile(baselinePath));
-    const newImage = await compileProto("new", newProtoText);
+    const oldBufImagePath = await compileProto("old", await readInputFile(baselinePath));
+    const newBufImagePath = await compileProto("new", newProtoText);
     // Pass an empty configuration, so that buf ignores the project's `buf.yaml`, which is meant for other files.
     const args = [
       "breaking",
-      newImage,
+      newBufImagePath,
       "--against",
-      oldImage,
+      oldBufImagePath,
       "--config",
       '{"version":"v2"}',
       "--error-format",
       "json",
     ];
-    const output = await runBuf(args, { ...bufOptions, allow: BUF_PROBLEMS_EXIT_CODE });
-    return output.split("\n").filter((line) => line !== "").map((line) => JSON.parse(line).message);
+    const bufOutput = await runBuf(args, { ...bufOptions, allow: BUF_PROBLEMS_EXIT_CODE });
+    return bufOutput.split("\n").filter((outputLine) => outputLine !== "").map((outputLine) =>
+      JSON.parse(outputLine).message
+    );
   } finally {
-    await rm(folder, { recursive: true, force: true });
+    await rm(temporaryFolder, { recursive: true, force: true });
   }
 }
 
-function printChanges(io: Io, changes: readonly string[], baselinePath: string): void {
-  if (io.json) return io.out(`${jsonLine(changes)}\n`);
+function printChanges(io: Io, breakingChangeMessages: readonly string[], baselinePath: string): void {
+  if (io.json) return io.out(`${jsonLine(breakingChangeMessages)}\n`);
   const { green, red } = styleOf(io);
-  if (changes.length === 0) io.out(`${green("✓")} breaks no client of ${baselinePath}\n`);
-  for (const change of changes) io.out(`${red("✗")} ${sanitize(change)}\n`);
-  if (changes.length > 0) {
+  if (breakingChangeMessages.length === 0) io.out(`${green("✓")} breaks no client of ${baselinePath}\n`);
+  for (const changeMessage of breakingChangeMessages) io.out(`${red("✗")} ${sanitize(changeMessage)}\n`);
+  if (breakingChangeMessages.length > 0) {
     io.err("    → undo these changes, or generate the clients again from the new file\n");
   }
 }

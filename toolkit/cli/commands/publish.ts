@@ -23,33 +23,33 @@ export default defineCommand({
   },
   needs: "mesh",
   changes: true,
-  async run(io, line) {
-    const [topic, ...words] = line.words;
+  async run(io, commandLine) {
+    const [topic, ...eventArgs] = commandLine.words;
     if (topic === undefined) {
       throw wrongUse("Which topic? Write it after publish", "muon publish order.placed id=o1");
     }
-    const event = await readInput(words, { io });
-    const { required: requiresSubscriber, metadata, key } = line.flags;
-    const mesh = await line.mesh();
-    const publisher = io.guest?.publisher;
-    publisher?.check(topic);
+    const event = await readInput(eventArgs, { io });
+    const { required: requiresSubscriber, metadata, key: orderingKey } = commandLine.flags;
+    const mesh = await commandLine.mesh();
+    const remotePublisher = io.guest?.publisher;
+    remotePublisher?.check(topic);
     const eventMetadata = await checked(
-      () => Metadata.from(metadata ?? {}).with(publisher ? io.guest!.metadata : {}),
+      () => Metadata.from(metadata ?? {}).with(remotePublisher ? io.guest!.metadata : {}),
       "muon help publish",
     );
-    const token = io.guest === undefined ? line.setting("auth_token")?.trim() : undefined;
+    const token = io.guest === undefined ? commandLine.setting("auth_token")?.trim() : undefined;
     const options = {
       required: requiresSubscriber,
       signal: io.signal,
-      ...await withAccount(io, { mesh, metadata: eventMetadata, token }),
-      ...(key === undefined ? {} : { key }),
+      ...await publishOptionsWithAccount(io, { mesh, metadata: eventMetadata, token }),
+      ...(orderingKey === undefined ? {} : { key: orderingKey }),
     };
-    const { id, accepted: acceptedCount } = await checked(
+    const { id: eventId, accepted: acceptedCount } = await checked(
       () => mesh.publish(topic, event ?? {}, options),
       "muon help publish",
     );
-    if (io.json) io.out(`${jsonLine({ id, accepted: acceptedCount })}\n`);
-    else io.out(`${id} taken by ${acceptedCount}\n`);
+    if (io.json) io.out(`${jsonLine({ id: eventId, accepted: acceptedCount })}\n`);
+    else io.out(`${eventId} taken by ${acceptedCount}\n`);
     return 0;
   },
 });
@@ -58,7 +58,7 @@ export default defineCommand({
  * Returns the publish options that attach an account to an event. The account is that of the remote user, of the token
  * in the event's metadata, or of `token`.
  */
-async function withAccount(
+async function publishOptionsWithAccount(
   io: Io,
   { mesh, metadata, token }: {
     readonly mesh: Mesh;

@@ -17,18 +17,18 @@ export default defineCommand({
   details: "The record ends after --register_ttl (default: 60s) unless it is registered again.",
   needs: "registry",
   changes: true,
-  async run(io, line) {
-    const record = await readRecord(io, { words: line.words, command: "register" });
-    const registry = await line.registry();
+  async run(io, commandLine) {
+    const record = await readRecord(io, { words: commandLine.words, command: "register" });
+    const registry = await commandLine.registry();
     if (PROCESS_BOUND_REGISTRIES.has(registry.name) && io.guest === undefined) {
       throw wrongUse(
         `The ${registry.name} registry stores nothing: the record would end with this command`,
         "muon sidecar --server_name NAME --server_address HOST:PORT keeps a program registered",
       );
     }
-    const ttl = line.options.registerTtl ?? DEFAULT_TTL;
+    const ttl = commandLine.options.registerTtl ?? DEFAULT_TTL;
     await checked(() => registry.register(record, { ttl, detached: true }), "muon help register");
-    const expiresAt = new Date(line.system.clock.wall() + ttl).toISOString();
+    const expiresAt = new Date(commandLine.system.clock.wall() + ttl).toISOString();
     io.out(io.json ? `${jsonLine({ ok: true, until: expiresAt })}\n` : "ok\n");
     return 0;
   },

@@ -73,12 +73,15 @@ export default defineCommand({
   logLevel: "warn",
   serves: true,
   needs: "mesh",
-  async run(io, line) {
-    const { flags, words, afterDashes: programCommand, system: { clock } } = line;
+  async run(io, commandLine) {
+    const { flags, words: positionalArgs, afterDashes: programCommand, system: { clock } } = commandLine;
     const { sidecar_address: address, sidecar_token: token, sidecar_auth: authSetting } = flags;
-    const { stopTimeout = SERVICE_DEFAULTS.stopTimeout, tls } = line.options;
-    if (words.length > programCommand.length) {
-      throw wrongUse("The program comes after --", `muon sidecar --server_name NAME -- ${words.join(" ")}`);
+    const { stopTimeout = SERVICE_DEFAULTS.stopTimeout, tls } = commandLine.options;
+    if (positionalArgs.length > programCommand.length) {
+      throw wrongUse(
+        "The program comes after --",
+        `muon sidecar --server_name NAME -- ${positionalArgs.join(" ")}`,
+      );
     }
     const corsOrigins = await checked(
       () => listOf(flags.sidecar_cors).map((origin) => parseOrigin(origin, "--sidecar_cors")),
@@ -102,25 +105,27 @@ export default defineCommand({
       types: ACCEPTED_CONTENT_TYPES,
       authenticates: authSetting !== undefined,
     };
-    await checkListening(line, listenOptions);
-    const isLocal = isLoopback(parseAddress(address).hostname);
-    const isTrusted = isLocal && token === undefined && authSetting === undefined &&
+    await checkListening(commandLine, listenOptions);
+    const listensOnLoopback = isLoopback(parseAddress(address).hostname);
+    const areClientsTrusted = listensOnLoopback && token === undefined && authSetting === undefined &&
       tls?.clientCa === undefined;
-    const exposure = exposureOf(flags.expose ?? (isTrusted ? "*" : undefined), { areInMesh: isTrusted });
-    const programSettings = await readProgramSettings(line);
+    const exposure = exposureOf(flags.expose ?? (areClientsTrusted ? "*" : undefined), {
+      areInMesh: areClientsTrusted,
+    });
+    const programSettings = await readProgramSettings(commandLine);
 
     // Give the sidecar's own service a free port, because `--server_address` and `--server_advertise` describe the
     // program that runs behind the sidecar.
     const sidecarAddressOptions = {
-      address: isLocal && programSettings?.local !== false ? "127.0.0.1:0" : "0.0.0.0:0",
+      address: listensOnLoopback && programSettings?.local !== false ? "127.0.0.1:0" : "0.0.0.0:0",
       advertise: undefined,
     };
-    const programNode = programSettings && new ProgramNode(line, programSettings);
+    const programNode = programSettings && new ProgramNode(commandLine, programSettings);
     await using service = await checked(async () => {
-      const registry = withoutOwnRecord(await line.registry());
+      const registry = withoutOwnRecord(await commandLine.registry());
       const options = { ...sidecarAddressOptions, callInterceptors: [routedIfStored] };
-      const service =
-        await (programNode?.service(options) ?? line.service({ ...options, name: "muon.sidecar", registry }));
+      const service = await (programNode?.service(options) ??
+        commandLine.service({ ...options, name: "muon.sidecar", registry }));
       await service.start();
       return service;
     }, "muon help sidecar");
@@ -130,19 +135,19 @@ export default defineCommand({
       catalog,
       origins: corsOrigins,
       check: programSettings?.check,
-      identify: await serverIdentify(line, { server: "sidecar", mesh: service }),
+      identify: await serverIdentify(commandLine, { server: "sidecar", mesh: service }),
       guardsAudit: authSetting !== undefined,
       secrets: token === undefined ? [] : ["authorization", "cookie"],
       guest: {
-        line,
+        line: commandLine,
         exposure,
-        changes: isTrusted || flags.allow_changes,
+        changes: areClientsTrusted || flags.allow_changes,
         service: { ...sidecarAddressOptions, id: undefined },
         report: (error) => reportBug(io, error),
       },
     });
-    await using opsEndpoints = await openOps(line, { mesh: service });
-    await using server = await serveGuarded(line, {
+    await using opsEndpoints = await openOps(commandLine, { mesh: service });
+    await using server = await serveGuarded(commandLine, {
       ...listenOptions,
       fetch: (request, peer) => sidecarServer.fetch(request, peer),
       sockets: sidecarServer,
@@ -158,25 +163,30 @@ export default defineCommand({
     io.endWithin?.(4 * stopTimeout + 1_000);
 
     const endController = new AbortController();
-    const env = {
+    const programEnv = {
       MUON_SIDECAR_URL: url.replace("//0.0.0.0:", "//127.0.0.1:"),
       ...(token === undefined ? {} : { MUON_SIDECAR_TOKEN: token }),
       ...(programSettings &&
         { HOST: programSettings.listens.hostname, PORT: String(programSettings.listens.port) }),
     };
-    const program = programCommand.length === 0 ? undefined : await startProgram(programCommand, {
-      env,
+    const programProcess = programCommand.length === 0 ? undefined : await startProgram(programCommand, {
+      env: programEnv,
       clock,
       stopTimeout,
       signal: io.signal,
       output: io.json ? 2 : 1,
     });
     const healthLoopPromise = programNode &&
-      followHealth(io, { line, node: programNode, settings: programSettings, signal: endController.signal });
+      keepRegisteredWhileHealthy(io, {
+        line: commandLine,
+        node: programNode,
+        settings: programSettings,
+        signal: endController.signal,
+      });
     try {
       const exitCode = await Promise.race([
         untilInterrupted(io),
-        ...(program === undefined ? [] : [program.exited]),
+        ...(programProcess === undefined ? [] : [programProcess.exited]),
       ]);
       reportProgramEvent(
         io,
@@ -190,57 +200,72 @@ export default defineCommand({
       endController.abort();
       await healthLoopPromise;
       await programNode?.[Symbol.asyncDispose]();
-      await program?.[Symbol.asyncDispose]();
+      await programProcess?.[Symbol.asyncDispose]();
       await sidecarServer.drain(AbortSignal.timeout(stopTimeout));
     }
   },
 });
 
 /** Keeps the program registered while it is healthy. */
-async function followHealth(io: Io, { line, node, settings, signal }: {
-  readonly line: CommandLine<typeof PROGRAM_FLAGS>;
-  readonly node: ProgramNode;
-  readonly settings: ProgramSettings;
-  readonly signal: AbortSignal;
-}): Promise<void> {
-  const { name: service, address, check: healthCheck } = settings;
-  const { system: { clock }, flags: { healthcheck_interval: interval } } = line;
+async function keepRegisteredWhileHealthy(
+  io: Io,
+  { line: commandLine, node: programNode, settings, signal }: {
+    readonly line: CommandLine<typeof PROGRAM_FLAGS>;
+    readonly node: ProgramNode;
+    readonly settings: ProgramSettings;
+    readonly signal: AbortSignal;
+  },
+): Promise<void> {
+  const { name: serviceName, address, check: healthCheck } = settings;
+  const { system: { clock }, flags: { healthcheck_interval: healthCheckInterval } } = commandLine;
   while (!signal.aborted) {
     try {
-      for await (const detail of healthChanges(healthCheck, { clock, interval, signal })) {
-        if (detail === undefined) {
-          await node.register();
-          reportProgramEvent(io, { event: "ready", service, address }, `${service} at ${address}`);
-        } else {
-          await node.deregister();
+      for await (
+        const failureDetail of healthChanges(healthCheck, { clock, interval: healthCheckInterval, signal })
+      ) {
+        if (failureDetail === undefined) {
+          await programNode.register();
           reportProgramEvent(
             io,
-            { event: "unhealthy", service, detail },
-            `${service} gets no calls: ${detail}`,
+            { event: "ready", service: serviceName, address },
+            `${serviceName} at ${address}`,
+          );
+        } else {
+          await programNode.deregister();
+          reportProgramEvent(
+            io,
+            { event: "unhealthy", service: serviceName, detail: failureDetail },
+            `${serviceName} gets no calls: ${failureDetail}`,
           );
         }
       }
     } catch (error) {
       // Report the error and retry, because the registry may become reachable again.
-      const { detail } = MuonError.from(error);
-      reportProgramEvent(io, { event: "failed", service, detail }, `${detail}; will try again`);
-      await sleep(clock, interval, { signal }).catch(() => {});
+      const { detail: failureDetail } = MuonError.from(error);
+      reportProgramEvent(
+        io,
+        { event: "failed", service: serviceName, detail: failureDetail },
+        `${failureDetail}; will try again`,
+      );
+      await sleep(clock, healthCheckInterval, { signal }).catch(() => {});
     }
   }
 }
 
 function reportProgramEvent(
   io: Io,
-  fields: { readonly event: string; readonly [name: string]: unknown },
-  text: string,
+  jsonFields: { readonly event: string; readonly [name: string]: unknown },
+  messageText: string,
 ): void {
   const { green, red } = styleOf(io);
-  if (io.json) return io.out(`${jsonLine(fields)}\n`);
-  if (fields.event === "ready") return io.out(`${green("ready")}  ${sanitize(text)}\n`);
-  const advice = fields.event === "failed"
+  if (io.json) return io.out(`${jsonLine(jsonFields)}\n`);
+  if (jsonFields.event === "ready") return io.out(`${green("ready")}  ${sanitize(messageText)}\n`);
+  const advice = jsonFields.event === "failed"
     ? "muon doctor"
-    : fields.event === "unhealthy"
+    : jsonFields.event === "unhealthy"
     ? "check the program's output, and that it listens on $PORT or --server_address"
     : "check the program's output";
-  io.err(`${red(fields.event)}  ${sanitize(text)}\n${fields.code === 0 ? "" : `    → ${advice}\n`}`);
+  io.err(
+    `${red(jsonFields.event)}  ${sanitize(messageText)}\n${jsonFields.code === 0 ? "" : `    → ${advice}\n`}`,
+  );
 }

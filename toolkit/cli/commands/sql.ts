@@ -33,9 +33,12 @@ export default defineCommand({
     "It needs no connection. Let the owner of the database run the SQL, or add it to your migrations.\n" +
     "The SQL keeps tables that exist, and their rows.",
   needs: "nothing",
-  async run(io, { words, flags, options: { namespace } }) {
-    const componentNames = [...new Set(words)];
-    if (componentNames.length === 0 || !componentNames.every((part) => COMPONENTS.includes(part))) {
+  async run(io, { words: positionalArgs, flags, options: { namespace } }) {
+    const componentNames = [...new Set(positionalArgs)];
+    if (
+      componentNames.length === 0 ||
+      !componentNames.every((componentName) => COMPONENTS.includes(componentName))
+    ) {
       throw wrongUse("Write outbox, broker or store after sql", `muon ${EXAMPLE_COMMAND}`);
     }
     const dialect = DIALECTS.find((name) => name === flags.dialect);
@@ -45,22 +48,27 @@ export default defineCommand({
         `muon sql ${componentNames.join(" ")} --dialect postgres`,
       );
     }
-    const target = { dialect, schema: flags.schema, namespace: namespace || undefined };
-    checkTarget(componentNames, target);
-    const scripts = await Promise.all(
-      componentNames.map(async (part) => ({ part, sql: (await sqlOf(part, target)).trim() })),
+    const sqlTarget = { dialect, schema: flags.schema, namespace: namespace || undefined };
+    checkTarget(componentNames, sqlTarget);
+    const componentScripts = await Promise.all(
+      componentNames.map(async (componentName) => ({
+        part: componentName,
+        sql: (await sqlOf(componentName, sqlTarget)).trim(),
+      })),
     );
     io.out(
       io.json
-        ? scripts.map((script) => `${jsonLine(script)}\n`).join("")
-        : scripts.map(({ part, sql }) => `-- muon's ${part}\n${sql}\n`).join("\n"),
+        ? componentScripts.map((script) => `${jsonLine(script)}\n`).join("")
+        : componentScripts.map(({ part: componentName, sql }) => `-- muon's ${componentName}\n${sql}\n`).join(
+          "\n",
+        ),
     );
     return 0;
   },
 });
 
-function checkTarget(componentNames: readonly string[], { dialect, schema }: SqlTarget): void {
-  if (schema !== undefined && (dialect !== "postgres" || !/^[\p{L}\p{N}_ .-]{1,63}$/u.test(schema))) {
+function checkTarget(componentNames: readonly string[], { dialect, schema: schemaName }: SqlTarget): void {
+  if (schemaName !== undefined && (dialect !== "postgres" || !/^[\p{L}\p{N}_ .-]{1,63}$/u.test(schemaName))) {
     throw wrongUse(
       "--schema needs --dialect postgres, and a name of letters, digits, spaces, _, . and -",
       "--dialect postgres --schema muon",
@@ -77,11 +85,14 @@ function checkTarget(componentNames: readonly string[], { dialect, schema }: Sql
   }
 }
 
-async function sqlOf(componentName: string, { dialect, schema, namespace }: SqlTarget): Promise<string> {
+async function sqlOf(
+  componentName: string,
+  { dialect, schema: schemaName, namespace }: SqlTarget,
+): Promise<string> {
   if (componentName === "outbox") {
     // Ignore the namespace for the outbox: all namespaces share one outbox, which sits among the program's own tables.
     const sql = createOutboxTablesSql(dialect).map((statement) => `${statement};`).join("\n");
-    return schema === undefined ? sql : wrapInSchema(schema, () => sql);
+    return schemaName === undefined ? sql : wrapInSchema(schemaName, () => sql);
   }
   switch (dialect) {
     case "postgres": {
@@ -89,7 +100,7 @@ async function sqlOf(componentName: string, { dialect, schema, namespace }: SqlT
       const { storeSql } = await import("../../../engines/postgres/store/sql.ts");
       const { brokerSql } = await import("../../../engines/postgres/broker/schema.ts");
       return wrapInSchema(
-        schema ?? schemaOf(namespace) ?? "public",
+        schemaName ?? schemaOf(namespace) ?? "public",
         componentName === "store" ? storeSql : brokerSql,
       );
     }
@@ -106,8 +117,8 @@ async function sqlOf(componentName: string, { dialect, schema, namespace }: SqlT
  * Wraps SQL so that it runs in a PostgreSQL schema, which is created if it is missing. It avoids `CREATE SCHEMA IF NOT
  * EXISTS`, which would need a privilege on the database even if the schema exists.
  */
-function wrapInSchema(name: string, buildSqlForSchema: (quotedSchemaName: string) => string): string {
-  const quotedSchemaName = `"${name}"`;
+function wrapInSchema(schemaName: string, buildSqlForSchema: (quotedSchemaName: string) => string): string {
+  const quotedSchemaName = `"${schemaName}"`;
   return `DO $$ BEGIN IF to_regnamespace('${quotedSchemaName}') IS NULL THEN CREATE SCHEMA ${quotedSchemaName}; END IF; END $$;
 SELECT set_config('muon.search_path', current_setting('search_path'), false);
 SET search_path = ${quotedSchemaName};

@@ -17,10 +17,10 @@ export default defineCommand({
   details:
     "Each node counts since it started. NOW are calls that run; P50 and P99 are the median and the slowest 1%.",
   needs: "mesh",
-  run: (io, line) =>
-    runOrWatch(io, line, async (io) => {
-      const records = await servicesOf(line, io.signal);
-      const responses = await callEachNode<Stats>(line, records, {
+  run: (io, commandLine) =>
+    runOrWatch(io, commandLine, async (io) => {
+      const records = await servicesOf(commandLine, io.signal);
+      const responses = await callEachNode<Stats>(commandLine, records, {
         endpoint: "Debug.Stats",
         signal: io.signal,
       });
@@ -32,13 +32,13 @@ export default defineCommand({
           ...(error === undefined ? value : { error: error.detail }),
         }));
         io.out(`${jsonLine(nodeStats)}\n`);
-      } else if (records.length === 0) io.out(emptyRegistryText(await line.registry()));
+      } else if (records.length === 0) io.out(emptyRegistryText(await commandLine.registry()));
       else {
         const shortIdByNode = shortIds(records);
-        const hasMemory = responses.some((response) => memoryTextOf(response) !== "");
-        const rows = responses.flatMap((response) =>
-          rowsOf(response, shortIdByNode.get(response.node)!).map((row) =>
-            hasMemory ? [...row, memoryTextOf(response)] : row
+        const hasMemoryColumn = responses.some((response) => memoryTextOf(response) !== "");
+        const tableRows = responses.flatMap((response) =>
+          statsRowsOf(response, shortIdByNode.get(response.node)!).map((row) =>
+            hasMemoryColumn ? [...row, memoryTextOf(response)] : row
           )
         );
         const columns = [
@@ -46,9 +46,9 @@ export default defineCommand({
           "NODE",
           { title: "METHOD", flexible: true },
           ...["CALLS", "ERRORS", "NOW", "P50 MS", "P99 MS", "UP"].map((title) => ({ title, right: true })),
-          ...(hasMemory ? [{ title: "MEMORY", right: true }] : []),
+          ...(hasMemoryColumn ? [{ title: "MEMORY", right: true }] : []),
         ];
-        io.out(table(columns, rows, { io }));
+        io.out(table(columns, tableRows, { io }));
       }
       return responses.every(isAlive) ? 0 : 1;
     }),
@@ -58,12 +58,12 @@ export default defineCommand({
  * Returns a node's memory use as text, or `""` if it is unknown. It is unknown for a program behind a sidecar, because
  * the sidecar knows only its own memory.
  */
-function memoryTextOf({ node, value }: NodeResponse<Stats>): string {
-  if (typeof value?.memory !== "number" || node.metadata.sidecar !== undefined) return "";
-  return `${Math.round(value.memory / 2 ** 20)} MiB`;
+function memoryTextOf({ node, value: nodeStats }: NodeResponse<Stats>): string {
+  if (typeof nodeStats?.memory !== "number" || node.metadata.sidecar !== undefined) return "";
+  return `${Math.round(nodeStats.memory / 2 ** 20)} MiB`;
 }
 
-function rowsOf(response: NodeResponse<Stats>, shortNodeId: string): readonly (readonly Cell[])[] {
+function statsRowsOf(response: NodeResponse<Stats>, shortNodeId: string): readonly (readonly Cell[])[] {
   const { record, value: nodeStats, error } = response;
   const leadingCells = [record.name, shortNodeId];
   const blankCells = ["", "", "", "", "", ""];
@@ -81,29 +81,30 @@ function rowsOf(response: NodeResponse<Stats>, shortNodeId: string): readonly (r
   if (typeof nodeStats?.endpoints !== "object" || nodeStats.endpoints === null) {
     return [[...leadingCells, "(no stats)", ...blankCells]];
   }
-  const memberByEndpoint = new Map(
+  const methodNameByEndpoint = new Map(
     methodsOf([record]).map(({ name, metadata }) => [name, metadata.member ?? name]),
   );
-  const rows = Object.entries(nodeStats.endpoints).map(([endpoint, endpointStats]): readonly Cell[] => {
-    const { requests, errors, inflight, latency } = endpointStats;
-    const formatQuantile = (q: number) => {
-      const latencyMs = latency === undefined
+  const tableRows = Object.entries(nodeStats.endpoints).map(([endpoint, endpointStats]): readonly Cell[] => {
+    const { requests: requestCount, errors: errorCount, inflight: inflightCount, latency: latencyHistogram } =
+      endpointStats;
+    const formatQuantile = (quantileFraction: number) => {
+      const latencyMs = latencyHistogram === undefined
         ? undefined
-        : quantile(latency.counts, nodeStats.buckets ?? [], q);
+        : quantile(latencyHistogram.counts, nodeStats.buckets ?? [], quantileFraction);
       return latencyMs === undefined ? "–" : formatMillis(latencyMs);
     };
     return [
       ...leadingCells,
-      memberByEndpoint.get(endpoint) ?? endpoint,
-      String(requests),
-      errors > 0 ? { text: String(errors), colour: "red" } : "0",
-      String(inflight),
+      methodNameByEndpoint.get(endpoint) ?? endpoint,
+      String(requestCount),
+      errorCount > 0 ? { text: String(errorCount), colour: "red" } : "0",
+      String(inflightCount),
       formatQuantile(0.5),
       formatQuantile(0.99),
       formatDuration(nodeStats.uptime),
     ];
   });
-  return rows.length > 0
-    ? rows
+  return tableRows.length > 0
+    ? tableRows
     : [[...leadingCells, "(no methods)", ...blankCells.slice(1), formatDuration(nodeStats.uptime)]];
 }

@@ -46,7 +46,7 @@ const ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
 };
 
 /** The URLs of the stores that `--kv` and `--db` choose. */
-const chosenStoreUrls: Resource<readonly string[]> = {
+const chosenStoreUrlsResource: Resource<readonly string[]> = {
   name: "chosen stores",
   open(context) {
     const urlsFromFlags = [
@@ -57,7 +57,10 @@ const chosenStoreUrls: Resource<readonly string[]> = {
   },
 };
 
-const brokerName: Resource<string> = { name: "name of the broker", open: (context) => context.brokerName() };
+const brokerNameResource: Resource<string> = {
+  name: "name of the broker",
+  open: (context) => context.brokerName(),
+};
 
 export default defineCommand({
   summary: "Shows, backs up, restores, copies and migrates a store",
@@ -92,12 +95,12 @@ export default defineCommand({
   },
   needs: "mesh",
   changes: true,
-  async run(io, line) {
-    const [action = "", ...words] = line.words;
-    const isSearch = action === "find" && words.length > 0;
+  async run(io, commandLine) {
+    const [action = "", ...actionArgs] = commandLine.words;
+    const isFindAction = action === "find" && actionArgs.length > 0;
     if (
-      !isSearch &&
-      !(Object.hasOwn(ARGUMENT_COUNTS, action) && ARGUMENT_COUNTS[action]!.includes(words.length))
+      !isFindAction &&
+      !(Object.hasOwn(ARGUMENT_COUNTS, action) && ARGUMENT_COUNTS[action]!.includes(actionArgs.length))
     ) {
       throw wrongUse(
         action === "drop_unique"
@@ -106,28 +109,28 @@ export default defineCommand({
         HELP_COMMAND,
       );
     }
-    const namesDurableObject = Reflect.get(line.flags, "worker") !== undefined &&
-      words[0]?.startsWith("cloudflare:");
-    if (action === "backup" && (namesDurableObject || isStoreUrl(words[0]!))) {
+    const isDurableObjectUrl = Reflect.get(commandLine.flags, "worker") !== undefined &&
+      actionArgs[0]?.startsWith("cloudflare:");
+    if (action === "backup" && (isDurableObjectUrl || isStoreUrl(actionArgs[0]!))) {
       throw wrongUse(
         "The word after backup names a store, but the file comes first. For a file of that name, begin with ./",
         "muon store backup FILE STORE",
       );
     }
-    const { flags, system } = line;
+    const { flags, system } = commandLine;
     if (flags.dry_run && action !== "migrate") throw wrongUse("Only migrate has --dry_run", HELP_COMMAND);
-    const bucketSelection = selectionOf(action, flags);
-    const { namespace = "" } = line.options;
+    const bucketSelection = bucketSelectionOf(action, flags);
+    const { namespace = "" } = commandLine.options;
     const { from_namespace: sourceNamespace = namespace } = flags;
     if (flags.from_namespace !== undefined && action !== "copy") {
       throw wrongUse("Only copy has --from_namespace", HELP_COMMAND);
     }
     await checked(() => parseValue("namespace", [sourceNamespace], "--from_namespace"), HELP_COMMAND);
-    if (sourceNamespace !== namespace && /^muon(:|$)/.test(words[0]!)) {
+    if (sourceNamespace !== namespace && /^muon(:|$)/.test(actionArgs[0]!)) {
       throw wrongUse("muon: has only the namespace of its service", "name the store that muon os uses");
     }
-    const mesh = await line.mesh();
-    const storeUrls = await checked(() => mesh.use(chosenStoreUrls), HELP_COMMAND);
+    const mesh = await commandLine.mesh();
+    const storeUrls = await checked(() => mesh.use(chosenStoreUrlsResource), HELP_COMMAND);
     await using openedStores = new OpenedStores(mesh);
     const resolveStoreUrl = (url: string | undefined): string => {
       if (url !== undefined || storeUrls.length === 1) return url ?? storeUrls[0]!;
@@ -136,12 +139,16 @@ export default defineCommand({
         `muon store ${action} ${action === "drop_unique" ? "TABLE FIELD" : "FILE"} STORE`,
       );
     };
-    const transferContext = { system, signal: io.signal, note: (text: string) => writeNote(io, text) };
+    const transferContext = {
+      system,
+      signal: io.signal,
+      note: (noticeText: string) => writeNote(io, noticeText),
+    };
     const readOptions = { ...transferContext, withoutExpiries: flags.without_expiries === true };
-    const reportProgress = progressReporter(io, system.clock);
+    const reportProgress = createProgressReporter(io, system.clock);
 
-    const applySelection = (wholeSource: TransferSource, target?: OpenStore): TransferSource =>
-      sourceWithSelection(wholeSource, bucketSelection, {
+    const applySelection = (unfilteredSource: TransferSource, target?: OpenStore): TransferSource =>
+      sourceWithSelection(unfilteredSource, bucketSelection, {
         ...transferContext,
         allowsEmpty: flags.force === true,
         groupsOfTarget: target && (() => bucketGroupsIn(target, transferContext)),
@@ -162,15 +169,19 @@ export default defineCommand({
       if (store.isCreated || flags.force) return await openedStores.open(url, sourceNamespace);
       throw preconditionError(`${store.url} does not exist: check its address and namespace`);
     };
-    const warnIfChanged = ({ kv, url }: OpenStore, snapshot: Snapshot | undefined, result: string): void => {
-      if (!(snapshot?.lacksChanges ?? liveStoreOf(kv)?.changedDuringDump())) return;
-      transferContext.note(`${url} has changed meanwhile, so the ${result} is no snapshot of one moment`);
+    const warnIfChanged = (
+      { kv: kvStore, url }: OpenStore,
+      snapshot: Snapshot | undefined,
+      outputNoun: string,
+    ): void => {
+      if (!(snapshot?.lacksChanges ?? liveStoreOf(kvStore)?.changedDuringDump())) return;
+      transferContext.note(`${url} has changed meanwhile, so the ${outputNoun} is no snapshot of one moment`);
     };
-    if (action === "get") return await printEntry(io, words, { mesh, opened: openedStores, namespace });
-    if (action === "find") return await printRows(io, words, { mesh, opened: openedStores, namespace });
+    if (action === "get") return await printEntry(io, actionArgs, { mesh, opened: openedStores, namespace });
+    if (action === "find") return await printRows(io, actionArgs, { mesh, opened: openedStores, namespace });
     if (action === "buckets") {
       const listedStores: OpenStore[] = [];
-      for (const url of words.length > 0 ? words : storeUrls) {
+      for (const url of actionArgs.length > 0 ? actionArgs : storeUrls) {
         const store = await openedStores.inspect(url, namespace);
         if (store.isCreated && store.canList) listedStores.push(await openedStores.open(url, namespace));
         else transferContext.note(`${store.url} ${store.canList ? NO_ENTRIES_TEXT : "cannot list its keys"}`);
@@ -178,10 +189,10 @@ export default defineCommand({
       return await printBuckets(io, listedStores, transferContext);
     }
     if (action === "migrate") {
-      for (const url of words.length > 0 ? words : storeUrls) {
+      for (const url of actionArgs.length > 0 ? actionArgs : storeUrls) {
         const store = await openedStores.inspect(url, namespace);
-        const hasFormat = store.isCreated && store.canList;
-        const openStore = hasFormat ? await openedStores.open(url, namespace) : undefined;
+        const canBeMigrated = store.isCreated && store.canList;
+        const openStore = canBeMigrated ? await openedStores.open(url, namespace) : undefined;
         if (!store.isCreated || (openStore && !await hasEntries(openStore, transferContext))) {
           transferContext.note(`${store.url} ${NO_ENTRIES_TEXT}`);
         }
@@ -190,13 +201,13 @@ export default defineCommand({
       return 0;
     }
     if (action === "drop_unique") {
-      return await dropUnique(io, await openSource(resolveStoreUrl(words[2])), {
-        table: words[0]!,
-        field: words[1]!,
+      return await dropUnique(io, await openSource(resolveStoreUrl(actionArgs[2])), {
+        table: actionArgs[0]!,
+        field: actionArgs[1]!,
       });
     }
     if (action === "backup") {
-      const store = await openSource(resolveStoreUrl(words[1]));
+      const store = await openSource(resolveStoreUrl(actionArgs[1]));
       await using snapshot = await prepareSource(store);
       const backupOptions = {
         store: store.url,
@@ -207,30 +218,30 @@ export default defineCommand({
       await backUp(io, applySelection(storeSource(store, readOptions, snapshot)), {
         ...backupOptions,
         signal: io.signal,
-        to: words[0]!,
+        to: actionArgs[0]!,
       });
       warnIfChanged(store, snapshot, "file");
       return 0;
     }
-    const sourceStore = action === "copy" ? await openSource(words[0]!) : undefined;
-    const targetStore = await openedStores.open(resolveStoreUrl(words[1]), namespace);
+    const sourceStore = action === "copy" ? await openSource(actionArgs[0]!) : undefined;
+    const targetStore = await openedStores.open(resolveStoreUrl(actionArgs[1]), namespace);
     if (sourceStore === targetStore) {
       throw wrongUse("FROM and TO are the same store", "muon store copy sqlite: postgres://db/shop");
     }
-    await using spooledFile = sourceStore === undefined && await isPipe(words[0]!)
-      ? await spoolToTemporaryFile(words[0]!, io)
+    await using spooledFile = sourceStore === undefined && await isPipe(actionArgs[0]!)
+      ? await spoolToTemporaryFile(actionArgs[0]!, io)
       : undefined;
     await using snapshot = sourceStore && await prepareSource(sourceStore);
-    const wholeSource = sourceStore === undefined
-      ? backupSource(spooledFile?.path ?? words[0]!, words[0]!)
+    const unfilteredSource = sourceStore === undefined
+      ? backupSource(spooledFile?.path ?? actionArgs[0]!, actionArgs[0]!)
       : storeSource(sourceStore, readOptions, snapshot);
-    const isWorker = liveStoreOf(targetStore.kv) !== undefined;
-    const selectedSource = withWarnings(applySelection(wholeSource, targetStore), {
+    const isTargetWorker = liveStoreOf(targetStore.kv) !== undefined;
+    const selectedSource = withWarnings(applySelection(unfilteredSource, targetStore), {
       namespace,
-      broker: mesh.use(brokerName),
-      isWorker,
+      broker: mesh.use(brokerNameResource),
+      isWorker: isTargetWorker,
     });
-    const result = await restore(
+    const restoreResult = await restore(
       selectedSource,
       targetStore,
       {
@@ -247,7 +258,11 @@ export default defineCommand({
     if (sourceStore !== undefined && await countHeldLocks(sourceStore, transferContext).catch(() => 0) > 0) {
       transferContext.note(IN_USE_WARNING);
     }
-    return printTransferResult(io, { from: sourceStore?.url ?? words[0]!, to: targetStore.url, ...result });
+    return printTransferResult(io, {
+      from: sourceStore?.url ?? actionArgs[0]!,
+      to: targetStore.url,
+      ...restoreResult,
+    });
   },
 });
 
@@ -255,7 +270,10 @@ export default defineCommand({
  * Reads `--buckets` and `--except`. An empty value is an error: it may come from an unset shell variable, and must not
  * select everything.
  */
-function selectionOf(action: string, flags: Partial<Record<keyof BucketSelection, string>>): BucketSelection {
+function bucketSelectionOf(
+  action: string,
+  flags: Partial<Record<keyof BucketSelection, string>>,
+): BucketSelection {
   const bucketNamesOf = (flag: keyof BucketSelection): readonly string[] => {
     const bucketNames = flags[flag]?.split(",").map((name) => name.trim()) ?? [];
     if (bucketNames.length > 0 && !["backup", "restore", "copy"].includes(action)) {
@@ -275,10 +293,10 @@ async function backUp(
   source: TransferSource,
   { to: targetPath, ...backupOptions }: BackupOptions & { readonly to: string },
 ): Promise<0> {
-  const fromAndTo = { from: backupOptions.store, to: targetPath };
+  const transferEndpoints = { from: backupOptions.store, to: targetPath };
   if (!await isPipe(targetPath)) {
     return printTransferResult(io, {
-      ...fromAndTo,
+      ...transferEndpoints,
       entries: await writeBackup(targetPath, source, backupOptions),
     });
   }
@@ -291,7 +309,7 @@ async function backUp(
   await using pipe = await openPipe(targetPath, io);
   // Print the summary to stderr, because the backup itself may be going to stdout.
   return printTransferResult({ ...io, out: io.err }, {
-    ...fromAndTo,
+    ...transferEndpoints,
     entries: await streamBackup(pipe.write, source, backupOptions),
   });
 }
@@ -302,49 +320,66 @@ const IN_USE_WARNING =
 
 async function migrateStore(
   io: Io,
-  { kv, url }: Pick<OpenStore, "url"> & Partial<OpenStore>,
+  { kv: kvStore, url }: Pick<OpenStore, "url"> & Partial<OpenStore>,
   { dryRun, signal, note: reportProgress }: TransferContext & { readonly dryRun: boolean },
 ): Promise<void> {
-  const { from: oldFormat, to: newFormat } =
-    await kv?.migrate?.({ dryRun, signal, progress: reportProgress }) ?? { from: 1, to: 1 };
+  const { from: oldFormatVersion, to: newFormatVersion } =
+    await kvStore?.migrate?.({ dryRun, signal, progress: reportProgress }) ?? { from: 1, to: 1 };
   if (io.json) {
     io.out(
       `${
-        jsonLine({ store: url, from: oldFormat, to: newFormat, migrated: oldFormat !== newFormat && !dryRun })
+        jsonLine({
+          store: url,
+          from: oldFormatVersion,
+          to: newFormatVersion,
+          migrated: oldFormatVersion !== newFormatVersion && !dryRun,
+        })
       }\n`,
     );
-  } else if (oldFormat === newFormat) io.out(`${url} needs no migration\n`);
-  else io.out(`${url} ${dryRun ? "would be" : "is"} migrated from format ${oldFormat} to ${newFormat}\n`);
+  } else if (oldFormatVersion === newFormatVersion) io.out(`${url} needs no migration\n`);
+  else {io.out(
+      `${url} ${
+        dryRun ? "would be" : "is"
+      } migrated from format ${oldFormatVersion} to ${newFormatVersion}\n`,
+    );}
 }
 
-async function dropUnique(io: Io, { kv, url }: OpenStore, { table, field }: DbField): Promise<0> {
-  const db: Partial<Db> = kv;
+async function dropUnique(
+  io: Io,
+  { kv: kvStore, url }: OpenStore,
+  { table: tableName, field: fieldName }: DbField,
+): Promise<0> {
+  const db: Partial<Db> = kvStore;
   if (db.dropUnique === undefined) {
     throw preconditionError(`${url} keeps no unique fields itself. Name the database of the table`);
   }
-  if (!await db.dropUnique({ table, field })) {
-    const uniqueFieldsText = (await uniqueFieldsOf(kv)).map((unique) =>
-      `${unique.table} ${unique.field}`
+  if (!await db.dropUnique({ table: tableName, field: fieldName })) {
+    const uniqueFieldsText = (await uniqueFieldsOf(kvStore)).map((uniqueField) =>
+      `${uniqueField.table} ${uniqueField.field}`
     ).sort().join(", ") ||
       "none";
     throw preconditionError(
-      `${table} has no unique field ${field} in ${url}. The unique fields are: ${uniqueFieldsText}`,
+      `${tableName} has no unique field ${fieldName} in ${url}. The unique fields are: ${uniqueFieldsText}`,
     );
   }
   io.out(
     `${
-      io.json ? jsonLine({ store: url, table, field }) : `${field} of ${table} is no longer unique in ${url}`
+      io.json
+        ? jsonLine({ store: url, table: tableName, field: fieldName })
+        : `${fieldName} of ${tableName} is no longer unique in ${url}`
     }\n`,
   );
   return 0;
 }
 
-function progressReporter(io: Io, clock: Clock): (done: number, total?: number) => void {
+function createProgressReporter(io: Io, clock: Clock): (doneCount: number, totalCount?: number) => void {
   let nextReportAt = clock.now() + PROGRESS_INTERVAL;
-  return (done, total) => {
+  return (doneCount, totalCount) => {
     if (clock.now() < nextReportAt) return;
     nextReportAt = clock.now() + PROGRESS_INTERVAL;
-    const progressText = total === undefined ? `${done} entries` : `${done} of ${total} entries`;
+    const progressText = totalCount === undefined
+      ? `${doneCount} entries`
+      : `${doneCount} of ${totalCount} entries`;
     writeNote(io, progressText);
   };
 }
@@ -353,7 +388,13 @@ function printTransferResult(
   io: Io,
   result: Readonly<Record<"from" | "to", string> & { entries: number; expired?: number; deleted?: number }>,
 ): 0 {
-  const { from, to, entries: entryCount, expired: expiredCount, deleted: deletedCount } = result;
+  const {
+    from: sourceLabel,
+    to: targetLabel,
+    entries: entryCount,
+    expired: expiredCount,
+    deleted: deletedCount,
+  } = result;
   const extraCountsText = `${expiredCount ? `, ${expiredCount} had expired` : ""}${
     deletedCount ? `, ${deletedCount} deleted` : ""
   }`;
@@ -361,7 +402,9 @@ function printTransferResult(
     `${
       io.json
         ? jsonLine(result)
-        : `${entryCount} ${entryCount === 1 ? "entry" : "entries"} from ${from} to ${to}${extraCountsText}`
+        : `${entryCount} ${
+          entryCount === 1 ? "entry" : "entries"
+        } from ${sourceLabel} to ${targetLabel}${extraCountsText}`
     }\n`,
   );
   return 0;

@@ -18,33 +18,40 @@ export default defineCommand({
   details: "With the http broker, publishers on other machines need an address to send to: --server_address.",
   needs: "mesh",
   changes: ({ queue }) => queue !== undefined,
-  async run(io, line) {
-    const [topic, unexpectedWord] = line.words;
+  async run(io, commandLine) {
+    const [topic, unexpectedArgument] = commandLine.words;
     if (topic === undefined) {
       throw wrongUse("Which topic? Write it after subscribe", "muon get SERVICE shows topics");
     }
-    if (unexpectedWord !== undefined) {
-      throw wrongUse(`subscribe takes one topic, but also got ${unexpectedWord}`, "muon help subscribe");
+    if (unexpectedArgument !== undefined) {
+      throw wrongUse(`subscribe takes one topic, but also got ${unexpectedArgument}`, "muon help subscribe");
     }
-    const { queue, first: maxEventCount = Infinity } = line.flags;
+    const { queue, first: maxEventCount = Infinity } = commandLine.flags;
     if (!(maxEventCount >= 1)) {
       throw wrongUse(`--first must be at least 1: current value is ${maxEventCount}`, "muon help subscribe");
     }
-    const endResolvers = Promise.withResolvers<void>();
-    const service = await line.service({
+    const limitReachedResolvers = Promise.withResolvers<void>();
+    const service = await commandLine.service({
       name: "muon.subscriber",
-      registry: withoutOwnRecord(await line.registry()),
+      registry: withoutOwnRecord(await commandLine.registry()),
       ops: false,
     });
     let eventCount = 0;
-    const printEvent = (event: unknown, { eventId: id, eventKey: key, endpoint }: Context) => {
+    const printEvent = (event: unknown, { eventId, eventKey, endpoint: eventTopic }: Context) => {
       if (eventCount >= maxEventCount) return;
       io.out(
         io.json
-          ? `${jsonLine({ id, topic: endpoint, ...key !== undefined && { key }, event })}\n`
-          : `${sanitize(endpoint)} ${jsonLine(event)}\n`,
+          ? `${
+            jsonLine({
+              id: eventId,
+              topic: eventTopic,
+              ...eventKey !== undefined && { key: eventKey },
+              event,
+            })
+          }\n`
+          : `${sanitize(eventTopic)} ${jsonLine(event)}\n`,
       );
-      if (++eventCount >= maxEventCount) endResolvers.resolve();
+      if (++eventCount >= maxEventCount) limitReachedResolvers.resolve();
     };
     await checked(async () => {
       service.subscribe(topic, printEvent, { tombstones: true, ...queue !== undefined && { queue } });
@@ -54,7 +61,7 @@ export default defineCommand({
     if (io.terminal && !io.json) {
       io.err(`${styleOf(io).dim(`Waiting for ${sanitize(topic)}. Ctrl-C ends.`)}\n`);
     }
-    await Promise.race([endResolvers.promise, untilInterrupted(io)]);
+    await Promise.race([limitReachedResolvers.promise, untilInterrupted(io)]);
     return 0;
   },
 });

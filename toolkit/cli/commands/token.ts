@@ -15,15 +15,15 @@ export default defineCommand({
   flags: { ttl: { type: "period", help: "Time until the token expires; 1h by default" } },
   needs: "mesh",
   changes: true,
-  async run(io, line) {
-    const [accountId, ...scopes] = line.words;
+  async run(io, commandLine) {
+    const [accountId, ...scopes] = commandLine.words;
     if (accountId === undefined) {
       throw wrongUse("For which account? Write it after token", "muon token ada orders:write");
     }
-    const mesh = await line.mesh();
+    const mesh = await commandLine.mesh();
     mesh.use(stores).of(AUTH_BUCKET).leaveEvents();
     const token = await checked(
-      () => mesh.use(auth).issue({ id: accountId, scopes }, { ttl: line.flags.ttl }),
+      () => mesh.use(auth).issue({ id: accountId, scopes }, { ttl: commandLine.flags.ttl }),
       "muon help token",
     );
     io.out(`${io.json ? jsonLine({ token }) : token}\n`);

@@ -24,22 +24,22 @@ export default defineCommand({
     `Log lines and errors have the id as trace; a traceparent is taken, too. The nodes record all calls of a trace that
 begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so; of others those that failed or were slow.`,
   needs: "mesh",
-  async run(io, line) {
-    const [traceArgument, unexpectedWord] = line.words;
+  async run(io, commandLine) {
+    const [traceArgument, unexpectedArgument] = commandLine.words;
     const traceId = /^(?:00-)?([\da-f]{32})(?:-[\da-f]{16}-[\da-f]{2})?$/.exec(traceArgument ?? "")?.[1];
-    if (traceArgument !== undefined && traceId === undefined || unexpectedWord !== undefined) {
+    if (traceArgument !== undefined && traceId === undefined || unexpectedArgument !== undefined) {
       throw wrongUse("trace takes the id of a trace: 32 digits and letters from a to f", "muon trace");
     }
-    const services = await allServices(await line.registry(), io.signal);
+    const services = await allServices(await commandLine.registry(), io.signal);
     const records = services.flatMap(({ records }) => records);
     if (traceId === undefined) {
       showLatestTraces(
         io,
-        spansOf(await readRecordings(line, records, { request: { what: ["calls"] }, io })),
+        spansOf(await readRecordings(commandLine, records, { request: { what: ["calls"] }, io })),
       );
       return 0;
     }
-    const recordings = await readRecordings(line, records, { request: { trace: traceId }, io });
+    const recordings = await readRecordings(commandLine, records, { request: { trace: traceId }, io });
     const spans = spansOf(recordings);
     const logLines = linesOf(recordings);
     if (spans.length + logLines.length === 0) {
@@ -54,8 +54,14 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       io.out(`${
         jsonLine({
           trace: traceId,
-          spans: spans.map((entry) => ({ ...entry.span, ...recordedByFieldOf(entry) })),
-          lines: logLines.map((entry) => ({ ...entry.line, ...recordedByFieldOf(entry) })),
+          spans: spans.map((spanOrLogEntry) => ({
+            ...spanOrLogEntry.span,
+            ...recordedByFieldOf(spanOrLogEntry),
+          })),
+          lines: logLines.map((spanOrLogEntry) => ({
+            ...spanOrLogEntry.line,
+            ...recordedByFieldOf(spanOrLogEntry),
+          })),
         })
       }\n`);
       return 0;
@@ -70,18 +76,21 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
         { title: "STATUS" },
       ];
       const traceStartAt = Math.min(...spans.map(({ span }) => span.start));
-      io.out(table(columns, rowsOf(spans, { ids: shortIdByNode, from: traceStartAt }), { io }));
+      io.out(table(columns, spanTreeRowsOf(spans, { ids: shortIdByNode, from: traceStartAt }), { io }));
     }
     if (spans.some(({ span }) => span.id === undefined)) {
       io.out(styleOf(io).dim("This trace was not sampled: it has only its failed and slow calls.") + "\n");
     }
-    const logTexts = logLines.map(({ line: { trace: _, ...line }, ...entry }) => {
-      const stacks = stacksOf(line.error ?? line);
-      if (stacks.length > 0) Reflect.deleteProperty(line, line.error === undefined ? "stack" : "error");
+    const logTexts = logLines.map(({ line: { trace: _, ...logLine }, ...recordingNode }) => {
+      const stacks = stacksOf(logLine.error ?? logLine);
+      if (stacks.length > 0) Reflect.deleteProperty(logLine, logLine.error === undefined ? "stack" : "error");
       const stackLines = stacks.join("\ncaused by: ").split("\n").filter(Boolean);
-      const indentedText = stackLines.map((row) => `    ${sanitize(row)}\n`).join("");
-      return formatNodeLogLine({ ...entry, line: line as RecordedLine }, { io, ids: shortIdByNode }) +
-        indentedText;
+      const indentedStackText = stackLines.map((stackLine) => `    ${sanitize(stackLine)}\n`).join("");
+      return formatNodeLogLine({ ...recordingNode, line: logLine as RecordedLine }, {
+        io,
+        ids: shortIdByNode,
+      }) +
+        indentedStackText;
     });
     if (logTexts.length > 0) io.out(`\n${logTexts.join("")}`);
     return 0;
@@ -93,9 +102,9 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
  * before it.
  */
 function stacksOf(error: unknown): readonly string[] {
-  const { stack, name, message = "", cause, errors } = Object(error);
+  const { stack, name, message = "", cause, errors: aggregatedErrors } = Object(error);
   if (typeof stack !== "string") return [];
-  const causeStacks = [cause ?? [], errors ?? []].flat().flatMap((innerError) =>
+  const causeStacks = [cause ?? [], aggregatedErrors ?? []].flat().flatMap((innerError) =>
     typeof innerError?.stack === "string" ? stacksOf(innerError) : jsonLine(innerError)
   );
   return [name === undefined || stack.includes(message) ? stack : `${message}\n${stack}`, ...causeStacks];
@@ -107,39 +116,40 @@ function stacksOf(error: unknown): readonly string[] {
  */
 function showLatestTraces(io: Io, spans: readonly NodeSpan[]): void {
   const spansByTrace = Map.groupBy(spans.map(({ span }) => span), (span) => span.trace || span);
-  const representativeSpans = [...spansByTrace.values()].map((calls) =>
-    calls.findLast(({ status }) => status !== "ok") ?? calls.at(-1)!
+  const representativeSpans = [...spansByTrace.values()].map((traceSpans) =>
+    traceSpans.findLast(({ status }) => status !== "ok") ?? traceSpans.at(-1)!
   );
   // Show one entry per call name and status, so that a frequent failure does not hide a rare one.
   const spansByNameAndStatus = Map.groupBy(
     representativeSpans,
     (span) => `${spanNameOf(span)} ${span.status}`,
   );
-  const latestSpans = [...spansByNameAndStatus.values()].map((group) => ({
-    ...group.at(-1)!,
-    count: group.length,
+  const latestSpans = [...spansByNameAndStatus.values()].map((similarSpans) => ({
+    ...similarSpans.at(-1)!,
+    count: similarSpans.length,
   }))
     .sort((a, b) => a.start - b.start).slice(-MAX_LISTED_TRACES);
   if (io.json) return io.out(`${jsonLine(latestSpans)}\n`);
   if (latestSpans.length === 0) return io.out("No node has recorded a failed or slow call.\n");
   const { dim, red } = styleOf(io);
   for (const span of latestSpans) {
-    const { start, ms, status, detail = "", trace, count } = span;
-    const repeatText = count > 1 ? dim(`  (and ${count - 1} before)`) : "";
+    const { start: startedAt, ms: durationMs, status, detail = "", trace: traceId, count: occurrenceCount } =
+      span;
+    const repeatCountText = occurrenceCount > 1 ? dim(`  (and ${occurrenceCount - 1} before)`) : "";
     const outcomeText = status === "ok"
-      ? `took ${formatMillis(ms)} ms`
+      ? `took ${formatMillis(durationMs)} ms`
       : red(sanitize(`${status}: ${detail}`));
     io.out(
-      `${dim(new Date(start).toISOString().slice(11, 19))} ${
+      `${dim(new Date(startedAt).toISOString().slice(11, 19))} ${
         sanitize(spanNameOf(span))
-      }  ${outcomeText}${repeatText}\n`,
+      }  ${outcomeText}${repeatCountText}\n`,
     );
-    if (trace !== "") io.out(`${dim(`    → muon trace ${sanitize(trace)}`)}\n`);
+    if (traceId !== "") io.out(`${dim(`    → muon trace ${sanitize(traceId)}`)}\n`);
   }
 }
 
 /** Returns table rows that show the spans as a tree: the calls that a handler makes are indented below the handler. */
-function rowsOf(
+function spanTreeRowsOf(
   spans: readonly NodeSpan[],
   { ids: shortIdByNode, from: traceStartAt }: {
     readonly ids: ReadonlyMap<Node, string>;
@@ -149,11 +159,11 @@ function rowsOf(
   const spanIds = new Set(spans.map(({ span }) => span.id));
   const childrenByParent = Map.groupBy(
     spans,
-    ({ span: { parent } }) => spanIds.has(parent) ? parent : undefined,
+    ({ span: { parent: parentSpanId } }) => spanIds.has(parentSpanId) ? parentSpanId : undefined,
   );
   const rows: (readonly Cell[])[] = [];
-  const addRows = (entry: NodeSpan, depth: number) => {
-    const { span, node } = entry;
+  const addRows = (nodeSpan: NodeSpan, depth: number) => {
+    const { span, node } = nodeSpan;
     const children = span.id === undefined ? [] : childrenByParent.get(span.id) ?? [];
     const [firstChild] = children;
     // Merge a client span with its server span into one row, unless the call was retried and handled more than once.
@@ -166,22 +176,22 @@ function rowsOf(
       );
     }
     const hasFailed = span.status !== "ok";
-    const detail = span.detail === undefined ? span.status : `${span.status}: ${span.detail}`;
+    const statusText = span.detail === undefined ? span.status : `${span.status}: ${span.detail}`;
     rows.push([
-      "  ".repeat(depth) + (span.kind === "client" ? `${span.from ?? entry.record.name} calls ` : "") +
+      "  ".repeat(depth) + (span.kind === "client" ? `${span.from ?? nodeSpan.record.name} calls ` : "") +
       spanNameOf(span),
       shortIdByNode.get(node) ?? node.id,
       formatMillis(span.start - traceStartAt),
       formatMillis(span.ms),
-      hasFailed ? { text: detail, colour: "red" } : detail,
+      hasFailed ? { text: statusText, colour: "red" } : statusText,
     ]);
     for (const child of children) addRows(child, depth + 1);
   };
-  for (const root of childrenByParent.get(undefined) ?? []) addRows(root, 0);
+  for (const rootSpan of childrenByParent.get(undefined) ?? []) addRows(rootSpan, 0);
   return rows;
 }
 
-function spanNameOf({ kind, service, endpoint }: Span): string {
+function spanNameOf({ kind, service: serviceName, endpoint }: Span): string {
   if (kind === "producer") return `publishes ${endpoint}`;
-  return kind === "consumer" ? `${service} handles ${endpoint}` : `${service} ${endpoint}`;
+  return kind === "consumer" ? `${serviceName} handles ${endpoint}` : `${serviceName} ${endpoint}`;
 }

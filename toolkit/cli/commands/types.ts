@@ -14,15 +14,19 @@ export default defineCommand({
     'A caller writes  mesh.client<ShopOrders>("shop.orders").  Without a name it writes those of all services.',
   flags: OUT_FLAG,
   needs: "mesh",
-  async run(io, line) {
-    const describedRecords = await describedServices(io, line);
+  async run(io, commandLine) {
+    const describedRecords = await describedServices(io, commandLine);
     const uniqueServices = [...new Map(describedRecords.map((service) => [service.name, service])).values()];
     if (uniqueServices.length === 0) {
       throw new CommandError("No service is running, so there are no types to write", {
         next: "muon doctor",
       });
     }
-    for (const { name } of uniqueServices.filter(({ describe }) => describe === null)) {
+    for (
+      const { name } of uniqueServices.filter(({ describe: serviceDescription }) =>
+        serviceDescription === null
+      )
+    ) {
       writeNote(
         io,
         `No node of ${name} sent its schemas, so its types may be incomplete`,
@@ -37,7 +41,7 @@ export default defineCommand({
         "start its sidecar with --sidecar_describe openapi.json",
       );
     }
-    await writeOutput(io, generateTypesFile(uniqueServices), line.flags.out);
+    await writeOutput(io, generateTypesFile(uniqueServices), commandLine.flags.out);
     return 0;
   },
 });

@@ -9,9 +9,9 @@ export default defineCommand({
   words: [],
   examples: ["version"],
   needs: "nothing",
-  run(io, { system: { platform: { runtime, version } } }) {
+  run(io, { system: { platform: { runtime: runtimeName, version: runtimeVersion } } }) {
     io.out(
-      io.json ? `${jsonLine({ version: VERSION, runtime, runtimeVersion: version })}\n` : `${VERSION}\n`,
+      io.json ? `${jsonLine({ version: VERSION, runtime: runtimeName, runtimeVersion })}\n` : `${VERSION}\n`,
     );
     return Promise.resolve(0);
   },

@@ -38,13 +38,14 @@ export default defineCommand({
   serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
   serves: true,
   needs: "mesh",
-  async run(io, line) {
-    const [unexpectedWord] = line.words;
-    if (unexpectedWord !== undefined) {
-      throw wrongUse(`web takes no name, and ${unexpectedWord} was given`, "muon help web");
+  async run(io, commandLine) {
+    const [unexpectedArgument] = commandLine.words;
+    if (unexpectedArgument !== undefined) {
+      throw wrongUse(`web takes no name, and ${unexpectedArgument} was given`, "muon help web");
     }
-    const { web_address: address, web_host: host, web_token: token } = line.flags;
-    const { web_namespace: namespace, web_cors: corsOriginsText, web_apps_address: appsAddress } = line.flags;
+    const { web_address: address, web_host: host, web_token: token } = commandLine.flags;
+    const { web_namespace: namespace, web_cors: corsOriginsText, web_apps_address: webAppsAddress } =
+      commandLine.flags;
     const listenOptions = { name: "web", address, token, hosts: host === undefined ? [] : [host] };
     const corsOrigins = await checked(
       () => listOf(corsOriginsText).map((origin) => parseOrigin(origin, "--web_cors")),
@@ -54,22 +55,22 @@ export default defineCommand({
     if (namespace?.split(".").includes("")) {
       throw wrongUse(`--web_namespace has an empty part: ${namespace}`, "--web_namespace go.micro.web");
     }
-    await checkListening(line, listenOptions);
-    await using monitor = new MeshMonitor(line);
-    await using opsEndpoints = await openOps(line, { mesh: await line.mesh() });
-    await using webAppsServer = (namespace ?? corsOriginsText ?? appsAddress) === undefined
+    await checkListening(commandLine, listenOptions);
+    await using monitor = new MeshMonitor(commandLine);
+    await using opsEndpoints = await openOps(commandLine, { mesh: await commandLine.mesh() });
+    await using webAppsServer = (namespace ?? corsOriginsText ?? webAppsAddress) === undefined
       ? undefined
-      : await (await import("../../dashboard/apps.ts")).serveWebApps(line, {
+      : await (await import("../../dashboard/apps.ts")).serveWebApps(commandLine, {
         ...listenOptions,
-        address: appsAddress ?? `${address.replace(/:\d*$/, "")}:0`,
+        address: webAppsAddress ?? `${address.replace(/:\d*$/, "")}:0`,
         namespace: namespace ?? DEFAULT_WEB_NAMESPACE,
         origins: corsOrigins,
         ops: opsEndpoints,
       });
-    await using server = await serveGuarded(line, {
+    await using server = await serveGuarded(commandLine, {
       ...listenOptions,
       isDashboard: true,
-      fetch: createDashboardHandler({ line, monitor }),
+      fetch: createDashboardHandler({ line: commandLine, monitor }),
       section: webAppsServer?.section,
       ops: opsEndpoints,
     });

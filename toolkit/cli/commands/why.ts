@@ -32,29 +32,37 @@ export default defineCommand({
   details: "Without --from it shows what this command itself knows: a caller that has made no calls.\n" +
     "To see why calls fail, use muon trace.",
   needs: "mesh",
-  async run(io, line) {
-    const [service, method, unexpectedWord] = line.words;
-    if (service === undefined || method === undefined || unexpectedWord !== undefined) {
+  async run(io, commandLine) {
+    const [serviceName, methodName, unexpectedArgument] = commandLine.words;
+    if (serviceName === undefined || methodName === undefined || unexpectedArgument !== undefined) {
       throw wrongUse("why takes a service and a method", "muon help why");
     }
-    const registry = await line.registry();
-    const records = await findService(registry, service, io.signal);
-    const endpoint = findMethod(records, method)?.name ?? method;
-    const request = { service, endpoint };
-    const nodeAccess = { caller: await line.mesh(), system: line.system, timeout: line.flags.timeout };
+    const registry = await commandLine.registry();
+    const records = await findService(registry, serviceName, io.signal);
+    const endpointName = findMethod(records, methodName)?.name ?? methodName;
+    const explainRequest = { service: serviceName, endpoint: endpointName };
+    const nodeAccess = {
+      caller: await commandLine.mesh(),
+      system: commandLine.system,
+      timeout: commandLine.flags.timeout,
+    };
     const shortIdByNodeId = new Map([...shortIds(records)].map(([{ id }, shortId]) => [id, shortId]));
-    const { from: callerServiceName } = line.flags;
-    const decisions: { readonly caller: string; readonly decision: Decision }[] = [];
+    const { from: callerServiceName } = commandLine.flags;
+    const callerDecisions: { readonly caller: string; readonly decision: Decision }[] = [];
     if (callerServiceName === undefined) {
-      decisions.push({ caller: "muon", decision: await line.explain(request) });
+      callerDecisions.push({ caller: "muon", decision: await commandLine.explain(explainRequest) });
     } else {
       const callerRecords = await findService(registry, callerServiceName, io.signal);
       const shortIdByCallerNode = shortIds(callerRecords);
-      decisions.push(
+      callerDecisions.push(
         ...await Promise.all(
           processesOf(callerRecords).map(async ({ record, node }) => {
-            const explainCall = { endpoint: "Debug.Explain", input: request, signal: io.signal };
-            const decision = await callAsOwner<Decision>(nodeAccess, { record, node }, explainCall);
+            const explainCallOptions = {
+              endpoint: "Debug.Explain",
+              input: explainRequest,
+              signal: io.signal,
+            };
+            const decision = await callAsOwner<Decision>(nodeAccess, { record, node }, explainCallOptions);
             if (!Array.isArray(decision?.nodes)) {
               throw new CommandError(`${node.id} does not explain its calls`, {
                 next: "leave out --from: only services that use muon can explain their calls",
@@ -69,17 +77,17 @@ export default defineCommand({
         ),
       );
     }
-    if (io.json) io.out(`${jsonLine(decisions)}\n`);
-    else {for (const entry of decisions) {
-        io.out(formatDecisionText(entry, { io, ids: shortIdByNodeId, method }));
+    if (io.json) io.out(`${jsonLine(callerDecisions)}\n`);
+    else {for (const callerDecision of callerDecisions) {
+        io.out(formatDecisionText(callerDecision, { io, ids: shortIdByNodeId, method: methodName }));
       }}
-    return decisions.every(({ decision }) => callSharesOf(decision).size > 0) ? 0 : 1;
+    return callerDecisions.every(({ decision }) => callSharesOf(decision).size > 0) ? 0 : 1;
   },
 });
 
 /** Returns the fraction of calls that each eligible node gets, by node id. */
 function callSharesOf({ nodes }: Decision): ReadonlyMap<string, number> {
-  const eligibleNodes = nodes.filter(({ leftOutBy }) => leftOutBy === "");
+  const eligibleNodes = nodes.filter(({ leftOutBy: excludingFilterName }) => excludingFilterName === "");
   const totalWeight = eligibleNodes.reduce((sum, { weight = 1 }) => sum + weight, 0);
   return new Map(
     eligibleNodes.map((
@@ -89,60 +97,60 @@ function callSharesOf({ nodes }: Decision): ReadonlyMap<string, number> {
 }
 
 function formatDecisionText(
-  { caller, decision }: { readonly caller: string; readonly decision: Decision },
-  { io, ids: shortIdByNodeId, method }: {
+  { caller: callerLabel, decision }: { readonly caller: string; readonly decision: Decision },
+  { io, ids: shortIdByNodeId, method: methodName }: {
     readonly io: Pick<Io, "colour">;
     readonly ids: ReadonlyMap<string, string>;
     readonly method: string;
   },
 ): string {
-  const { service, strategy, known: knownNodeCount, nodes } = decision;
+  const { service: serviceName, strategy: strategyName, known: knownNodeCount, nodes } = decision;
   const style = styleOf(io);
   const callShareByNodeId = callSharesOf(decision);
   const title = knownNodeCount === 0
-    ? `knows no node of ${service}`
-    : `would call ${service} ${method} on ${callShareByNodeId.size} of ${knownNodeCount} ${
+    ? `knows no node of ${serviceName}`
+    : `would call ${serviceName} ${methodName} on ${callShareByNodeId.size} of ${knownNodeCount} ${
       knownNodeCount === 1 ? "node" : "nodes"
     }`;
   const versionWidth = Math.max(...nodes.map(({ version }) => version.length));
   const idWidth = Math.max(...nodes.map(({ id }) => (shortIdByNodeId.get(id) ?? id).length));
-  const lines = nodes.map(
+  const nodeLines = nodes.map(
     (
       {
         id,
         version,
-        leftOutBy,
+        leftOutBy: excludingFilterName,
         ejectedFor: remainingEjectionMs,
         zeroBy: zeroWeightCause,
         unready: unreadyReason,
       },
     ) => {
-      const zeroWeightText = leftOutBy === "weight" && zeroWeightCause !== undefined
+      const zeroWeightText = excludingFilterName === "weight" && zeroWeightCause !== undefined
         ? ` (${zeroWeightCause})`
         : "";
-      const callShare = callShareByNodeId.get(id);
-      const ejectionText = remainingEjectionMs === undefined || leftOutBy !== "ejected"
+      const callFraction = callShareByNodeId.get(id);
+      const ejectionText = remainingEjectionMs === undefined || excludingFilterName !== "ejected"
         ? ""
         : `, for ${Math.ceil(remainingEjectionMs / 1_000)} s more`;
-      const outcomeText = callShare === undefined
+      const outcomeText = callFraction === undefined
         ? style.yellow(
           sanitize(
             `left out: ${
-              EXCLUSION_REASONS[leftOutBy] ?? `filter ${leftOutBy}`
+              EXCLUSION_REASONS[excludingFilterName] ?? `filter ${excludingFilterName}`
             }${zeroWeightText}${ejectionText}`,
           ),
         )
-        : PROPORTIONAL_STRATEGIES.has(strategy)
-        ? `gets ${Math.round(100 * callShare)}% of the calls`
-        : `may be picked by ${sanitize(strategy)}`;
-      const unreadyRemark = leftOutBy === "unready" ? "" : "; it is not ready";
+        : PROPORTIONAL_STRATEGIES.has(strategyName)
+        ? `gets ${Math.round(100 * callFraction)}% of the calls`
+        : `may be picked by ${sanitize(strategyName)}`;
+      const unreadyPrefix = excludingFilterName === "unready" ? "" : "; it is not ready";
       const unreadyText = unreadyReason === undefined
         ? ""
-        : style.yellow(sanitize(`${unreadyRemark} (${unreadyReason})`));
+        : style.yellow(sanitize(`${unreadyPrefix} (${unreadyReason})`));
       return `  ${sanitize(shortIdByNodeId.get(id) ?? id).padEnd(idWidth)}  ${
         sanitize(version.padEnd(versionWidth))
       }  ${outcomeText}${unreadyText}`;
     },
   );
-  return `${[sanitize(`${caller} ${title}`), ...lines].join("\n")}\n`;
+  return `${[sanitize(`${callerLabel} ${title}`), ...nodeLines].join("\n")}\n`;
 }

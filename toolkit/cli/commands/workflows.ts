@@ -61,44 +61,59 @@ export default defineCommand({
     "export prints the journal for replay() of @muon/muon/testing. Runs are listed in the order of their ids, or with --latest.",
   needs: "mesh",
   changes: (_, [action = ""]) => RUN_CHANGING_ACTIONS.includes(action),
-  async run(io, line) {
-    const { flags } = line;
-    const workflowArguments = readWorkflowArguments(line.words, flags);
-    const { action, service, workflow, id } = workflowArguments;
+  async run(io, commandLine) {
+    const { flags } = commandLine;
+    const workflowArguments = readWorkflowArguments(commandLine.words, flags);
+    const { action, service: serviceName, workflow: workflowName, id: runId } = workflowArguments;
     checkFlags(workflowArguments, flags);
     if (io.guest !== undefined) checkRemoteUserAction(workflowArguments, flags);
-    const registry = await line.registry();
-    const records = service === undefined
+    const registry = await commandLine.registry();
+    const records = serviceName === undefined
       ? (await allServices(registry, io.signal)).flatMap(({ records }) => records)
-      : await findService(registry, service, io.signal);
-    const operatorClient = new WorkflowOperatorClient(line, io.signal);
-    if (workflow === undefined) {
-      const overviews = await operatorClient.overview(records);
-      const orphans = (await operatorClient.orphans(records)).filter((orphan) =>
-        service === undefined || orphan.service === records[0]!.name
+      : await findService(registry, serviceName, io.signal);
+    const operatorClient = new WorkflowOperatorClient(commandLine, io.signal);
+    if (workflowName === undefined) {
+      const workflowOverviews = await operatorClient.overview(records);
+      const orphanedWorkflows = (await operatorClient.orphans(records)).filter((orphanedWorkflow) =>
+        serviceName === undefined || orphanedWorkflow.service === records[0]!.name
       );
       io.out(
         io.json
-          ? `${jsonLine([...overviews, ...orphans.map((orphan) => ({ ...orphan, isOrphaned: true }))])}\n`
-          : overviewText(overviews, io) + orphansText(orphans, io),
+          ? `${
+            jsonLine([
+              ...workflowOverviews,
+              ...orphanedWorkflows.map((orphanedWorkflow) => ({ ...orphanedWorkflow, isOrphaned: true })),
+            ])
+          }\n`
+          : overviewText(workflowOverviews, io) + orphansText(orphanedWorkflows, io),
       );
-      return overviews.some(({ error }) => error !== undefined) ? 1 : 0;
+      return workflowOverviews.some(({ error }) => error !== undefined) ? 1 : 0;
     }
-    const knownWorkflow = await operatorClient.named(records, workflow);
+    const deployedWorkflow = await operatorClient.named(records, workflowName);
     try {
-      if (id !== undefined) {
-        await actOnRun(io, { nodes: operatorClient, known: knownWorkflow }, { ...flags, action, id });
+      if (runId !== undefined) {
+        await actOnRun(io, { nodes: operatorClient, known: deployedWorkflow }, {
+          ...flags,
+          action,
+          id: runId,
+        });
       } else if (isBulk(action)) {
-        const bulkChange = new BulkChange(line, {
-          known: knownWorkflow,
+        const bulkChange = new BulkChange(commandLine, {
+          known: deployedWorkflow,
           action,
           criteria: criteriaOf(flags),
           noEffect: flags.no_effect || undefined,
           signal: io.signal,
         });
-        return await changeManyRuns(io, bulkChange, { isConfirmed: flags.yes, clock: line.system.clock });
+        return await changeManyRuns(io, bulkChange, {
+          isConfirmed: flags.yes,
+          clock: commandLine.system.clock,
+        });
       } else {
-        const page = await fillPage({ nodes: operatorClient, known: knownWorkflow }, filterOf(flags));
+        const page = await fetchFullRunPage(
+          { nodes: operatorClient, known: deployedWorkflow },
+          filterOf(flags),
+        );
         io.out(io.json ? `${jsonLine(page)}\n` : runsText(page, io));
       }
       return 0;
@@ -109,8 +124,8 @@ export default defineCommand({
       ) throw cause;
       throw new CommandError(cause.detail, {
         next: cause.status === "unimplemented"
-          ? `muon get ${service}`
-          : `muon workflows ${service} ${workflow}`,
+          ? `muon get ${serviceName}`
+          : `muon workflows ${serviceName} ${workflowName}`,
         status: cause.status,
         cause,
       });
@@ -122,8 +137,8 @@ export default defineCommand({
  * Requests runs until a page is full. Several requests may be needed, because a node searches only a part of the runs
  * for each request.
  */
-async function fillPage(
-  { nodes: operatorClient, known: knownWorkflow }: WorkflowTarget,
+async function fetchFullRunPage(
+  { nodes: operatorClient, known: deployedWorkflow }: WorkflowTarget,
   filter: ReturnType<typeof filterOf>,
 ): Promise<RunPage> {
   const runs: ListedRun[] = [];
@@ -134,7 +149,7 @@ async function fillPage(
     requestCount++
   ) {
     const limit = Math.min(filter.limit - runs.length, PAGE_SIZE.most);
-    const page = await operatorClient.ask(knownWorkflow, {
+    const page = await operatorClient.ask(deployedWorkflow, {
       ...filter,
       action: "list",
       after: pageCursor,
@@ -149,8 +164,8 @@ async function fillPage(
 
 async function actOnRun(
   io: Io,
-  { nodes: operatorClient, known: knownWorkflow }: WorkflowTarget,
-  { action, id, account, values: showsValues, no_effect: noEffect, out: outputPath }:
+  { nodes: operatorClient, known: deployedWorkflow }: WorkflowTarget,
+  { action, id: runId, account, values: showsValues, no_effect: stepHadNoEffect, out: outputPath }:
     & WorkflowFlags
     & Pick<WorkflowArguments, "action">
     & {
@@ -158,32 +173,34 @@ async function actOnRun(
     },
 ): Promise<void> {
   if (action === undefined) {
-    const run = await operatorClient.ask(knownWorkflow, { action: "show", id, account });
+    const run = await operatorClient.ask(deployedWorkflow, { action: "show", id: runId, account });
     const recordedValues = showsValues
-      ? recordedValuesOf(await operatorClient.ask(knownWorkflow, { action: "export", id, account }))
+      ? recordedValuesOf(await operatorClient.ask(deployedWorkflow, { action: "export", id: runId, account }))
       : undefined;
-    const valuesSection = recordedValues === undefined ? "" : `\n${valuesText(recordedValues, io)}`;
+    const valuesSectionText = recordedValues === undefined ? "" : `\n${valuesText(recordedValues, io)}`;
     io.out(
       io.json
         ? `${jsonLine({ ...run, values: recordedValues })}\n`
-        : runText(run, knownWorkflow.service, io) + valuesSection,
+        : runText(run, deployedWorkflow.service, io) + valuesSectionText,
     );
   } else if (action === "export") {
     await writeOutput(
       io,
-      `${jsonLine(await operatorClient.ask(knownWorkflow, { action, id, account }))}\n`,
+      `${jsonLine(await operatorClient.ask(deployedWorkflow, { action, id: runId, account }))}\n`,
       outputPath,
     );
   } else {
-    const { warning } = await operatorClient.ask(knownWorkflow, {
+    const { warning } = await operatorClient.ask(deployedWorkflow, {
       action,
-      id,
+      id: runId,
       account,
-      noEffect: noEffect || undefined,
+      noEffect: stepHadNoEffect || undefined,
     });
     io.out(
       `${
-        io.json ? jsonLine({ action, id, warning }) : `${ACTION_PAST_TENSE[action]} the run ${sanitize(id)}`
+        io.json
+          ? jsonLine({ action, id: runId, warning })
+          : `${ACTION_PAST_TENSE[action]} the run ${sanitize(runId)}`
       }\n`,
     );
     if (warning !== undefined && !io.json) writeNote(io, `Warning: ${warning}`);

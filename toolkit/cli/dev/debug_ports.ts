@@ -31,13 +31,13 @@ export class DebugPorts {
   /** Returns the runtime's arguments for a file, with that file's debugger address. */
   argumentsFor(file: string, runtime: Runtime = OWN_RUNTIME): readonly string[] {
     // Leave the arguments unchanged if the user chooses the port with Node's `--inspect-port`.
-    if (this.#runtimeArgs.some((word) => word.startsWith("--inspect-port"))) return this.#runtimeArgs;
+    if (this.#runtimeArgs.some((argument) => argument.startsWith("--inspect-port"))) return this.#runtimeArgs;
     if (!this.#filesInPortOrder.includes(file)) this.#filesInPortOrder.push(file);
     const inspectorDefaults = runtime.name === "bun"
       ? { host: "localhost", port: 6499, path: this.#bunDebuggerUrlPath }
       : { host: "127.0.0.1", port: 9229, path: "" };
-    return this.#runtimeArgs.map((word) => {
-      if (!hasFixedPort(word)) return word;
+    return this.#runtimeArgs.map((argument) => {
+      if (!hasFixedPort(argument)) return argument;
       const [
         ,
         flag,
@@ -45,14 +45,14 @@ export class DebugPorts {
         port = inspectorDefaults.port,
         path = inspectorDefaults.path,
       ] = INSPECT_FLAG.exec(
-        word,
+        argument,
       )!;
       return `${flag}=${host}:${Number(port) + this.#filesInPortOrder.indexOf(file)}${path}`;
     });
   }
 }
 
-function hasFixedPort(word: string): boolean {
-  const match = INSPECT_FLAG.exec(word);
-  return match !== null && match[3] !== "0" && !word.includes("unix:");
+function hasFixedPort(argument: string): boolean {
+  const match = INSPECT_FLAG.exec(argument);
+  return match !== null && match[3] !== "0" && !argument.includes("unix:");
 }

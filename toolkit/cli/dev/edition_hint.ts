@@ -22,9 +22,9 @@ export class EditionHint {
   readonly #checkedFiles = new Set<string>();
   #isHintPrinted = false;
 
-  constructor(io: Io, line: CommandLine<typeof COMMON_FLAGS>) {
+  constructor(io: Io, commandLine: CommandLine<typeof COMMON_FLAGS>) {
     this.#io = io;
-    this.#commandLine = line;
+    this.#commandLine = commandLine;
   }
 
   /** Checks the services of a process in the background. Only the first process of each file is checked. */

@@ -29,7 +29,7 @@ export async function findEntries(
   if (patterns.length === 0) {
     return await filesThatRunServices(await readSources(process.cwd(), []), onUnreadable);
   }
-  return [...new Set((await Promise.all(patterns.map(filesMatching))).flat())];
+  return [...new Set((await Promise.all(patterns.map(filesMatchingPattern))).flat())];
 }
 
 /**
@@ -42,7 +42,7 @@ export async function requireEntries(
   onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
   for (const pathOrPattern of patterns) {
-    if ((await filesMatching(pathOrPattern)).length === 0) {
+    if ((await filesMatchingPattern(pathOrPattern)).length === 0) {
       throw wrongUse(`There is no source file ${relative("", pathOrPattern)}`, "muon help dev");
     }
   }
@@ -53,7 +53,7 @@ export async function requireEntries(
   });
 }
 
-async function filesMatching(pathOrPattern: string): Promise<readonly string[]> {
+async function filesMatchingPattern(pathOrPattern: string): Promise<readonly string[]> {
   const isPattern = /[*?{[]/.test(pathOrPattern) && !existsSync(pathOrPattern);
   const paths = isPattern
     ? (await Array.fromAsync(glob(pathOrPattern, { exclude: ["**/node_modules"] }))).filter((path) =>

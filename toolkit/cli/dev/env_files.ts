@@ -22,22 +22,22 @@ export const ENV_FILES: readonly string[] = [
  * What the runtime loaded when this process started: the `.env` files, and the names of the variables that came from
  * those files instead of the shell.
  */
-let loadedAtStart: Readonly<Record<"files" | "names", readonly string[]>> | undefined;
+let envLoadedAtStart: Readonly<Record<"files" | "names", readonly string[]>> | undefined;
 
 /**
  * Returns the environment for a child process: the variables of this process, without the stale values that were loaded
  * from `.env` files at the start.
  */
 export function inheritedVariables(): NodeJS.ProcessEnv {
-  if (loadedAtStart === undefined) {
+  if (envLoadedAtStart === undefined) {
     const files = loadedEnvFiles();
-    loadedAtStart = { files, names: namesLoadedFrom(files) };
+    envLoadedAtStart = { files, names: namesLoadedFrom(files) };
   }
-  const shellVariables = variablesWithout(loadedAtStart.names);
+  const shellVariables = variablesWithout(envLoadedAtStart.names);
   // Add the current values of the files, except on Bun, where each process loads the files itself.
   return "Bun" in globalThis
     ? shellVariables
-    : { ...variableValuesIn(loadedAtStart.files, shellVariables), ...shellVariables };
+    : { ...variableValuesIn(envLoadedAtStart.files, shellVariables), ...shellVariables };
 }
 
 function loadedEnvFiles(): readonly string[] {
@@ -48,9 +48,9 @@ function loadedEnvFiles(): readonly string[] {
       variableNamesIn(file).every((name) => name in process.env) && namesLoadedFrom([file]).length > 0
     );
   }
-  return process.execArgv.flatMap((word, index, words) => {
-    const flagMatch = /^--env-file(?:-if-exists)?(?:=(.*))?$/.exec(word);
-    return flagMatch === null ? [] : flagMatch[1] ?? words[index + 1]!;
+  return process.execArgv.flatMap((argument, index, allArguments) => {
+    const flagMatch = /^--env-file(?:-if-exists)?(?:=(.*))?$/.exec(argument);
+    return flagMatch === null ? [] : flagMatch[1] ?? allArguments[index + 1]!;
   });
 }
 
@@ -97,6 +97,6 @@ function variableNamesIn(file: string): readonly string[] {
   }
 }
 
-function variablesWithout(names: readonly string[]): NodeJS.ProcessEnv {
-  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !names.includes(name)));
+function variablesWithout(excludedNames: readonly string[]): NodeJS.ProcessEnv {
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !excludedNames.includes(name)));
 }

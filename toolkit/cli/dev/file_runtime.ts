@@ -52,7 +52,7 @@ export interface RuntimeChoiceOptions {
  */
 export async function firstRuntime(file: string, options: RuntimeChoiceOptions = {}): Promise<Runtime> {
   const [alternativeRuntime] = lacksTsx(file) ? await otherRuntimes(file, options) : [];
-  return alternativeRuntime === undefined || await canLoad(file, { ...options, runtime: OWN_RUNTIME })
+  return alternativeRuntime === undefined || await canRuntimeLoad(file, { ...options, runtime: OWN_RUNTIME })
     ? OWN_RUNTIME
     : alternativeRuntime;
 }
@@ -63,15 +63,17 @@ export async function firstRuntime(file: string, options: RuntimeChoiceOptions =
  */
 export async function nextRuntime(
   file: string,
-  { failed, ...options }: RuntimeChoiceOptions & { readonly failed: Runtime },
+  { failed: failedRuntime, ...options }: RuntimeChoiceOptions & { readonly failed: Runtime },
 ): Promise<Runtime | undefined> {
   const candidateRuntimes = [OWN_RUNTIME, ...await otherRuntimes(file, options)].filter(({ name }) =>
-    name !== failed.name
+    name !== failedRuntime.name
   );
-  if (candidateRuntimes.length === 0 || await canLoad(file, { ...options, runtime: failed })) {
+  if (candidateRuntimes.length === 0 || await canRuntimeLoad(file, { ...options, runtime: failedRuntime })) {
     return undefined;
   }
-  for (const runtime of candidateRuntimes) if (await canLoad(file, { ...options, runtime })) return runtime;
+  for (const runtime of candidateRuntimes) {
+    if (await canRuntimeLoad(file, { ...options, runtime })) return runtime;
+  }
   return undefined;
 }
 
@@ -83,7 +85,7 @@ async function otherRuntimes(
   file: string,
   { runtimeArgs = [] }: RuntimeChoiceOptions,
 ): Promise<readonly Runtime[]> {
-  if (!runtimeArgs.every((word) => PORTABLE_ARGUMENT.test(word))) return [];
+  if (!runtimeArgs.every((argument) => PORTABLE_ARGUMENT.test(argument))) return [];
   const runtimes: Runtime[] = [];
   for (const name of new Set([projectRuntime(file), ...lacksTsx(file) ? ["bun", "deno"] as const : []])) {
     if (name === undefined || name === OWN_RUNTIME.name) continue;
@@ -110,16 +112,20 @@ export function nodeCanLoad(file: string): Promise<boolean> {
 }
 
 /** Returns whether a runtime can parse a file and its static imports, and can find all those modules. */
-function canLoad(
+function canRuntimeLoad(
   file: string,
-  { runtime, runtimeArgs = [], prelude = "", signal }: RuntimeChoiceOptions & { readonly runtime: Runtime },
+  { runtime, runtimeArgs = [], prelude: preludeSource = "", signal }: RuntimeChoiceOptions & {
+    readonly runtime: Runtime;
+  },
 ): Promise<boolean> {
   // Probe in the file's folder on Deno: `deno run` uses the configuration next to its file, but `deno eval` uses that
   // of the working directory.
   const cwd = runtime.name === "deno" ? dirname(file) : undefined;
   // Pass the runtime arguments to Node, because an `--env-file` among them may set `NODE_OPTIONS`.
-  const nodeArgs = runtime.name === "node" ? runtimeArgs.filter((word) => !word.startsWith("--inspect")) : [];
-  const probeArgs = evalArguments(`${prelude}\n${probeScriptOf(file)}`, { file, runtime });
+  const nodeArgs = runtime.name === "node"
+    ? runtimeArgs.filter((argument) => !argument.startsWith("--inspect"))
+    : [];
+  const probeArgs = evalArguments(`${preludeSource}\n${probeScriptOf(file)}`, { file, runtime });
   return runProbe(runtime, [...nodeArgs, ...probeArgs], { cwd, signal });
 }
 
@@ -143,11 +149,11 @@ function runProbe(
   // user's services.
   const env = { ...process.env, ...RUNTIME_VARIABLES, MUON_REGISTRY: "memory", MUON_BROKER: "memory" };
   return new Promise((resolve) => {
-    const limits = { timeout: PROBE_TIMEOUT, killSignal: "SIGKILL" } as const;
+    const timeoutOptions = { timeout: PROBE_TIMEOUT, killSignal: "SIGKILL" } as const;
     execFile(
       runtime.path,
       args,
-      { ...options, ...limits, env },
+      { ...options, ...timeoutOptions, env },
       (error) => resolve(error === null || error.killed === true),
     );
   });
@@ -190,15 +196,15 @@ export class FileRuntimes {
    */
   choose(file: string): Promise<Runtime> {
     const ownRuntimeOptions = { ...this.#options, runtime: OWN_RUNTIME };
-    const chosenRuntime =
+    const chosenRuntimePromise =
       this.#runtimeByFile.get(file)?.then(async (previousRuntime) =>
-        previousRuntime === OWN_RUNTIME || await canLoad(file, ownRuntimeOptions)
+        previousRuntime === OWN_RUNTIME || await canRuntimeLoad(file, ownRuntimeOptions)
           ? OWN_RUNTIME
           : previousRuntime
       ) ??
         firstRuntime(file, this.#options);
-    this.#runtimeByFile.set(file, chosenRuntime);
-    return chosenRuntime;
+    this.#runtimeByFile.set(file, chosenRuntimePromise);
+    return chosenRuntimePromise;
   }
 
   /**

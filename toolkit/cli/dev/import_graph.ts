@@ -39,13 +39,13 @@ interface ImportSearch {
   visit(file: string): boolean;
 }
 
-type SearchOutcome = Omit<ImportGraph, "files">;
+type ImportSearchOutcome = Omit<ImportGraph, "files">;
 
 /** Matches the names of JavaScript and TypeScript files, which can import other files. */
 export const SCRIPT_FILE: RegExp = /\.[cm]?[jt]sx?$/;
-const MUON_SPECIFIER = /^@muon\/muon(?:\/|$)/;
+const MUON_SPECIFIER_PATTERN = /^@muon\/muon(?:\/|$)/;
 /** Source code that replaces a module that is not read. A bundler allows importing any name from this stub. */
-const STUB_MODULE = 'export * from "node:fs"; export default 0;';
+const STUB_MODULE_SOURCE = 'export * from "node:fs"; export default 0;';
 
 /**
  * Returns the import graph of an entry file. It never rejects: if the graph cannot be read, it is marked as incomplete.
@@ -100,15 +100,15 @@ interface DenoModule {
  * Runs `deno info` with `--no-npm` first, and only if needed with npm, because `deno info` downloads all optional
  * packages of a linked clone of muon.
  */
-async function searchWithDenoOfflineFirst(search: ImportSearch): Promise<SearchOutcome> {
+async function searchWithDenoOfflineFirst(search: ImportSearch): Promise<ImportSearchOutcome> {
   const outcome = await searchWithDeno(search, ["--no-npm"]).catch(() => undefined);
   return outcome?.isComplete || outcome?.broken ? outcome : await searchWithDeno(search);
 }
 
 async function searchWithDeno(
-  { entry, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
+  { entry: entryPath, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
   extraFlags: readonly string[] = [],
-): Promise<SearchOutcome> {
+): Promise<ImportSearchOutcome> {
   const configFlags = ["--config", "-c", "--import-map"].flatMap((flag) =>
     flagValuesOf(runtimeArgs, flag).flatMap((value) => [flag, value])
   );
@@ -118,7 +118,7 @@ async function searchWithDeno(
     "--no-lock",
     ...configFlags,
     ...extraFlags,
-    entry,
+    entryPath,
   ], {
     maxBuffer: 2 ** 28,
   });
@@ -133,11 +133,11 @@ async function searchWithDeno(
   let brokenFile: string | undefined;
   for (const url of reachedSpecifiers) {
     if (!url.startsWith("file:") || !visitImport(fileURLToPath(url))) continue;
-    const { error, dependencies = [] } = modulesBySpecifier.get(url) ?? {};
-    if (error !== undefined) isComplete = false;
-    if (/SyntaxError|could not be parsed/.test(error ?? "")) brokenFile ??= fileURLToPath(url);
+    const { error: errorMessage, dependencies = [] } = modulesBySpecifier.get(url) ?? {};
+    if (errorMessage !== undefined) isComplete = false;
+    if (/SyntaxError|could not be parsed/.test(errorMessage ?? "")) brokenFile ??= fileURLToPath(url);
     for (const { specifier, code: runtimeImport } of dependencies) {
-      if (runtimeImport === undefined || MUON_SPECIFIER.test(specifier)) continue;
+      if (runtimeImport === undefined || MUON_SPECIFIER_PATTERN.test(specifier)) continue;
       if (runtimeImport.specifier === undefined) isComplete = false;
       else reachedSpecifiers.add(denoInfo.redirects[runtimeImport.specifier] ?? runtimeImport.specifier);
     }
@@ -157,17 +157,19 @@ interface BunBundler {
   }>;
 }
 
-async function searchWithBun(search: ImportSearch): Promise<SearchOutcome> {
-  const { success, logs } = await (globalThis as unknown as { readonly Bun: BunBundler }).Bun.build({
-    entrypoints: [search.entry],
-    target: "bun",
-    conditions: flagValuesOf(search.runtimeArgs, "--conditions"),
-    plugins: [visitorPlugin(search)],
-    throw: false,
-  });
-  const error = logs.find(({ name, level }) => name === "BuildMessage" && level === "error");
-  if (!success && error === undefined) return await searchWithBunProcess(search);
-  return { isComplete: success, broken: error?.position?.file };
+async function searchWithBun(search: ImportSearch): Promise<ImportSearchOutcome> {
+  const { success: hasBuilt, logs } = await (globalThis as unknown as { readonly Bun: BunBundler }).Bun.build(
+    {
+      entrypoints: [search.entry],
+      target: "bun",
+      conditions: flagValuesOf(search.runtimeArgs, "--conditions"),
+      plugins: [importVisitorPlugin(search)],
+      throw: false,
+    },
+  );
+  const buildErrorLog = logs.find(({ name, level }) => name === "BuildMessage" && level === "error");
+  if (!hasBuilt && buildErrorLog === undefined) return await searchWithBunProcess(search);
+  return { isComplete: hasBuilt, broken: buildErrorLog?.position?.file };
 }
 
 /**
@@ -175,14 +177,19 @@ async function searchWithBun(search: ImportSearch): Promise<SearchOutcome> {
  * package has been built or installed.
  */
 async function searchWithBunProcess(
-  { entry, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
-): Promise<SearchOutcome> {
-  const folder = await mkdtemp(join(tmpdir(), "muon-imports-"));
-  const metafilePath = join(folder, "imports.json");
+  { entry: entryPath, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
+): Promise<ImportSearchOutcome> {
+  const temporaryFolder = await mkdtemp(join(tmpdir(), "muon-imports-"));
+  const metafilePath = join(temporaryFolder, "imports.json");
   const conditionFlags = flagValuesOf(runtimeArgs, "--conditions").map((name) => `--conditions=${name}`);
-  const flags = ["--target=bun", "--external=@muon/muon", `--outdir=${folder}`, `--metafile=${metafilePath}`];
+  const flags = [
+    "--target=bun",
+    "--external=@muon/muon",
+    `--outdir=${temporaryFolder}`,
+    `--metafile=${metafilePath}`,
+  ];
   try {
-    await promisify(execFile)(runtime.path, ["build", entry, ...flags, ...conditionFlags], {
+    await promisify(execFile)(runtime.path, ["build", entryPath, ...flags, ...conditionFlags], {
       env: { ...process.env, ...RUNTIME_VARIABLES },
     });
     for (const file of Object.keys(JSON.parse(await readFile(metafilePath, "utf8")).inputs)) {
@@ -190,27 +197,30 @@ async function searchWithBunProcess(
     }
     return { isComplete: true };
   } finally {
-    await rm(folder, { recursive: true, force: true });
+    await rm(temporaryFolder, { recursive: true, force: true });
   }
 }
 
-async function searchWithEsbuild(search: ImportSearch): Promise<SearchOutcome> {
-  const { entry, runtimeArgs } = search;
-  const { build }: typeof import("esbuild") = createRequire(findPackage("tsx", entry) ?? entry)("esbuild");
-  const tsconfig = tsconfigOfTsx();
+async function searchWithEsbuild(search: ImportSearch): Promise<ImportSearchOutcome> {
+  const { entry: entryPath, runtimeArgs } = search;
+  const { build }: typeof import("esbuild") = createRequire(findPackage("tsx", entryPath) ?? entryPath)(
+    "esbuild",
+  );
+  const tsconfigPath = tsconfigOfTsx();
   const { errors } = await build({
-    entryPoints: [entry],
+    entryPoints: [entryPath],
     absWorkingDir: process.cwd(),
     bundle: true,
     write: false,
     platform: "node",
     format: "esm",
     conditions: [...flagValuesOf(runtimeArgs, "--conditions"), ...flagValuesOf(runtimeArgs, "-C")],
-    ...tsconfig !== undefined && { tsconfig },
-    plugins: [visitorPlugin(search)],
+    ...tsconfigPath !== undefined && { tsconfig: tsconfigPath },
+    plugins: [importVisitorPlugin(search)],
     logLevel: "silent",
   }).catch((failure: BuildFailure) => failure);
-  const brokenFile = errors.find(({ text }) => !text.startsWith("Could not resolve"))?.location?.file;
+  const brokenFile = errors.find(({ text: errorMessage }) => !errorMessage.startsWith("Could not resolve"))
+    ?.location?.file;
   return { isComplete: errors.length === 0, broken: brokenFile && resolve(brokenFile) };
 }
 
@@ -218,11 +228,11 @@ async function searchWithEsbuild(search: ImportSearch): Promise<SearchOutcome> {
  * Returns a plugin for esbuild and Bun that records each imported file. Unlike their metafile, a plugin also sees the
  * files of a build that fails.
  */
-function visitorPlugin({ visit: visitImport }: ImportSearch): Plugin {
+function importVisitorPlugin({ visit: visitImport }: ImportSearch): Plugin {
   return {
     name: "muon-imports",
     setup(build) {
-      build.onResolve({ filter: MUON_SPECIFIER }, ({ path }) => ({ path, external: true }));
+      build.onResolve({ filter: MUON_SPECIFIER_PATTERN }, ({ path }) => ({ path, external: true }));
       build.onResolve({ filter: /^file:/ }, ({ path }) => ({ path: fileURLToPath(path) }));
       // Record a JSON import before it is resolved, so that the file is watched even if it does not exist yet. Only
       // scripts are watched without being in a graph.
@@ -232,7 +242,7 @@ function visitorPlugin({ visit: visitImport }: ImportSearch): Plugin {
       );
       build.onLoad({ filter: /./, namespace: "file" }, ({ path }) => {
         const shouldReadFile = visitImport(path) && (SCRIPT_FILE.test(path) || path.endsWith(".json"));
-        return shouldReadFile ? undefined : { contents: STUB_MODULE, loader: "js" };
+        return shouldReadFile ? undefined : { contents: STUB_MODULE_SOURCE, loader: "js" };
       });
     },
   };
@@ -240,8 +250,8 @@ function visitorPlugin({ visit: visitImport }: ImportSearch): Plugin {
 
 /** Returns the values of `--flag=value` and `--flag value`. */
 function flagValuesOf(args: readonly string[], flag: string): string[] {
-  return args.flatMap((word, index) => {
-    if (word === flag) return args.slice(index + 1, index + 2);
-    return word.startsWith(`${flag}=`) ? [word.slice(flag.length + 1)] : [];
+  return args.flatMap((argument, index) => {
+    if (argument === flag) return args.slice(index + 1, index + 2);
+    return argument.startsWith(`${flag}=`) ? [argument.slice(flag.length + 1)] : [];
   });
 }

@@ -31,10 +31,11 @@ export function muonRuntimeArguments(
   file: string,
   { runtime, runtimeArgs = [] }: { readonly runtime: Runtime; readonly runtimeArgs?: readonly string[] },
 ): readonly string[] {
-  const needsConfig = runtime.name === "deno" && !runtimeArgs.some((arg) => /^(?:-c|--config)\b/.test(arg));
+  const needsDenoConfig = runtime.name === "deno" &&
+    !runtimeArgs.some((arg) => /^(?:-c|--config)\b/.test(arg));
   const folders = ["", ...runtime === OWN_RUNTIME ? [] : foldersAbove(file)];
   const configPaths = folders.flatMap((folder) => [join(folder, "deno.json"), join(folder, "deno.jsonc")]);
-  const configPath = needsConfig ? configPaths.find((path) => existsSync(path)) : undefined;
+  const configPath = needsDenoConfig ? configPaths.find((path) => existsSync(path)) : undefined;
   return [
     ...runtimeArgs.filter((arg) => !arg.startsWith("--inspect")),
     ...configPath ? [`--config=${configPath}`] : [],

@@ -12,7 +12,7 @@ import { isInside } from "./paths.ts";
 /** Matches the names of the files that mark a folder as a web front end. */
 export const FRONT_END_MARKER: RegExp =
   /^(?:index\.html|angular\.json|(?:vite|next|nuxt|astro|svelte)\.config\.[cm]?[jt]s)$/;
-const SCRIPT_SOURCE = /<script\b[^>]*\bsrc=["']([^"':?]+)["'?]/g;
+const SCRIPT_SRC_PATTERN = /<script\b[^>]*\bsrc=["']([^"':?]+)["'?]/g;
 
 /**
  * Removes front-end files from a list. These are the files that the scripts of an `index.html` import, and all files in
@@ -22,18 +22,21 @@ const SCRIPT_SOURCE = /<script\b[^>]*\bsrc=["']([^"':?]+)["'?]/g;
  */
 export async function withoutFrontEndFiles(
   files: readonly string[],
-  { markers, entries }: { readonly markers: readonly string[]; readonly entries: readonly string[] },
+  { markers: markerFiles, entries: entryFiles }: {
+    readonly markers: readonly string[];
+    readonly entries: readonly string[];
+  },
 ): Promise<readonly string[]> {
-  const frontEndFolders = markers.map((marker) => dirname(marker)).filter((folder) =>
-    !entries.some((entry) => isInside(entry, folder))
+  const frontEndFolders = markerFiles.map((markerFile) => dirname(markerFile)).filter((folder) =>
+    !entryFiles.some((entryFile) => isInside(entryFile, folder))
   );
   let remainingFiles = files.filter((file) =>
     !FRONT_END_MARKER.test(basename(file)) && !frontEndFolders.some((folder) => isInside(file, folder))
   );
-  for (const htmlFile of markers.filter((marker) => marker.endsWith(".html"))) {
+  for (const htmlFile of markerFiles.filter((markerFile) => markerFile.endsWith(".html"))) {
     if (remainingFiles.length === 0) break;
     const html = await readFile(htmlFile, "utf8").catch(() => "");
-    for (const [, scriptPath] of html.matchAll(SCRIPT_SOURCE)) {
+    for (const [, scriptPath] of html.matchAll(SCRIPT_SRC_PATTERN)) {
       const importedFiles = (await importGraph(join(dirname(htmlFile), scriptPath!))).files;
       remainingFiles = remainingFiles.filter((file) => !importedFiles.has(file));
     }

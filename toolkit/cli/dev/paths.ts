@@ -53,9 +53,9 @@ export function linkedPackages(file: string): readonly string[] {
   const packageFolders = new Set([packageOf(file) ?? dirname(file)]);
   for (const folder of packageFolders) {
     const manifestPath = join(folder, "package.json");
-    for (const name of dependenciesIn(manifestPath)) {
+    for (const dependencyName of dependenciesIn(manifestPath)) {
       const candidatePaths = foldersAbove(manifestPath).map((ancestorFolder) =>
-        join(ancestorFolder, "node_modules", name)
+        join(ancestorFolder, "node_modules", dependencyName)
       );
       const installedPath = candidatePaths.find((candidate) => existsSync(candidate));
       if (installedPath !== undefined && !isInstalled(realPath(installedPath))) {

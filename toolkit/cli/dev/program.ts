@@ -16,10 +16,12 @@ import { foldersAbove } from "./paths.ts";
  * Whether this process is the single binary that `bun build --compile` makes. With the variable `BUN_BE_BUN`, that
  * binary runs source files as Bun does.
  */
-const isCompiled = "Bun" in globalThis && /\$bunfs|~BUN/.test(import.meta.url);
+const isCompiledBinary = "Bun" in globalThis && /\$bunfs|~BUN/.test(import.meta.url);
 
 /** The environment variables that this process's executable needs in order to run a source file. */
-export const RUNTIME_VARIABLES: Readonly<Record<string, string>> = isCompiled ? { BUN_BE_BUN: "1" } : {};
+export const RUNTIME_VARIABLES: Readonly<Record<string, string>> = isCompiledBinary
+  ? { BUN_BE_BUN: "1" }
+  : {};
 
 /** An installed runtime. */
 export interface Runtime {
@@ -34,7 +36,7 @@ export const OWN_RUNTIME: Runtime = {
   path: process.execPath,
 };
 
-const JAVASCRIPT_FILE = /\.[cm]?js$/;
+const JAVASCRIPT_FILE_PATTERN = /\.[cm]?js$/;
 
 /** Returns the arguments that a runtime needs before the path of a source file. */
 export function runtimeArgumentsFor(file: string, runtime: Runtime = OWN_RUNTIME): readonly string[] {
@@ -43,7 +45,7 @@ export function runtimeArgumentsFor(file: string, runtime: Runtime = OWN_RUNTIME
   // runtime does not expect.
   if (runtime.name === "bun") return runtime === OWN_RUNTIME ? [] : ["--no-install"];
   // Load TypeScript through tsx if it is installed, because Node runs TypeScript, but not decorators.
-  const tsxPath = JAVASCRIPT_FILE.test(file) ? undefined : findPackage("tsx", file);
+  const tsxPath = JAVASCRIPT_FILE_PATTERN.test(file) ? undefined : findPackage("tsx", file);
   return tsxPath === undefined ? [] : ["--import", pathToFileURL(tsxPath).href];
 }
 
@@ -63,17 +65,18 @@ export function evalArguments(
 
 /** Whether this process runs on Node, and would have to run a TypeScript file without tsx. */
 export function lacksTsx(file: string): boolean {
-  return OWN_RUNTIME.name === "node" && !JAVASCRIPT_FILE.test(file) && findPackage("tsx", file) === undefined;
+  return OWN_RUNTIME.name === "node" && !JAVASCRIPT_FILE_PATTERN.test(file) &&
+    findPackage("tsx", file) === undefined;
 }
 
 /**
  * Returns the main file of an installed package. It is resolved from the source file, then from the working directory,
  * and then from muon.
  */
-export function findPackage(name: string, file: string): string | undefined {
+export function findPackage(packageName: string, file: string): string | undefined {
   for (const basePath of [file, join(process.cwd(), "x"), import.meta.url]) {
     try {
-      return createRequire(basePath).resolve(name);
+      return createRequire(basePath).resolve(packageName);
     } catch {
       // The package is not installed here, so try the next location.
     }
@@ -86,25 +89,25 @@ export function findPackage(name: string, file: string): string | undefined {
  * directory.
  */
 export function tsconfigOfTsx(): string | undefined {
-  return process.env.TSX_TSCONFIG_PATH ?? tsconfigFor(resolve("tsconfig.json"));
+  return process.env.TSX_TSCONFIG_PATH ?? nearestTsconfigPathOf(resolve("tsconfig.json"));
 }
 
 /** Returns a hint on why Node may fail to start a correct file, or `undefined` if no reason is known. */
 export function runtimeHint(file: string, runtime: Runtime = OWN_RUNTIME): string | undefined {
-  if (runtime.name !== "node" || JAVASCRIPT_FILE.test(file)) return undefined;
+  if (runtime.name !== "node" || JAVASCRIPT_FILE_PATTERN.test(file)) return undefined;
   if (lacksTsx(file)) return `Node runs decorators only through tsx: ${installCommand(["tsx"])}`;
-  const fileTsconfig = tsconfigFor(file);
+  const nearestTsconfigPath = nearestTsconfigPathOf(file);
   if (
-    fileTsconfig === undefined || fileTsconfig === tsconfigOfTsx() ||
-    !readFileSync(fileTsconfig, "utf8").includes('"paths"')
+    nearestTsconfigPath === undefined || nearestTsconfigPath === tsconfigOfTsx() ||
+    !readFileSync(nearestTsconfigPath, "utf8").includes('"paths"')
   ) {
     return undefined;
   }
   return `tsx does not read the paths in ${
-    relative("", fileTsconfig)
+    relative("", nearestTsconfigPath)
   }: move them to this folder's tsconfig.json, or use imports in package.json`;
 }
 
-function tsconfigFor(file: string): string | undefined {
+function nearestTsconfigPathOf(file: string): string | undefined {
   return foldersAbove(file).map((folder) => join(folder, "tsconfig.json")).find((path) => existsSync(path));
 }

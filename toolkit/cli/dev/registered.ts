@@ -7,8 +7,11 @@
 import type { Node, Registry } from "../../../plugin.ts";
 import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
 
-/** Returns a node that a process has registered, if there is one. `id` is muon's id of the process, not its pid. */
-export type NodeLookup = (id: string) => Node | undefined;
+/**
+ * Returns a node that a process has registered, if there is one. `muonProcessId` is muon's id of the process, not its
+ * pid.
+ */
+export type NodeLookup = (muonProcessId: string) => Node | undefined;
 
 /**
  * Waits until the registered nodes meet a condition, and returns a function that looks them up. Returns `undefined` if
@@ -16,11 +19,12 @@ export type NodeLookup = (id: string) => Node | undefined;
  */
 export async function untilNodes(
   registry: Registry,
-  condition: (findNodeOfProcess: NodeLookup) => boolean,
+  isConditionMet: (findNodeOfProcess: NodeLookup) => boolean,
   signal: AbortSignal,
 ): Promise<NodeLookup | undefined> {
   const nodesById = new Map<string, Node>();
-  const findNodeOfProcess: NodeLookup = (id) => nodesById.values().find((node) => node.id.endsWith(id));
+  const findNodeOfProcess: NodeLookup = (muonProcessId) =>
+    nodesById.values().find((node) => node.id.endsWith(muonProcessId));
   for await (const event of registry.watch({ signal })) {
     if (event.type === "sync") nodesById.clear();
     const services = event.type === "sync" ? event.services : [event.service];
@@ -29,7 +33,7 @@ export async function untilNodes(
       if (event.type === "delete") nodesById.delete(node.id);
       else nodesById.set(node.id, node);
     }
-    if (condition(findNodeOfProcess)) return findNodeOfProcess;
+    if (isConditionMet(findNodeOfProcess)) return findNodeOfProcess;
   }
   return undefined;
 }

@@ -36,17 +36,17 @@ export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "r
   /** The address on which the dashboard listens. */
   readonly web: string;
   /** Warns the user about a setting that is ignored. */
-  readonly note: (text: string) => void;
+  readonly note: (warningText: string) => void;
 }
 
 /** Returns whether the gateway serves every method, which it does if neither `--api_web` nor `--expose` is set. */
-function servesEveryMethod({ api_web: sitePath, expose }: ApiCommandLine["flags"]): boolean {
-  return sitePath === undefined && expose === undefined;
+function servesEveryMethod({ api_web: sitePath, expose: exposePatterns }: ApiCommandLine["flags"]): boolean {
+  return sitePath === undefined && exposePatterns === undefined;
 }
 
 /** Starts the servers. */
 export async function startDevServers(
-  line: CommandLine<typeof COMMON_FLAGS & typeof API_FLAGS>,
+  commandLine: CommandLine<typeof COMMON_FLAGS & typeof API_FLAGS>,
   options: DevServersOptions,
 ): Promise<DevServers> {
   const openedResources: AsyncDisposable[] = [];
@@ -54,7 +54,7 @@ export async function startDevServers(
     openedResources.unshift(resource);
     return resource;
   };
-  const close = async () => {
+  const closeAllResources = async () => {
     for (const resource of openedResources.splice(0)) await resource[Symbol.asyncDispose]();
   };
   const requestStore = new RequestStore();
@@ -62,28 +62,31 @@ export async function startDevServers(
   // Call this only after the gateway has started, because the gateway's flags decide how the shared mesh is opened.
   const serveDashboard = async (): Promise<string> => {
     const dashboardHandler = createDashboardHandler({
-      line,
-      monitor: trackResource(new MeshMonitor(line, requestStore)),
+      line: commandLine,
+      monitor: trackResource(new MeshMonitor(commandLine, requestStore)),
     });
     const { url } = trackResource(
       await serveWithPortFallback(
         options.web,
-        (address) => serveGuarded(line, { name: "web", address, authFlag: null, fetch: dashboardHandler }),
+        (address) =>
+          serveGuarded(commandLine, { name: "web", address, authFlag: null, fetch: dashboardHandler }),
       ),
     );
     return url;
   };
   try {
-    const isServingAll = servesEveryMethod(line.flags);
-    const flags = isServingAll ? flagsForServingAll(line.flags, options.note) : line.flags;
+    const isServingAllMethods = servesEveryMethod(commandLine.flags);
+    const flags = isServingAllMethods
+      ? flagsForServingAllMethods(commandLine.flags, options.note)
+      : commandLine.flags;
     if (flags.api_web === undefined) {
       const { url: apiUrl, gateway } = trackResource(
         await serveWithPortFallback(
           flags.api_address,
           (address) =>
-            serveApi(line, {
+            serveApi(commandLine, {
               flags: { ...flags, api_address: address },
-              isPrivate: isServingAll,
+              isPrivate: isServingAllMethods,
               record: recordRequest,
             }),
         ),
@@ -92,22 +95,22 @@ export async function startDevServers(
         web: await serveDashboard(),
         api: apiUrl,
         site: undefined,
-        paths: isServingAll ? undefined : gateway.paths,
-        [Symbol.asyncDispose]: close,
+        paths: isServingAllMethods ? undefined : gateway.paths,
+        [Symbol.asyncDispose]: closeAllResources,
       };
     }
     // Find a usable address now, by listening briefly. The port is opened only when the site has started, but its
     // number is printed before that.
     const address = await serveWithPortFallback(flags.api_address, async (candidateAddress) => {
-      await using probeServer = await line.system.platform.serve(parseAddress(candidateAddress));
+      await using probeServer = await commandLine.system.platform.serve(parseAddress(candidateAddress));
       return probeServer.addresses[0]!;
     });
     const siteOptions = {
       ...options,
       record: recordRequest,
       flags: { ...flags, api_address: address },
-      env: line.variables,
-      runtimeArgs: line.afterDashes,
+      env: commandLine.variables,
+      runtimeArgs: commandLine.afterDashes,
     };
     const siteProcess = trackResource(new SiteProcess(resolve(flags.api_web), siteOptions));
     return {
@@ -117,10 +120,10 @@ export async function startDevServers(
       get paths(): readonly string[] {
         return siteProcess.paths;
       },
-      [Symbol.asyncDispose]: close,
+      [Symbol.asyncDispose]: closeAllResources,
     };
   } catch (error) {
-    await close();
+    await closeAllResources();
     throw error;
   }
 }
@@ -129,18 +132,18 @@ export async function startDevServers(
  * Returns the flags for a gateway that serves every method. It drops hosts and CORS origins that are not local: they
  * may be production settings, which must not give access to private methods.
  */
-function flagsForServingAll(
+function flagsForServingAllMethods(
   flags: ApiCommandLine["flags"],
-  warn: (text: string) => void,
+  warn: (warningText: string) => void,
 ): ApiCommandLine["flags"] {
-  const localEntriesOf = (flag: "api_host" | "api_cors"): string =>
-    listOf(flags[flag]).filter((entry) => {
+  const localFlagValueOf = (flag: "api_host" | "api_cors"): string =>
+    listOf(flags[flag]).filter((hostOrOrigin) => {
       const hostname = flag === "api_host"
-        ? entry
-        : URL.parse(entry)?.hostname.replace(/^\[(.*)\]$/, "$1") ?? "";
+        ? hostOrOrigin
+        : URL.parse(hostOrOrigin)?.hostname.replace(/^\[(.*)\]$/, "$1") ?? "";
       const isLocal = isLoopback(hostname) || hostname.endsWith(".localhost");
       if (!isLocal) {
-        warn(`dev serves every method, so it ignores --${flag} ${entry}; add --api_web or --expose`);
+        warn(`dev serves every method, so it ignores --${flag} ${hostOrOrigin}; add --api_web or --expose`);
       }
       return isLocal;
     }).join();
@@ -148,8 +151,8 @@ function flagsForServingAll(
     ...flags,
     expose: "*",
     api_details: true,
-    api_host: localEntriesOf("api_host"),
-    api_cors: localEntriesOf("api_cors"),
+    api_host: localFlagValueOf("api_host"),
+    api_cors: localFlagValueOf("api_cors"),
   };
 }
 

@@ -17,12 +17,12 @@ import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
 import { endWithThisProcess } from "./watchdog.ts";
 
 /** Matches the messages with which muon, the runtimes and their debuggers report that a port is in use. */
-const PORT_TAKEN = /EADDRINUSE|AddrInUse|(?:address is|address already|port \d+) in use/i;
+const PORT_IN_USE_PATTERN = /EADDRINUSE|AddrInUse|(?:address is|address already|port \d+) in use/i;
 /**
  * Matches the message that Node and Deno print when a program has finished, and only an attached debugger keeps its
  * process alive.
  */
-const HELD_BY_DEBUGGER = /Waiting for (?:the debugger|inspector) to disconnect/;
+const HELD_BY_DEBUGGER_PATTERN = /Waiting for (?:the debugger|inspector) to disconnect/;
 /** How many trailing characters of stderr are kept for matching, because a message may be split across two chunks. */
 const STDERR_TAIL_LENGTH = 64;
 /**
@@ -73,14 +73,14 @@ export class ServiceProcess {
       [UNDER_DEV]: "true",
       ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) },
     };
-    const child = this.#child = stoppable((variables) =>
+    const child = this.#child = stoppable((stopFileVariables) =>
       spawn(runtime.path, [...runtimeArgumentsFor(file, runtime), ...runtimeArgs, file, ...args], {
         env: {
           [TRACE_PAYLOADS]: "true",
           ...inheritedVariables(),
           ...env,
           ...RUNTIME_VARIABLES,
-          ...variables,
+          ...stopFileVariables,
           ...devVariables,
         },
         stdio: ["ignore", stdoutTarget, "pipe"],
@@ -93,8 +93,8 @@ export class ServiceProcess {
         child.stderr!.pause();
         process.stderr.write(chunk, () => child.stderr!.resume());
         stderrTail = stderrTail.slice(-STDERR_TAIL_LENGTH) + chunk;
-        if (PORT_TAKEN.test(stderrTail)) resolve();
-        if (this.#isStopping && HELD_BY_DEBUGGER.test(stderrTail)) this.kill();
+        if (PORT_IN_USE_PATTERN.test(stderrTail)) resolve();
+        if (this.#isStopping && HELD_BY_DEBUGGER_PATTERN.test(stderrTail)) this.kill();
       });
     });
     this.ended = new Promise((resolve) => {

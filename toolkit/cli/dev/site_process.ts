@@ -32,7 +32,7 @@ export interface SiteProcessOptions extends Pick<ProcessOptions, "env" | "runtim
   /** The flags of the gateway, with a fixed port. */
   readonly flags: ApiCommandLine["flags"];
   /** Receives the output of the site's own code. */
-  readonly write: (text: string) => void;
+  readonly write: (outputText: string) => void;
   /** Receives each request that the gateway has responded to. */
   readonly record: (request: RecordedRequest) => void;
   /** Called when a start has succeeded or failed, and when the process ends unexpectedly. */
@@ -45,7 +45,7 @@ const DRAIN_TIMEOUTS = { replaced: 12_000, interrupted: 300 };
  * How long to wait before the old gateway is stopped, in ms, so that the connections that were already forwarded can
  * reach it.
  */
-const SWITCH_DELAY = 150;
+const OLD_GATEWAY_STOP_DELAY = 150;
 /**
  * Empty values that override the environment variables of `muon api`, because those variables may hold production
  * settings.
@@ -81,20 +81,20 @@ export class SiteProcess implements AsyncDisposable {
    */
   async start(): Promise<void> {
     const startToken = this.#latestStartToken = Symbol();
-    for (const gateway of this.#processes) {
-      if (gateway !== this.#servingProcess) void gateway.endWithin(DRAIN_TIMEOUTS.replaced);
+    for (const gatewayProcess of this.#processes) {
+      if (gatewayProcess !== this.#servingProcess) void gatewayProcess.endWithin(DRAIN_TIMEOUTS.replaced);
     }
     try {
       const runtime = await this.#options.runtimes.choose(this.file);
       const port = await this.#portProxy.freePort();
       if (this.#latestStartToken === startToken) await this.#runGateway(port, runtime);
     } catch (error) {
-      const isRunning = this.#servingProcess !== undefined;
+      const isOldGatewayRunning = this.#servingProcess !== undefined;
       this.#options.report({
         event: "failed",
         file: this.file,
         detail: messageOf(error),
-        running: isRunning,
+        running: isOldGatewayRunning,
       });
     }
   }
@@ -106,47 +106,49 @@ export class SiteProcess implements AsyncDisposable {
       ...this.#options.flags,
       api_address: hostAndPort({ host: this.#portProxy.hostname, port }),
     };
-    const apiFlags = Object.entries(flags).filter(([name, value]) =>
+    const apiFlagEntries = Object.entries(flags).filter(([name, value]) =>
       name in API_FLAGS && value !== undefined
     );
-    const child = new ServiceProcess(muonScriptFor(file, runtime), {
+    const gatewayProcess = new ServiceProcess(muonScriptFor(file, runtime), {
       env: { ...CLEARED_API_VARIABLES, ...env, [API_HANDOVER_VARIABLE]: HANDOVER_WITH_REQUESTS },
-      args: ["api", ...apiFlags.map(([name, value]) => `--${name}=${value}`)],
+      args: ["api", ...apiFlagEntries.map(([name, value]) => `--${name}=${value}`)],
       runtime,
       runtimeArgs: muonRuntimeArguments(file, { runtime, runtimeArgs }),
       output: "pipe",
     });
-    this.#processes.add(child);
+    this.#processes.add(gatewayProcess);
     await new Promise<void>((resolve, reject) => {
-      createInterface({ input: child.stdout! }).on("line", (line) => {
-        const messagePrefixIndex = line.indexOf(GATEWAY_MESSAGE_PREFIX);
-        if (messagePrefixIndex < 0) return writeSiteOutput(`${line}\n`);
+      createInterface({ input: gatewayProcess.stdout! }).on("line", (outputLine) => {
+        const messagePrefixIndex = outputLine.indexOf(GATEWAY_MESSAGE_PREFIX);
+        if (messagePrefixIndex < 0) return writeSiteOutput(`${outputLine}\n`);
         // Forward the text before the marker: the site has printed it without a line break.
-        if (messagePrefixIndex > 0) writeSiteOutput(line.slice(0, messagePrefixIndex));
+        if (messagePrefixIndex > 0) writeSiteOutput(outputLine.slice(0, messagePrefixIndex));
         const message: GatewayDevMessage = JSON.parse(
-          line.slice(messagePrefixIndex + GATEWAY_MESSAGE_PREFIX.length),
+          outputLine.slice(messagePrefixIndex + GATEWAY_MESSAGE_PREFIX.length),
         );
         if (message.state === "request") return recordRequest(message.request);
-        if (message.state !== "ready" || child.isStopping) return;
+        if (message.state !== "ready" || gatewayProcess.isStopping) return;
         this.paths = message.paths;
-        const startupMs = Math.round(performance.now() - child.startedAt);
-        this.#switchToProcess(child, port).then(() => {
+        const startupMs = Math.round(performance.now() - gatewayProcess.startedAt);
+        this.#switchToProcess(gatewayProcess, port).then(() => {
           report({
             event: "ready",
             file,
-            id: child.id,
-            pid: child.pid,
+            id: gatewayProcess.id,
+            pid: gatewayProcess.pid,
             ms: startupMs,
             ...runtime !== OWN_RUNTIME && { runtime: runtime.name },
           });
           resolve();
         }, reject);
       });
-      void child.ended.then(async (detail) => {
-        this.#processes.delete(child);
-        if (this.#servingProcess === child) this.#servingProcess = this.#portProxy.target = undefined;
+      void gatewayProcess.ended.then(async (exitDescription) => {
+        this.#processes.delete(gatewayProcess);
+        if (this.#servingProcess === gatewayProcess) {
+          this.#servingProcess = this.#portProxy.target = undefined;
+        }
         const latestStartToken = this.#latestStartToken;
-        if (!child.isStopping) {
+        if (!gatewayProcess.isStopping) {
           const hasSwitchedRuntime = await this.#options.runtimes.switchAfterFailure(file, runtime);
           if (
             hasSwitchedRuntime && latestStartToken !== undefined &&
@@ -154,8 +156,14 @@ export class SiteProcess implements AsyncDisposable {
           ) {
             return resolve(this.start());
           }
-          const hint = runtimeHint(file, runtime);
-          report({ event: "failed", file, detail, running: this.#servingProcess !== undefined, hint });
+          const runtimeHintText = runtimeHint(file, runtime);
+          report({
+            event: "failed",
+            file,
+            detail: exitDescription,
+            running: this.#servingProcess !== undefined,
+            hint: runtimeHintText,
+          });
         }
         resolve();
       });
@@ -168,13 +176,15 @@ export class SiteProcess implements AsyncDisposable {
     this.#portProxy.target = port;
     await this.#portProxy.open();
     if (oldProcess === undefined) return;
-    await delay(SWITCH_DELAY);
+    await delay(OLD_GATEWAY_STOP_DELAY);
     void oldProcess.endWithin(DRAIN_TIMEOUTS.replaced);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#latestStartToken = undefined;
-    await Promise.all([...this.#processes].map((gateway) => gateway.endWithin(DRAIN_TIMEOUTS.interrupted)));
+    await Promise.all(
+      [...this.#processes].map((gatewayProcess) => gatewayProcess.endWithin(DRAIN_TIMEOUTS.interrupted)),
+    );
     this.#portProxy[Symbol.dispose]();
   }
 }

@@ -12,16 +12,16 @@ import { isDenied, isMissing } from "../../../runtime/system/system_error.ts";
 import { unreadableFileError } from "../local_file.ts";
 import { FRONT_END_MARKER } from "./pages.ts";
 
-const CHANGE_FIELDS = ["mtimeMs", "size", "ino"] as const;
+const CHANGE_REVEALING_STAT_FIELDS = ["mtimeMs", "size", "ino"] as const;
 
 /** Source files by path, each with the file stats that reveal a change: modification time, size and inode. */
-export type SourceStats = ReadonlyMap<string, Pick<Stats, typeof CHANGE_FIELDS[number]>>;
+export type SourceStats = ReadonlyMap<string, Pick<Stats, typeof CHANGE_REVEALING_STAT_FIELDS[number]>>;
 
-const SOURCE_FILE = /(?<!\.d)\.[cm]?[jt]sx?$/;
-const TEST_FILE = /[._](?:test|spec)\.\w+$/;
-const SKIPPED_NAME = /^(?:\..*|node_modules|dist|coverage)$/;
+const SOURCE_FILE_PATTERN = /(?<!\.d)\.[cm]?[jt]sx?$/;
+const TEST_FILE_PATTERN = /[._](?:test|spec)\.\w+$/;
+const SKIPPED_FILE_NAME_PATTERN = /^(?:\..*|node_modules|dist|coverage)$/;
 /** Matches an import of `run` or `createService` from `@muon/muon`, or from `mod.ts` in muon's own repository. */
-const SERVICE_IMPORT =
+const SERVICE_IMPORT_PATTERN =
   /import\s*\{[^}]*\b(?:run|createService)\b[^}]*\}\s*from\s*["'][^"']*(?:muon|\/mod\.ts)[^"']*["']/;
 
 /**
@@ -43,10 +43,11 @@ export async function readSources(folder: string, extraFiles: readonly string[])
     ) ?? [];
     await Promise.all(entries.map(async (entry) => {
       const childPath = join(path, entry.name);
-      if (SKIPPED_NAME.test(entry.name) || childPath === join(folder, VENDOR_FOLDER)) return;
+      if (SKIPPED_FILE_NAME_PATTERN.test(entry.name) || childPath === join(folder, VENDOR_FOLDER)) return;
       if (entry.isDirectory()) await visitFolder(childPath);
       else if (
-        FRONT_END_MARKER.test(entry.name) || SOURCE_FILE.test(entry.name) && !TEST_FILE.test(entry.name)
+        FRONT_END_MARKER.test(entry.name) ||
+        SOURCE_FILE_PATTERN.test(entry.name) && !TEST_FILE_PATTERN.test(entry.name)
       ) {
         await addFileStats(childPath);
       }
@@ -69,9 +70,11 @@ export async function readFileStats(files: readonly string[]): Promise<SourceSta
 }
 
 /** Returns the files that were changed, added or deleted between two scans. */
-export function changedFiles(before: SourceStats, after: SourceStats): readonly string[] {
-  return [...new Set([...before.keys(), ...after.keys()])].filter((file) =>
-    CHANGE_FIELDS.some((field) => before.get(file)?.[field] !== after.get(file)?.[field])
+export function changedFiles(oldStatsByPath: SourceStats, newStatsByPath: SourceStats): readonly string[] {
+  return [...new Set([...oldStatsByPath.keys(), ...newStatsByPath.keys()])].filter((file) =>
+    CHANGE_REVEALING_STAT_FIELDS.some((field) =>
+      oldStatsByPath.get(file)?.[field] !== newStatsByPath.get(file)?.[field]
+    )
   );
 }
 
@@ -87,11 +90,13 @@ export async function filesThatRunServices(
   const files: string[] = [];
   // Read one file at a time, because a project may have more files than a process may keep open.
   for (const file of statsByPath.keys()) {
-    const text = await readFile(file, "utf8").catch((error): undefined => {
+    const sourceText = await readFile(file, "utf8").catch((error): undefined => {
       if (isDenied(error)) onUnreadable(unreadableFileError(file, error));
       return ignoreDeniedOrMissing(error);
     });
-    if (text !== undefined && SOURCE_FILE.test(file) && SERVICE_IMPORT.test(text)) files.push(file);
+    if (
+      sourceText !== undefined && SOURCE_FILE_PATTERN.test(file) && SERVICE_IMPORT_PATTERN.test(sourceText)
+    ) files.push(file);
   }
   return files.sort();
 }

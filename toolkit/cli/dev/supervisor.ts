@@ -157,17 +157,17 @@ export class Supervisor implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const start of this.#startControllersByFile.values()) start.abort();
+    for (const startController of this.#startControllersByFile.values()) startController.abort();
     this.#servingProcessByFile.clear();
     await Promise.all([...this.#liveProcesses].map((child) => child.endWithin(STOP_TIMEOUT)));
     process.off("exit", this.#killAllProcesses);
   }
 
   /** Runs one process of a file, from its start to its end. */
-  async #runProcess(file: string, start: StartAttempt): Promise<void> {
-    const { signal, report } = start;
-    const { runtimes } = this.#options;
-    const runtime = await (start.isSecondTry ? runtimes.of(file) : runtimes.choose(file));
+  async #runProcess(file: string, startAttempt: StartAttempt): Promise<void> {
+    const { signal, report } = startAttempt;
+    const { runtimes: fileRuntimes } = this.#options;
+    const runtime = await (startAttempt.isSecondTry ? fileRuntimes.of(file) : fileRuntimes.choose(file));
     signal.throwIfAborted();
     if (this.#debugPorts.areFixed || this.#filesWithFixedPort.has(file)) {
       this.#servingProcessByFile.delete(file);
@@ -187,22 +187,28 @@ export class Supervisor implements AsyncDisposable {
     if (hasOtherProcesses) {
       void newProcess.portTaken.then(() => signal.aborted ? undefined : this.#replaceWithoutOverlap(file));
     }
-    const findNodeOfProcess = await this.#untilMayServe(newProcess, start).catch((error) => {
+    const findNodeOfProcess = await this.#untilMayServe(newProcess, startAttempt).catch((error) => {
       newProcess.stop();
       throw error;
     });
     if (findNodeOfProcess !== undefined) {
-      return await this.#switchToProcess(newProcess, findNodeOfProcess, start);
+      return await this.#switchToProcess(newProcess, findNodeOfProcess, startAttempt);
     }
-    const detail = newProcess.hasSucceeded ? NO_SERVICE_DETAIL : await newProcess.ended;
+    const exitDescription = newProcess.hasSucceeded ? NO_SERVICE_DETAIL : await newProcess.ended;
     const brokenFile = await this.#options.brokenFile(file);
     // After a crash, try another runtime once: the edit may need it, such as when a file gets its first decorator.
-    const maySwitchRuntime = !newProcess.hasSucceeded && !start.isSecondTry;
-    if (maySwitchRuntime && await runtimes.switchAfterFailure(file, runtime)) {
-      return await this.#runProcess(file, { ...start, isSecondTry: true });
+    const maySwitchRuntime = !newProcess.hasSucceeded && !startAttempt.isSecondTry;
+    if (maySwitchRuntime && await fileRuntimes.switchAfterFailure(file, runtime)) {
+      return await this.#runProcess(file, { ...startAttempt, isSecondTry: true });
     }
-    const causeFields = brokenFile ? { broken: brokenFile } : { hint: runtimeHint(file, runtime) };
-    report({ event: "failed", file, detail, running: this.#servingProcessByFile.has(file), ...causeFields });
+    const failureCauseFields = brokenFile ? { broken: brokenFile } : { hint: runtimeHint(file, runtime) };
+    report({
+      event: "failed",
+      file,
+      detail: exitDescription,
+      running: this.#servingProcessByFile.has(file),
+      ...failureCauseFields,
+    });
   }
 
   #replaceWithoutOverlap(file: string): Promise<void> {
@@ -220,19 +226,19 @@ export class Supervisor implements AsyncDisposable {
    * Returns `undefined` if the process ends before that.
    */
   async #untilMayServe(
-    { file, id, pid, ended: whenEnded }: ServiceProcess,
+    { file, id: muonProcessId, pid, ended: processEndedPromise }: ServiceProcess,
     { signal, report }: StartAttempt,
   ): Promise<NodeLookup | undefined> {
     const { registry, clock } = this.#options;
     const slowStartTimer = clock.after(SLOW_START_THRESHOLD, () => {
-      const detail = `has not registered in the ${registryLabelOf(registry)} after ${
+      const slowStartMessage = `has not registered in the ${registryLabelOf(registry)} after ${
         SLOW_START_THRESHOLD / 1_000
       } s; still waiting`;
-      report({ event: "starting", file, detail });
+      report({ event: "starting", file, detail: slowStartMessage });
     });
     let hasReportedWaiting = false;
     const mayServe = (findNodeOfProcess: NodeLookup): boolean => {
-      const node = findNodeOfProcess(id);
+      const node = findNodeOfProcess(muonProcessId);
       if (node === undefined) return false;
       slowStartTimer.cancel();
       const oldProcess = this.#servingProcessByFile.get(file);
@@ -243,17 +249,19 @@ export class Supervisor implements AsyncDisposable {
       return false;
     };
     const waitController = new AbortController();
-    const outcome = await Promise.race([
+    const nodeLookupOrExitText = await Promise.race([
       untilNodes(registry, mayServe, AbortSignal.any([signal, waitController.signal])),
-      whenEnded,
+      processEndedPromise,
     ])
       .finally(() => {
         slowStartTimer.cancel();
         waitController.abort();
       });
     signal.throwIfAborted();
-    if (outcome === undefined) throw new Error(`the ${registryLabelOf(registry)} cannot be watched`);
-    return typeof outcome === "function" ? outcome : undefined;
+    if (nodeLookupOrExitText === undefined) {
+      throw new Error(`the ${registryLabelOf(registry)} cannot be watched`);
+    }
+    return typeof nodeLookupOrExitText === "function" ? nodeLookupOrExitText : undefined;
   }
 
   async #switchToProcess(
@@ -261,7 +269,7 @@ export class Supervisor implements AsyncDisposable {
     findNodeOfProcess: NodeLookup,
     { report }: StartAttempt,
   ): Promise<void> {
-    const { file, id, pid, ended: whenEnded, startedAt, runtime } = newProcess;
+    const { file, id: muonProcessId, pid, ended: processEndedPromise, startedAt, runtime } = newProcess;
     const startupMs = Math.round(performance.now() - startedAt);
     const oldProcess = this.#servingProcessByFile.get(file);
     this.#servingProcessByFile.set(file, newProcess);
@@ -269,22 +277,24 @@ export class Supervisor implements AsyncDisposable {
       await delay(HANDOVER_DELAY);
       oldProcess.stop();
     }
-    const unreadyChecks = findNodeOfProcess(id)!.metadata[UNREADY];
+    const unreadyChecksText = findNodeOfProcess(muonProcessId)!.metadata[UNREADY];
     report({
       event: "ready",
       file,
-      id,
+      id: muonProcessId,
       pid,
       ms: startupMs,
       ...runtime !== OWN_RUNTIME && { runtime: runtime.name },
-      ...unreadyChecks !== undefined && { unready: unreadyChecks },
+      ...unreadyChecksText !== undefined && { unready: unreadyChecksText },
     });
-    const detail = await whenEnded;
+    const exitDescription = await processEndedPromise;
     if (this.#servingProcessByFile.get(file) !== newProcess) return;
     this.#servingProcessByFile.delete(file);
     // Report through the supervisor, and not through this start, which a later start may have silenced. If that later
     // start failed, this process was still serving, so its end must be reported.
-    if (!this.#options.signal.aborted) this.#options.report({ event: "ended", file, detail });
+    if (!this.#options.signal.aborted) {
+      this.#options.report({ event: "ended", file, detail: exitDescription });
+    }
   }
 
   #processesOf(file: string): readonly ServiceProcess[] {

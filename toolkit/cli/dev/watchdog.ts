@@ -43,10 +43,10 @@ const WATCHDOG_SCRIPT = `import("node:process").then(({ default: process }) => {
  * Matches the variables that the watchdog must not inherit, because they would make it load the project's code, or open
  * a debugger's port.
  */
-const EXCLUDED_VARIABLES = /^(?:NODE_OPTIONS|BUN_OPTIONS|BUN_INSPECT\w*)$/;
+const EXCLUDED_VARIABLE_PATTERN = /^(?:NODE_OPTIONS|BUN_OPTIONS|BUN_INSPECT\w*)$/;
 
 const childPids = new Set<number>();
-let watchdog: ChildProcess | undefined;
+let watchdogProcess: ChildProcess | undefined;
 
 /** Makes sure that a child does not outlive this process. The watchdog runs only while there are children. */
 export function endWithThisProcess(child: ChildProcess): void {
@@ -61,16 +61,18 @@ export function endWithThisProcess(child: ChildProcess): void {
 }
 
 function notifyWatchdog(): void {
-  const { stdin } = watchdog ??= startWatchdog();
+  const { stdin } = watchdogProcess ??= startWatchdog();
   stdin?.write(`${JSON.stringify([...childPids])}\n`);
   if (childPids.size > 0) return;
   stdin?.end();
-  watchdog = undefined;
+  watchdogProcess = undefined;
 }
 
 function startWatchdog(): ChildProcess {
   const args = "Deno" in globalThis ? ["eval", "--no-config", WATCHDOG_SCRIPT] : ["-e", WATCHDOG_SCRIPT];
-  const inheritedVariables = Object.entries(process.env).filter(([name]) => !EXCLUDED_VARIABLES.test(name));
+  const inheritedVariables = Object.entries(process.env).filter(([name]) =>
+    !EXCLUDED_VARIABLE_PATTERN.test(name)
+  );
   const spawnedProcess = spawn(process.execPath, args, {
     // Run outside the project's folder, where Bun would run the preload scripts of `bunfig.toml`.
     cwd: dirname(process.execPath),
@@ -83,7 +85,7 @@ function startWatchdog(): ChildProcess {
   // If the watchdog fails, forget it: `muon dev` works without it, and starts a new one the next time a child starts or
   // ends.
   const forgetWatchdog = (): void => {
-    if (watchdog === spawnedProcess) watchdog = undefined;
+    if (watchdogProcess === spawnedProcess) watchdogProcess = undefined;
   };
   spawnedProcess.on("error", forgetWatchdog).on("exit", forgetWatchdog).stdin?.on("error", forgetWatchdog);
   return spawnedProcess;

@@ -29,7 +29,7 @@ export class Watcher implements Disposable {
   readonly #folders = new Set<string>();
   readonly #fsWatchersByFolder = new Map<string, FSWatcher>();
   #lastStatsByPath: SourceStats = new Map();
-  #notificationResolvers = Promise.withResolvers<void>();
+  #fsChangeResolvers = Promise.withResolvers<void>();
 
   /** The watched files that exist. */
   get files(): readonly string[] {
@@ -43,15 +43,15 @@ export class Watcher implements Disposable {
    *   counts as a change.
    * @throws {CommandError} If the file system fails.
    */
-  async add(scope: WatchScope, readAt: number = Infinity): Promise<void> {
-    const newFiles = scope.files.filter((file) => !this.#files.has(file));
-    const newFolders = scope.folders.filter((folder) => !this.#folders.has(folder));
+  async add(watchScope: WatchScope, readAt: number = Infinity): Promise<void> {
+    const newFiles = watchScope.files.filter((file) => !this.#files.has(file));
+    const newFolders = watchScope.folders.filter((folder) => !this.#folders.has(folder));
     for (const folder of newFolders) this.#folders.add(folder);
     for (const file of newFiles) {
       this.#files.add(file);
       this.#watchFolder(dirname(file));
     }
-    const existingFileEntries = [...await readScope({ files: newFiles, folders: newFolders })].filter((
+    const existingFileEntries = [...await readStatsOfScope({ files: newFiles, folders: newFolders })].filter((
       [, { mtimeMs }],
     ) => mtimeMs < readAt);
     this.#lastStatsByPath = new Map([...existingFileEntries, ...this.#lastStatsByPath]);
@@ -64,9 +64,12 @@ export class Watcher implements Disposable {
    */
   async next(signal: AbortSignal): Promise<readonly string[]> {
     for (;;) {
-      await Promise.race([delay(POLL_INTERVAL, undefined, { signal }), this.#notificationResolvers.promise]);
-      this.#notificationResolvers = Promise.withResolvers();
-      const currentStatsByPath = await readScope({ files: [...this.#files], folders: [...this.#folders] });
+      await Promise.race([delay(POLL_INTERVAL, undefined, { signal }), this.#fsChangeResolvers.promise]);
+      this.#fsChangeResolvers = Promise.withResolvers();
+      const currentStatsByPath = await readStatsOfScope({
+        files: [...this.#files],
+        folders: [...this.#folders],
+      });
       const changedPaths = changedFiles(this.#lastStatsByPath, currentStatsByPath);
       if (changedPaths.length === 0) continue;
       await delay(SETTLE_TIME, undefined, { signal });
@@ -87,7 +90,7 @@ export class Watcher implements Disposable {
     if (this.#fsWatchersByFolder.has(folder)) return;
     try {
       const fsWatcher = watch(folder, (_, name) => {
-        if (this.#files.has(join(folder, name ?? ""))) this.#notificationResolvers.resolve();
+        if (this.#files.has(join(folder, name ?? ""))) this.#fsChangeResolvers.resolve();
       });
       this.#fsWatchersByFolder.set(folder, fsWatcher.on("error", () => fsWatcher.close()));
     } catch {
@@ -96,10 +99,10 @@ export class Watcher implements Disposable {
   }
 }
 
-async function readScope({ files, folders }: WatchScope): Promise<SourceStats> {
+async function readStatsOfScope({ files, folders }: WatchScope): Promise<SourceStats> {
   const statsPerFolder = await Promise.all(folders.map((folder) => readSources(folder, [])));
-  const otherStats = await readFileStats(
+  const statsOfFilesOutsideFolders = await readFileStats(
     files.filter((file) => !statsPerFolder.some((statsByFile) => statsByFile.has(file))),
   );
-  return new Map([...statsPerFolder, otherStats].flatMap((statsByFile) => [...statsByFile]));
+  return new Map([...statsPerFolder, statsOfFilesOutsideFolders].flatMap((statsByFile) => [...statsByFile]));
 }

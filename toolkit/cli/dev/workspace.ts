@@ -17,7 +17,8 @@ import { ENV_FILES } from "./env_files.ts";
  * Matches code that loads modules dynamically, which an import graph does not show. A false match only causes an
  * unnecessary restart.
  */
-const DYNAMIC_LOAD = /\b(?:import|require)\((?!\s*["'][^"']*["']\s*[,)])|\b(?:Worker|fork|createRequire)\(/;
+const DYNAMIC_LOAD_PATTERN =
+  /\b(?:import|require)\((?!\s*["'][^"']*["']\s*[,)])|\b(?:Worker|fork|createRequire)\(/;
 
 /** What an entry file depends on. */
 interface EntryDependencies extends ImportGraph {
@@ -54,45 +55,50 @@ export class Workspace {
    *
    * @throws {CommandError} If the file system fails.
    */
-  async track(entries: readonly string[]): Promise<void> {
-    const { folder } = this.#options;
+  async track(entryFiles: readonly string[]): Promise<void> {
+    const { folder: workingFolder } = this.#options;
     const readAt = Date.now();
-    for (const entry of entries) this.#dependenciesByEntry.set(entry, dependenciesOf(entry, this.#options));
-    const allDependencies = await Promise.all(entries.map((entry) => this.#dependenciesByEntry.get(entry)!));
-    const isSeparateFromWorkingFolder = (other: string): boolean =>
-      !isInside(other, folder) && !isInside(folder, other);
+    for (const entryFile of entryFiles) {
+      this.#dependenciesByEntry.set(entryFile, dependenciesOf(entryFile, this.#options));
+    }
+    const allDependencies = await Promise.all(
+      entryFiles.map((entryFile) => this.#dependenciesByEntry.get(entryFile)!),
+    );
+    const isSeparateFromWorkingFolder = (otherFolder: string): boolean =>
+      !isInside(otherFolder, workingFolder) && !isInside(workingFolder, otherFolder);
     await this.#watcher.add({
-      files: [...new Set([...entries, ...allDependencies.flatMap(({ files }) => [...files])])],
-      folders: [...new Set(allDependencies.flatMap(({ packages }) => [...packages]))].filter(
-        isSeparateFromWorkingFolder,
-      ),
+      files: [...new Set([...entryFiles, ...allDependencies.flatMap(({ files }) => [...files])])],
+      folders: [...new Set(allDependencies.flatMap(({ packages: packageFolders }) => [...packageFolders]))]
+        .filter(
+          isSeparateFromWorkingFolder,
+        ),
     }, readAt);
   }
 
   /** Returns a file with a syntax error among the imports of an entry, if there is one. */
-  async brokenFile(entry: string): Promise<string | undefined> {
-    return (await this.#dependenciesByEntry.get(entry))?.broken;
+  async brokenFile(entryFile: string): Promise<string | undefined> {
+    return (await this.#dependenciesByEntry.get(entryFile))?.broken;
   }
 
   /**
    * Returns the entries that must be started or restarted after a change, including new entries. It also stops tracking
-   * the entries that are no longer in `entries`.
+   * the entries that are no longer in `entryFiles`.
    *
-   * @param site The entry that is the site's file. It restarts only for files that it may import itself.
+   * @param siteFile The entry that is the site's file. It restarts only for files that it may import itself.
    */
   async affected(
     changedFiles: readonly string[],
-    entries: readonly string[],
-    site?: string,
+    entryFiles: readonly string[],
+    siteFile?: string,
   ): Promise<readonly string[]> {
     const dependenciesByEntry = new Map<string, EntryDependencies>();
-    for (const [entry, dependencies] of this.#dependenciesByEntry) {
-      dependenciesByEntry.set(entry, await dependencies);
-      if (!entries.includes(entry)) this.#dependenciesByEntry.delete(entry);
+    for (const [entryFile, dependencies] of this.#dependenciesByEntry) {
+      dependenciesByEntry.set(entryFile, await dependencies);
+      if (!entryFiles.includes(entryFile)) this.#dependenciesByEntry.delete(entryFile);
     }
     const allDependencies = [...dependenciesByEntry.values()];
     const changedModules = changedFiles.filter((file) =>
-      !dependenciesByEntry.has(file) && !entries.includes(file)
+      !dependenciesByEntry.has(file) && !entryFiles.includes(file)
     )
       .map(
         realPath,
@@ -105,40 +111,47 @@ export class Workspace {
       changedModules.filter((file) => !importedModules.includes(file)),
       {
         markers: frontEndMarkers,
-        entries,
+        entries: entryFiles,
       },
     );
     // A changed file that no entry imports may still be loaded by a library or a flag. So it affects the entries that
     // use its package, or all entries if none uses that package.
-    const mayUseFile = ({ packages }: EntryDependencies, file: string): boolean => {
-      const filePackage = packageOf(file) ?? "";
-      return packages.has(filePackage) || !allDependencies.some((other) => other.packages.has(filePackage));
+    const mayUseFile = ({ packages: packageFolders }: EntryDependencies, file: string): boolean => {
+      const filePackageFolder = packageOf(file) ?? "";
+      return packageFolders.has(filePackageFolder) ||
+        !allDependencies.some((otherDependencies) => otherDependencies.packages.has(filePackageFolder));
     };
-    return entries.filter((entry) => {
-      const entryDependencies = dependenciesByEntry.get(entry);
+    return entryFiles.filter((entryFile) => {
+      const entryDependencies = dependenciesByEntry.get(entryFile);
       if (
         entryDependencies === undefined ||
-        changedFiles.some((file) => file === entry || entryDependencies.files.has(file))
+        changedFiles.some((file) => file === entryFile || entryDependencies.files.has(file))
       ) return true;
       if (!entryDependencies.isComplete || entryDependencies.mayLoadMore) {
         return importedModules.length + unimportedModules.length > 0;
       }
-      return entry !== site && unimportedModules.some((file) => mayUseFile(entryDependencies, file));
+      return entryFile !== siteFile && unimportedModules.some((file) => mayUseFile(entryDependencies, file));
     });
   }
 }
 
 async function dependenciesOf(
-  entry: string,
+  entryFile: string,
   { runtimeArgs, runtimes }: WorkspaceOptions,
 ): Promise<EntryDependencies> {
-  const graph = await importGraph(entry, runtimeArgs, await runtimes?.of(entry));
-  let mayLoadMore = false;
+  const graph = await importGraph(entryFile, runtimeArgs, await runtimes?.of(entryFile));
+  let mayLoadFilesDynamically = false;
   for (const file of graph.files) {
-    mayLoadMore ||= SCRIPT_FILE.test(file) && DYNAMIC_LOAD.test(await readFile(file, "utf8").catch(() => ""));
+    mayLoadFilesDynamically ||= SCRIPT_FILE.test(file) &&
+      DYNAMIC_LOAD_PATTERN.test(await readFile(file, "utf8").catch(() => ""));
   }
   const importedPackages = [...graph.files].flatMap((file) => packageOf(file) ?? []);
-  const declaredPackages = graph.isComplete && !mayLoadMore ? [] : linkedPackages(entry);
+  const declaredPackages = graph.isComplete && !mayLoadFilesDynamically ? [] : linkedPackages(entryFile);
   const files = new Set([...graph.files, ...ENV_FILES.map((name) => resolve(name))]);
-  return { ...graph, files, mayLoadMore, packages: new Set([...importedPackages, ...declaredPackages]) };
+  return {
+    ...graph,
+    files,
+    mayLoadMore: mayLoadFilesDynamically,
+    packages: new Set([...importedPackages, ...declaredPackages]),
+  };
 }

@@ -13,7 +13,11 @@ const DEPENDENCIES = { "drizzle-orm": "^0.45.4", "drizzle-zod": "^0.8.3", postgr
 const DEV_DEPENDENCIES = { "@electric-sql/pglite": "^0.6.4", "drizzle-kit": "^0.31.11" };
 
 /** How each runtime runs a script of the project. */
-const RUN_SCRIPT: Readonly<Record<string, string>> = { node: "npm run", bun: "bun run", deno: "deno task" };
+const RUN_SCRIPT_COMMAND_BY_RUNTIME: Readonly<Record<string, string>> = {
+  node: "npm run",
+  bun: "bun run",
+  deno: "deno task",
+};
 
 /** The members of `package.json` and `deno.json` that this template extends. */
 type Manifest = Readonly<
@@ -25,7 +29,7 @@ type Manifest = Readonly<
 
 /** Returns the files of a plain project with the service replaced, and with all that the database needs. */
 export function withDrizzle(
-  name: string,
+  serviceName: string,
   plainProjectFiles: ProjectFiles,
   project: NewProject,
 ): ProjectFiles {
@@ -34,10 +38,10 @@ export function withDrizzle(
     : { "package.json": jsonFileText(packageJsonOf(JSON.parse(plainProjectFiles["package.json"]!))) };
   return {
     ...plainProjectFiles,
-    ...drizzleSourcesOf(name),
+    ...drizzleSourcesOf(serviceName),
     ...firstMigration(),
     ...manifestFiles,
-    "README.md": readmeOf(name, { ...project, sections: readmeSectionsOf(project) }),
+    "README.md": readmeOf(serviceName, { ...project, sections: readmeSectionsOf(project) }),
     ".gitignore": `${plainProjectFiles[".gitignore"]}.pglite\n`,
     ".dockerignore": `${plainProjectFiles[".dockerignore"]}.pglite\n`,
   };
@@ -60,12 +64,14 @@ function packageJsonOf(manifest: Manifest): object {
 }
 
 function denoConfigOf(config: Manifest): object {
-  const packages = Object.entries({ ...DEPENDENCIES, ...DEV_DEPENDENCIES });
+  const packageVersionEntries = Object.entries({ ...DEPENDENCIES, ...DEV_DEPENDENCIES });
   return {
     ...config,
     imports: {
       ...config.imports,
-      ...Object.fromEntries(packages.map(([name, range]) => [name, `npm:${name}@${range}`])),
+      ...Object.fromEntries(
+        packageVersionEntries.map(([name, versionRange]) => [name, `npm:${name}@${versionRange}`]),
+      ),
     },
     // drizzle-kit formats these files in its own way.
     fmt: { exclude: ["migrations"] },
@@ -78,8 +84,8 @@ function denoConfigOf(config: Manifest): object {
 }
 
 function readmeSectionsOf({ runtime, template: { muon: muonCommand } }: NewProject): string {
-  const runScriptCommand = RUN_SCRIPT[runtime]!;
-  const binaryNote = runtime === "bun"
+  const runScriptCommand = RUN_SCRIPT_COMMAND_BY_RUNTIME[runtime]!;
+  const bunBinaryNote = runtime === "bun"
     ? "\nThe binary of `bun run build` takes the argument `migrate`, too."
     : "";
   return `## The database
@@ -107,7 +113,7 @@ ${runScriptCommand} migrate
 ${runScriptCommand} start
 \`\`\`
 
-Run \`migrate\` before each deployment. Several replicas may run it together.${binaryNote}
+Run \`migrate\` before each deployment. Several replicas may run it together.${bunBinaryNote}
 
 On several hosts, also set \`MUON_BROKER\` and \`MUON_KV\` to a server, such as this
 database. To develop on the server, run \`${muonCommand} dev main.ts\`.

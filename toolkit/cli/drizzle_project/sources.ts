@@ -18,7 +18,7 @@ import {
 } from "../project_sources.ts";
 
 /** The ports from which `dev.ts` takes its lock. They are below the ports that operating systems hand out. */
-const LOCK_PORTS = { first: 20_000, count: 10_000 };
+const LOCK_PORT_RANGE = { first: 20_000, count: 10_000 };
 
 const SCHEMA_SOURCE = `import { integer, pgTable, text, uuid } from "drizzle-orm/pg-core";
 import { createInsertSchema, createSelectSchema } from "drizzle-zod";
@@ -119,7 +119,7 @@ export async function openPglite(folder?: string) {
 }
 `;
 
-const DRIZZLE_CONFIG = `import { defineConfig } from "drizzle-kit";
+const DRIZZLE_CONFIG_SOURCE = `import { defineConfig } from "drizzle-kit";
 
 export default defineConfig({
   dialect: "postgresql",
@@ -129,26 +129,26 @@ export default defineConfig({
 `;
 
 /** Returns the service, its database, its test, its site, and the file with its namespace. */
-export function drizzleSourcesOf(name: string): ProjectFiles {
+export function drizzleSourcesOf(serviceName: string): ProjectFiles {
   return {
-    "main.ts": mainSourceOf(name),
-    "main_test.ts": testSourceOf(name),
-    "web.ts": siteSourceOf(name, { isForEdge: false, method: "register" }),
+    "main.ts": mainSourceOf(serviceName),
+    "main_test.ts": testSourceOf(serviceName),
+    "web.ts": siteSourceOf(serviceName, { isForEdge: false, method: "register" }),
     "schema.ts": SCHEMA_SOURCE,
     "db.ts": DB_SOURCE,
     "migrate.ts": MIGRATE_SOURCE,
     "pglite.ts": PGLITE_SOURCE,
-    "dev.ts": devSourceOf(name),
-    "drizzle.config.ts": DRIZZLE_CONFIG,
+    "dev.ts": devSourceOf(serviceName),
+    "drizzle.config.ts": DRIZZLE_CONFIG_SOURCE,
     [PROJECT_FILE]: jsonFileText({
-      namespace: namespaceOf(name),
+      namespace: namespaceOf(serviceName),
       dev: { files: ["dev.ts"], api_web: "web.ts" },
     })
       .replace(/\[\s+"dev\.ts"\s+\]/, '["dev.ts"]'),
   };
 }
 
-function mainSourceOf(name: string): string {
+function mainSourceOf(serviceName: string): string {
   return `import process from "node:process";
 import { Method, run, Service, Subscribe, topic } from "@muon/muon";
 import type { Context, Input, Throws } from "@muon/muon";
@@ -166,7 +166,7 @@ const registerErrors = { EmailTaken: { status: "already_exists" } } as const;
 const getErrors = { NoCustomer: { status: "not_found" } } as const;
 
 // The edition turns on safe defaults. Give it to each service that you add.
-${withBraces(`@Service("${name}", `, ["edition: 2027", 'version: "0.1.0"', "uses: [db, events]"], ")")}
+${withBraces(`@Service("${serviceName}", `, ["edition: 2027", 'version: "0.1.0"', "uses: [db, events]"], ")")}
 export class Customers {
   @Method({ input: NewCustomer, output: Customer, errors: registerErrors })
   register(
@@ -220,7 +220,7 @@ if (import.meta.main) {
 `;
 }
 
-function testSourceOf(name: string): string {
+function testSourceOf(serviceName: string): string {
   return `import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService } from "@muon/muon";
@@ -244,7 +244,7 @@ test("a customer gets one welcome credit", { timeout: 60_000 }, async () => {
     uses: [replace(db, database)],
   });
   await service.handle(Customers).start();
-${withParentheses("  const client = service.client<Customers>", `"${name}"`)}
+${withParentheses("  const client = service.client<Customers>", `"${serviceName}"`)}
 
   const ada = { email: "ada@example.com", name: "Ada" };
   const { id } = await client.register(ada);
@@ -261,8 +261,9 @@ ${withParentheses("  const client = service.client<Customers>", `"${name}"`)}
 `;
 }
 
-function devSourceOf(name: string): string {
-  const lockPort = LOCK_PORTS.first + Number.parseInt(fnv1a64(utf8(name)).slice(-8), 16) % LOCK_PORTS.count;
+function devSourceOf(serviceName: string): string {
+  const lockPort = LOCK_PORT_RANGE.first +
+    Number.parseInt(fnv1a64(utf8(serviceName)).slice(-8), 16) % LOCK_PORT_RANGE.count;
   return `// Runs the services without a server, with the data in the folder .pglite.
 import { createServer } from "node:net";
 import process from "node:process";

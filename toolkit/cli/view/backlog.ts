@@ -13,18 +13,24 @@ import { table } from "./table.ts";
 
 /** Returns the backlog as `--json` prints it. */
 export function backlogJson(
-  { queues, scheduled, outboxes, left: leftoverFile, stranded: strandedBacklog }: Backlog,
+  {
+    queues,
+    scheduled: scheduledCountsPerTopic,
+    outboxes,
+    left: leftoverSqliteBacklog,
+    stranded: strandedBacklog,
+  }: Backlog,
 ): object {
   const toIsoTime = (time: number | undefined) =>
     time === undefined ? undefined : new Date(time).toISOString();
   const toQueueJson = (queue: ListedQueue) => ({ ...queue, oldest: toIsoTime(queue.oldest) });
-  const toScheduledJson = (topic: Backlog["scheduled"][number]) => ({
-    ...topic,
-    next: toIsoTime(topic.next),
+  const toScheduledJson = (scheduledTopic: Backlog["scheduled"][number]) => ({
+    ...scheduledTopic,
+    next: toIsoTime(scheduledTopic.next),
   });
   return {
     queues: queues.filter((queue) => !strandedBacklog?.queues.includes(queue)).map(toQueueJson),
-    scheduled: scheduled.map(toScheduledJson),
+    scheduled: scheduledCountsPerTopic.map(toScheduledJson),
     outboxes: outboxes.map((outbox) => ({
       ...outbox,
       lanes: outbox.lanes.map((lane) => ({
@@ -33,7 +39,8 @@ export function backlogJson(
         next: toIsoTime(lane.next),
       })),
     })),
-    left: leftoverFile && { ...leftoverFile, queues: leftoverFile.queues.map(toQueueJson) },
+    left: leftoverSqliteBacklog &&
+      { ...leftoverSqliteBacklog, queues: leftoverSqliteBacklog.queues.map(toQueueJson) },
     stranded: strandedBacklog &&
       {
         queues: strandedBacklog.queues.map(toQueueJson),
@@ -44,14 +51,15 @@ export function backlogJson(
 
 /** Returns the backlog as text tables, each preceded by an empty line. */
 export function backlogText(
-  { queues, scheduled, outboxes, left: leftoverFile, stranded: strandedBacklog }: Backlog,
+  { queues, scheduled: scheduledEvents, outboxes, left: leftoverSqliteBacklog, stranded: strandedBacklog }:
+    Backlog,
   { io, now }: { io: Io; now: number },
 ): string {
   const formatAge = (time: number | undefined) =>
     time === undefined ? "–" : formatDuration(Math.max(0, now - time) / 1_000);
-  const columnsOf = (textColumnTitles: string, numberColumnTitles: string) => [
-    ...textColumnTitles.split(","),
-    ...numberColumnTitles.split(",").map((title) => ({ title, right: true })),
+  const columnsOf = (textTitlesCsv: string, numberTitlesCsv: string) => [
+    ...textTitlesCsv.split(","),
+    ...numberTitlesCsv.split(",").map((title) => ({ title, right: true })),
   ];
   const formatSection = (sectionColumns: ReturnType<typeof columnsOf>, rows: readonly string[][]) =>
     rows.length === 0 ? "" : `\n${table(sectionColumns, rows, { io })}`;
@@ -59,8 +67,8 @@ export function backlogText(
     formatSection(
       columnsOf("TOPIC,QUEUE", "MEMBERS,WAITING,OLDEST"),
       listedQueues.map((
-        { topic, queue, members, waiting, oldest },
-      ) => [topic, queue || "–", `${members}`, `${waiting}`, formatAge(oldest)]),
+        { topic, queue, members: consumerCount, waiting: waitingCount, oldest: oldestEventAt },
+      ) => [topic, queue || "–", `${consumerCount}`, `${waitingCount}`, formatAge(oldestEventAt)]),
     );
   return [
     formatQueueSection(queues.filter((queue) => !strandedBacklog?.queues.includes(queue))),
@@ -71,29 +79,35 @@ export function backlogText(
       : "",
     formatSection(
       columnsOf("TOPIC", "FOR LATER,NEXT IN"),
-      scheduled.map((
-        { topic, count, next },
-      ) => [topic, `${count}`, next === undefined ? "–" : formatDuration(Math.max(0, next - now) / 1_000)]),
+      scheduledEvents.map((
+        { topic, count, next: nextDueAt },
+      ) => [
+        topic,
+        `${count}`,
+        nextDueAt === undefined ? "–" : formatDuration(Math.max(0, nextDueAt - now) / 1_000),
+      ]),
     ),
     formatSection(
       columnsOf("OUTBOX,FOR BROKER", "WAITING,OLDEST,FOR LATER"),
-      outboxes.flatMap(({ name, lanes }) =>
+      outboxes.flatMap(({ name: outboxName, lanes }) =>
         lanes.map((
-          { broker, waiting, oldest, scheduled },
-        ) => [name, broker, `${waiting}`, formatAge(oldest), `${scheduled}`])
+          { broker: brokerName, waiting: waitingCount, oldest: oldestEventAt, scheduled: scheduledEvents },
+        ) => [outboxName, brokerName, `${waitingCount}`, formatAge(oldestEventAt), `${scheduledEvents}`])
       ),
     ),
-    ...outboxes.map(({ name, refused, problem }) =>
-      problem !== undefined
-        ? `\n${sanitize(`The outbox ${name} cannot be read: ${problem}`)}\n`
-        : refused > 0
-        ? `\n${sanitize(`The outbox ${name} has ${eventCount(refused)} that cannot be published.`)}\n`
+    ...outboxes.map(({ name: outboxName, refused: refusedCount, problem: readErrorMessage }) =>
+      readErrorMessage !== undefined
+        ? `\n${sanitize(`The outbox ${outboxName} cannot be read: ${readErrorMessage}`)}\n`
+        : refusedCount > 0
+        ? `\n${
+          sanitize(`The outbox ${outboxName} has ${eventCount(refusedCount)} that cannot be published.`)
+        }\n`
         : ""
     ),
-    leftoverFile === undefined
+    leftoverSqliteBacklog === undefined
       ? ""
-      : `\nLeft in ${sanitize(leftoverFile.path)}, the file of the broker sqlite:${
-        formatQueueSection(leftoverFile.queues)
+      : `\nLeft in ${sanitize(leftoverSqliteBacklog.path)}, the file of the broker sqlite:${
+        formatQueueSection(leftoverSqliteBacklog.queues)
       }`,
   ].join("");
 }

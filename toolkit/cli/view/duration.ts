@@ -27,28 +27,27 @@ export function formatMillis(ms: number): string {
 /**
  * Estimates a quantile of a latency histogram, in ms. It interpolates within the bucket, as Prometheus does.
  *
- * @param counts The number of calls in each bucket. The last number counts the calls above the highest bound.
- * @param buckets The upper bound of each bucket, in seconds.
+ * @param countsPerBucket The number of calls in each bucket. The last number counts the calls above the highest bound.
+ * @param bucketUpperBounds The upper bound of each bucket, in seconds.
  * @returns `undefined` if there were no calls.
  */
 export function quantile(
-  counts: readonly number[],
-  buckets: readonly number[],
-  fraction: number,
+  countsPerBucket: readonly number[],
+  bucketUpperBounds: readonly number[],
+  quantileFraction: number,
 ): number | undefined {
-  const totalCount = counts.reduce((sum, count) => sum + count, 0);
+  const totalCount = countsPerBucket.reduce((sum, count) => sum + count, 0);
   if (totalCount === 0) return undefined;
-  let countBelow = 0;
-  for (const [index, count] of counts.entries()) {
-    const lowerBound = buckets[index - 1] ?? 0;
-    const upperBound = buckets[index];
-    if (countBelow + count >= fraction * totalCount && count > 0) {
+  let countInLowerBuckets = 0;
+  for (const [index, count] of countsPerBucket.entries()) {
+    const lowerBound = bucketUpperBounds[index - 1] ?? 0;
+    const upperBound = bucketUpperBounds[index];
+    if (countInLowerBuckets + count >= quantileFraction * totalCount && count > 0) {
       return 1_000 *
-        (upperBound === undefined
-          ? lowerBound
-          : lowerBound + (upperBound - lowerBound) * (fraction * totalCount - countBelow) / count);
+        (upperBound === undefined ? lowerBound : lowerBound +
+          (upperBound - lowerBound) * (quantileFraction * totalCount - countInLowerBuckets) / count);
     }
-    countBelow += count;
+    countInLowerBuckets += count;
   }
-  return 1_000 * (buckets.at(-1) ?? 0);
+  return 1_000 * (bucketUpperBounds.at(-1) ?? 0);
 }

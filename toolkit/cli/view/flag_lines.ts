@@ -24,26 +24,26 @@ export function commandFlagLines({ flags, serviceFlags = [] }: Command): readonl
 
 /** Returns a help line for each flag. */
 export function flagLines(flags: OwnFlags): readonly string[] {
-  const usages = Object.entries(flags).map(([name, { type }]) => `--${name}${VALUE_PLACEHOLDERS[type]}`);
-  const usageWidth = Math.max(...usages.map((usage) => usage.length));
-  return Object.values(flags).map(({ help, type, default: defaultValue }, index) => {
+  const usageTexts = Object.entries(flags).map(([name, { type }]) => `--${name}${VALUE_PLACEHOLDERS[type]}`);
+  const usageWidth = Math.max(...usageTexts.map((usage) => usage.length));
+  return Object.values(flags).map(({ help: helpText, type, default: defaultValue }, index) => {
     const shownDefault = type === "duration" && typeof defaultValue === "number"
       ? seconds(defaultValue)
       : defaultValue;
-    const defaultText = defaultValue === undefined || help.includes("(default")
+    const defaultText = defaultValue === undefined || helpText.includes("(default")
       ? ""
       : ` (default: ${shownDefault})`;
-    return `${usages[index]!.padEnd(usageWidth)}  ${help}${defaultText}`;
+    return `${usageTexts[index]!.padEnd(usageWidth)}  ${helpText}${defaultText}`;
   });
 }
 
 /** Converts service flags to the format of a command's own flags. */
-function asOwnFlags(names: readonly string[]): OwnFlags {
-  return Object.fromEntries(names.map((name) => {
-    const { kind, help } = FLAGS[name]!;
+function asOwnFlags(serviceFlagNames: readonly string[]): OwnFlags {
+  return Object.fromEntries(serviceFlagNames.map((name) => {
+    const { kind, help: helpText } = FLAGS[name]!;
     return [name, {
       type: kind === "boolean" || kind === "duration" || kind === "pairs" ? kind : "string",
-      help,
+      help: helpText,
     }];
   }));
 }

@@ -43,8 +43,8 @@ interface JsonLayout {
   readonly spaced: boolean;
 }
 
-function formatValue(original: unknown, layout: JsonLayout): string {
-  const value = toJsonValue(original);
+function formatValue(originalValue: unknown, layout: JsonLayout): string {
+  const value = toJsonValue(originalValue);
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) {
     return escapeControlCharacters(JSON.stringify(value) ?? "null");
@@ -70,10 +70,10 @@ function formatValue(original: unknown, layout: JsonLayout): string {
   }${bracketPadding}${closingBracket}`;
   if (singleLineJson.length <= layout.width - layout.indent) return singleLineJson;
   const memberIndent = " ".repeat(layout.indent + 2);
-  const lines = formatMembers({ ...nestedLayout, indent: layout.indent + 2 }).map((memberText) =>
+  const memberLines = formatMembers({ ...nestedLayout, indent: layout.indent + 2 }).map((memberText) =>
     memberIndent + memberText
   );
-  return `${openingBracket}\n${lines.join(",\n")}\n${" ".repeat(layout.indent)}${closingBracket}`;
+  return `${openingBracket}\n${memberLines.join(",\n")}\n${" ".repeat(layout.indent)}${closingBracket}`;
 }
 
 function toJsonValue(value: unknown): unknown {

@@ -19,7 +19,8 @@ export interface Style {
   yellow(text: string): string;
 }
 
-const ansiStylerOf = (code: number) => (text: string) => text === "" ? "" : `\x1b[${code}m${text}\x1b[0m`;
+const ansiStylerOf = (ansiCode: number) => (text: string) =>
+  text === "" ? "" : `\x1b[${ansiCode}m${text}\x1b[0m`;
 const leaveUnchanged = (text: string) => text;
 const COLOURED_STYLE: Style = {
   dim: ansiStylerOf(2),

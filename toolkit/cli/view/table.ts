@@ -51,8 +51,8 @@ export function table(
     Math.max(...sanitizedRows.map((row) => widthOf(row[index]!.text)))
   );
   let excessWidth = indent.length + columnWidths.reduce((sum, width) => sum + width + 2, -2) - io.width;
-  for (const [index, { flexible }] of columns.entries()) {
-    if (flexible !== true || excessWidth <= 0) continue;
+  for (const [index, { flexible: isTruncatable }] of columns.entries()) {
+    if (isTruncatable !== true || excessWidth <= 0) continue;
     const width = Math.max(MIN_COLUMN_WIDTH, columnWidths[index]! - excessWidth);
     excessWidth -= Math.max(0, columnWidths[index]! - width);
     columnWidths[index] = Math.min(columnWidths[index]!, width);

@@ -30,12 +30,12 @@ interface SchemaPosition {
   readonly depth: number;
 }
 
-function typeTextOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
+function typeTextOf(schemaNode: unknown, { root: rootSchema, depth }: SchemaPosition): string {
   if (!isObject(schemaNode) || depth > MAX_DEPTH) return "any";
-  const formatNestedType = (schema: unknown) => typeTextOf(schema, { root, depth: depth + 1 });
+  const formatNestedType = (schema: unknown) => typeTextOf(schema, { root: rootSchema, depth: depth + 1 });
   const { $ref, type = schemaNode["x-type"], format } = schemaNode;
   if (typeof $ref === "string") {
-    return depth > 2 ? referenceNameOf($ref) : formatNestedType(refTargetOf($ref, Object(root)));
+    return depth > 2 ? referenceNameOf($ref) : formatNestedType(refTargetOf($ref, Object(rootSchema)));
   }
   if ("const" in schemaNode) return JSON.stringify(schemaNode.const);
   if (Array.isArray(schemaNode.enum)) {
@@ -44,7 +44,9 @@ function typeTextOf(schemaNode: unknown, { root, depth }: SchemaPosition): strin
   const unionMembers = schemaNode.anyOf ?? schemaNode.oneOf;
   if (Array.isArray(unionMembers)) return [...new Set(unionMembers.map(formatNestedType))].join(" | ");
   if (Array.isArray(schemaNode.allOf)) {
-    return schemaNode.allOf.map(formatNestedType).map((part) => hasOperator(part) ? `(${part})` : part).join(
+    return schemaNode.allOf.map(formatNestedType).map((memberTypeText) =>
+      hasTopLevelOperator(memberTypeText) ? `(${memberTypeText})` : memberTypeText
+    ).join(
       " & ",
     );
   }
@@ -53,8 +55,8 @@ function typeTextOf(schemaNode: unknown, { root, depth }: SchemaPosition): strin
     if (Array.isArray(schemaNode.prefixItems)) {
       return `[${schemaNode.prefixItems.map(formatNestedType).join(", ")}]`;
     }
-    const itemType = formatNestedType(schemaNode.items);
-    return hasOperator(itemType) ? `(${itemType})[]` : `${itemType}[]`;
+    const itemTypeText = formatNestedType(schemaNode.items);
+    return hasTopLevelOperator(itemTypeText) ? `(${itemTypeText})[]` : `${itemTypeText}[]`;
   }
   if (type === "object" || isObject(schemaNode.properties)) {
     return objectTypeText(schemaNode, formatNestedType);
@@ -64,9 +66,9 @@ function typeTextOf(schemaNode: unknown, { root, depth }: SchemaPosition): strin
 }
 
 /** Returns whether a type's text has a `|` or `&` outside of brackets and string literals. */
-function hasOperator(type: string): boolean {
+function hasTopLevelOperator(formattedType: string): boolean {
   let nestingDepth = 0;
-  for (const [token] of type.matchAll(/"(?:\\.|[^"\\])*"|[{}()[\]|&]/g)) {
+  for (const [token] of formattedType.matchAll(/"(?:\\.|[^"\\])*"|[{}()[\]|&]/g)) {
     if ("{([".includes(token)) nestingDepth++;
     else if ("})]".includes(token)) nestingDepth--;
     else if (nestingDepth === 0 && "|&".includes(token)) return true;
@@ -82,9 +84,10 @@ function objectTypeText(schema: Schema, formatNestedType: (schema: unknown) => s
       : "{}";
   }
   const requiredNames = Array.isArray(schema.required) ? schema.required : [];
-  const fieldTexts = fields.map(([name, field]) => {
-    const isOptional = !requiredNames.includes(name) || isObject(field) && field.default !== undefined;
-    return `${name}${isOptional ? "?" : ""}: ${formatNestedType(field)}`;
+  const fieldTexts = fields.map(([name, fieldSchema]) => {
+    const isOptional = !requiredNames.includes(name) ||
+      isObject(fieldSchema) && fieldSchema.default !== undefined;
+    return `${name}${isOptional ? "?" : ""}: ${formatNestedType(fieldSchema)}`;
   });
   return `{ ${fieldTexts.join(", ")} }`;
 }
@@ -93,10 +96,10 @@ function objectTypeText(schema: Schema, formatNestedType: (schema: unknown) => s
  * Formats the type of a value from a registry record. It is used for services that have no `Debug.Describe`, such as
  * those of Go Micro.
  */
-export function valueText(value: ValueRecord | null): string {
-  if (value === null) return "any";
-  if (value.values === null || value.values.length === 0) return value.type || "any";
-  return `{ ${value.values.map((field) => `${field.name}: ${valueText(field)}`).join(", ")} }`;
+export function valueText(valueRecord: ValueRecord | null): string {
+  if (valueRecord === null) return "any";
+  if (valueRecord.values === null || valueRecord.values.length === 0) return valueRecord.type || "any";
+  return `{ ${valueRecord.values.map((field) => `${field.name}: ${valueText(field)}`).join(", ")} }`;
 }
 
 function referenceNameOf(reference: string): string {

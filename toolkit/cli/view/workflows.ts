@@ -36,72 +36,82 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
     title,
     right: true,
   }));
-  const rows = workflows.map((overview): Cell[] => {
+  const tableRows = workflows.map((overview): Cell[] => {
     const {
-      service,
-      workflow,
+      service: serviceName,
+      workflow: workflowName,
       version,
       blocked: blockedCount = 0,
       overdue: overdueMs,
       newer: newerVersionRunCount,
-      error,
+      error: errorMessage,
     } = overview;
     const { failed: failedCount, hasMoreFailed, uncounted: uncountedReason = "" } = overview;
-    return error !== undefined ? [service, workflow, "?", "?", "?", "?", { text: error, colour: "red" }] : [
-      service,
-      workflow,
-      String(version),
-      blockedCount === 0 ? "0" : { text: countText(blockedCount), colour: "red" },
-      overdueMs ? durationText(overdueMs) : "–",
-      `${failedCount ?? "?"}${hasMoreFailed ? "+" : ""}`,
-      newerVersionRunCount
-        ? { text: `${countText(newerVersionRunCount)} of a higher version`, colour: "yellow" }
-        : uncountedReason,
-    ];
+    return errorMessage !== undefined
+      ? [serviceName, workflowName, "?", "?", "?", "?", { text: errorMessage, colour: "red" }]
+      : [
+        serviceName,
+        workflowName,
+        String(version),
+        blockedCount === 0 ? "0" : { text: countText(blockedCount), colour: "red" },
+        overdueMs ? durationText(overdueMs) : "–",
+        `${failedCount ?? "?"}${hasMoreFailed ? "+" : ""}`,
+        newerVersionRunCount
+          ? { text: `${countText(newerVersionRunCount)} of a higher version`, colour: "yellow" }
+          : uncountedReason,
+      ];
   });
-  return table(["SERVICE", "WORKFLOW", ...numberColumns, ""], rows, { io }) +
+  return table(["SERVICE", "WORKFLOW", ...numberColumns, ""], tableRows, { io }) +
     workflows.map((overview) => failuresText(overview, io)).join("");
 }
 
 /** Returns the problem and the advice for a workflow that has stored runs, but whose code no node has. */
 export function orphanAdvice(
-  { service, workflow, due: dueRunCount, overdue: overdueMs, haveEnded }: OrphanedWorkflow,
+  { service: serviceName, workflow: workflowName, due: dueRunCount, overdue: overdueMs, haveEnded }:
+    OrphanedWorkflow,
 ): Readonly<Record<"what" | "next", string>> {
   const runCountText = `${countText(dueRunCount)} ${haveEnded ? "ended" : "due"} ${
     dueRunCount === 1 ? "run" : "runs"
   }`;
   const waitText = `${haveEnded ? "deletion has" : "oldest has"} waited for ${durationText(overdueMs)}`;
   return {
-    what: `no node has the code for ${runCountText} of ${service} ${workflow}; the ${waitText}`,
+    what: `no node has the code for ${runCountText} of ${serviceName} ${workflowName}; the ${waitText}`,
     next:
-      `start a node of ${service} with this workflow; if its method was renamed, write @Workflow({ name: "${workflow}" })`,
+      `start a node of ${serviceName} with this workflow; if its method was renamed, write @Workflow({ name: "${workflowName}" })`,
   };
 }
 
 /** Returns the warning lines for the workflows whose code no node has. */
-export function orphansText(orphans: readonly OrphanedWorkflow[], io: Io): string {
+export function orphansText(orphanedWorkflows: readonly OrphanedWorkflow[], io: Io): string {
   const { dim, yellow } = styleOf(io);
-  return orphans.map(orphanAdvice).map(({ what, next }) =>
-    `\n${yellow("!")} ${sanitize(what)}\n    ${dim(`→ ${sanitize(next)}`)}\n`
+  return orphanedWorkflows.map(orphanAdvice).map(({ what: problemText, next: advice }) =>
+    `\n${yellow("!")} ${sanitize(problemText)}\n    ${dim(`→ ${sanitize(advice)}`)}\n`
   ).join("");
 }
 
 function failuresText(overview: WorkflowOverview, io: Io): string {
-  const { service, workflow, failed: failedCount = 0, failures = [] } = overview;
-  if (failures.length === 0) return "";
+  const {
+    service: serviceName,
+    workflow: workflowName,
+    failed: failedCount = 0,
+    failures: failureGroups = [],
+  } = overview;
+  if (failureGroups.length === 0) return "";
   const { bold, dim } = styleOf(io);
-  const countWidth = String(failures[0]!.count).length;
+  const countWidth = String(failureGroups[0]!.count).length;
   const indent = " ".repeat(countWidth + 4);
-  const lines = failures.map((group) => {
-    const { count, step, error, latest: lastFailedAt } = group;
-    const locationText = step === undefined ? "in the method" : `in the step "${step}"`;
+  const lines = failureGroups.map((failureGroup) => {
+    const { count, step: stepName, error: errorMessage, latest: lastFailedAt } = failureGroup;
+    const locationText = stepName === undefined ? "in the method" : `in the step "${stepName}"`;
     return `  ${String(count).padStart(countWidth)}  ${sanitize(locationText)}, last at ${
       dateText(lastFailedAt)
     }\n` +
-      `${indent}${sanitize(error)}\n${indent}${dim(`→ ${sanitize(retryCommand(overview, group))}`)}\n`;
+      `${indent}${sanitize(errorMessage)}\n${indent}${
+        dim(`→ ${sanitize(retryCommand(overview, failureGroup))}`)
+      }\n`;
   });
-  const ungroupedCount = failures.reduce((sum, { count }) => sum - count, failedCount);
-  return `\n${bold(sanitize(`Failed runs of ${service} ${workflow}`))}\n${lines.join("")}${
+  const ungroupedCount = failureGroups.reduce((sum, { count }) => sum - count, failedCount);
+  return `\n${bold(sanitize(`Failed runs of ${serviceName} ${workflowName}`))}\n${lines.join("")}${
     ungroupedCount === 0 ? "" : `  and ${ungroupedCount} in further groups\n`
   }`;
 }
@@ -111,34 +121,37 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
  * mixed errors, the command selects by step, and so also covers the step's other groups.
  */
 export function retryCommand(
-  { service, workflow }: WorkflowOverview,
-  { group, step, parent, hasUndone }: FailureGroup,
+  { service: serviceName, workflow: workflowName }: WorkflowOverview,
+  { group: groupId, step: stepName, parent: parentWorkflowName, hasUndone }: FailureGroup,
 ): string {
-  const stepFilter = step === undefined ? "--state failed" : `--step=${quoteForShell(step)}`;
-  const selectionArguments = `${service} ${workflow} ${
-    group === undefined ? stepFilter : `--group ${group}`
+  const stepFilter = stepName === undefined ? "--state failed" : `--step=${quoteForShell(stepName)}`;
+  const selectionArguments = `${serviceName} ${workflowName} ${
+    groupId === undefined ? stepFilter : `--group ${groupId}`
   }`;
   if (hasUndone) {
     return `muon workflows ${selectionArguments}   # they have undone steps, so only new runs help`;
   }
-  if (parent === undefined) return `muon workflows retry ${selectionArguments}`;
-  return `muon workflows ${service} ${parent} --state failed   # retry their parents`;
+  if (parentWorkflowName === undefined) return `muon workflows retry ${selectionArguments}`;
+  return `muon workflows ${serviceName} ${parentWorkflowName} --state failed   # retry their parents`;
 }
 
 /** Returns the command that shows a run. */
-export function showCommand(service: string, { workflow, id, account }: ChildRun): string {
-  const idArguments = id.startsWith("-") ? `-- ${quoteForShell(id)}` : quoteForShell(id);
+export function showCommand(
+  serviceName: string,
+  { workflow: workflowName, id: runId, account }: ChildRun,
+): string {
+  const idArguments = runId.startsWith("-") ? `-- ${quoteForShell(runId)}` : quoteForShell(runId);
   const accountFlag = account === undefined ? "" : `--account=${quoteForShell(account)} `;
-  return `muon workflows show ${service} ${workflow} ${accountFlag}${idArguments}`;
+  return `muon workflows show ${serviceName} ${workflowName} ${accountFlag}${idArguments}`;
 }
 
 /** Formats the recorded values of a run, such as its input and outputs. */
 export function valuesText(values: readonly RunValue[], io: Io): string {
   const { bold } = styleOf(io);
-  return values.map(({ kind, type, name, signal, value }) => {
-    const title = [kind, signal, name !== undefined && `of ${type} ${name}`].filter(Boolean).join(" ");
-    const text = value === undefined ? "(none)" : jsonText(value, Math.min(io.width, 100) - 2);
-    return `${bold(sanitize(title))}\n${text.replaceAll(/^/gm, "  ")}\n`;
+  return values.map(({ kind, type, name, signal: signalName, value }) => {
+    const title = [kind, signalName, name !== undefined && `of ${type} ${name}`].filter(Boolean).join(" ");
+    const valueJson = value === undefined ? "(none)" : jsonText(value, Math.min(io.width, 100) - 2);
+    return `${bold(sanitize(title))}\n${valueJson.replaceAll(/^/gm, "  ")}\n`;
   }).join("");
 }
 
@@ -161,37 +174,39 @@ export function runsText({ runs, next: nextPageCursor }: RunPage, io: Io): strin
       flexible: true,
     },
   ];
-  const rows = runs.map(({ id, state, started: startedAt, account = "–", reason, open: openTasks }) => [
-    id,
+  const tableRows = runs.map((
+    { id: runId, state, started: startedAt, account = "–", reason, open: openTasks },
+  ) => [
+    runId,
     stateCell(state),
     dateText(startedAt),
     ...hasAccounts ? [account] : [],
     reason ?? openTasks.map((task) => `${task.type} ${task.name} ${awaitedText(task)}`.trim()).join("; "),
   ]);
-  return table(columns, rows, { io }) + nextPageHint;
+  return table(columns, tableRows, { io }) + nextPageHint;
 }
 
 /** Formats the details of one run, with its time line. */
-export function runText(run: RunDetails, service: string, io: Io): string {
+export function runText(run: RunDetails, serviceName: string, io: Io): string {
   const { bold, dim } = styleOf(io);
   const {
-    id,
+    id: runId,
     state,
     version,
     started: startedAt,
     ended: endedAt,
     reason,
     unread: unreadSignals,
-    trace,
+    trace: traceId,
     tasks,
     omitted: omittedTaskCount,
-    canceled,
+    canceled: isCanceled,
     due: dueAt,
   } = run;
   const detailLines = Object.entries({
     reason,
     account: run.account,
-    parent: run.parent && showCommand(service, run.parent),
+    parent: run.parent && showCommand(serviceName, run.parent),
     started: `${dateText(startedAt)}, with version ${version}`,
     restarts: run.restarts && `${run.restarts}; the time line begins at the last one`,
     ended: endedAt && `${dateText(endedAt)}, after ${durationText(endedAt - startedAt)}`,
@@ -199,10 +214,10 @@ export function runText(run: RunDetails, service: string, io: Io): string {
     "next try": state === "blocked" && (dueAt === undefined ? "when it is resumed" : dateText(dueAt)),
     begins: state === "waiting" && tasks.length === 0 && dueAt && dateText(dueAt),
     unread: unreadSignals.join(", "),
-    trace: trace && `muon trace ${trace}`,
-  }).flatMap(([name, text]) => text ? `${dim(name.padEnd(10))}${sanitize(text)}\n` : []);
-  const heading = `${bold(sanitize(id))}  ${sanitize(state)}${
-    canceled && endedAt === undefined ? ", canceled" : ""
+    trace: traceId && `muon trace ${traceId}`,
+  }).flatMap(([name, detailText]) => detailText ? `${dim(name.padEnd(10))}${sanitize(detailText)}\n` : []);
+  const heading = `${bold(sanitize(runId))}  ${sanitize(state)}${
+    isCanceled && endedAt === undefined ? ", canceled" : ""
   }\n${detailLines.join("")}`;
   if (tasks.length === 0) return heading;
   const columns = [
@@ -212,22 +227,22 @@ export function runText(run: RunDetails, service: string, io: Io): string {
     { title: "TIME LINE" },
     "RESULT",
   ];
-  const rows = tasks.map((task): Cell[] => [
+  const tableRows = tasks.map((task): Cell[] => [
     `${task.type} ${task.name}`,
     `+${durationText(task.began - startedAt)}`,
     durationText((task.ended ?? run.now) - task.began),
     timelineBarOf(task, run),
-    task.outcome === "failed" ? { text: resultText(task), colour: "red" } : resultText(task),
+    task.outcome === "failed" ? { text: taskResultText(task), colour: "red" } : taskResultText(task),
   ]);
-  const omittedText = omittedTaskCount === 0
+  const omittedTasksNote = omittedTaskCount === 0
     ? ""
     : `The latest ${tasks.length} of ${tasks.length + omittedTaskCount}; muon workflows export has all.\n`;
-  const childRunLines = tasks.flatMap(({ type, name, child }) =>
-    type === "call" && child !== undefined
-      ? `${dim(sanitize(`child of ${name}`))}  ${sanitize(showCommand(service, child))}\n`
+  const childRunLines = tasks.flatMap(({ type, name, child: childRun }) =>
+    type === "call" && childRun !== undefined
+      ? `${dim(sanitize(`child of ${name}`))}  ${sanitize(showCommand(serviceName, childRun))}\n`
       : []
   );
-  return `${heading}\n${table(columns, rows, { io })}${omittedText}${
+  return `${heading}\n${table(columns, tableRows, { io })}${omittedTasksNote}${
     childRunLines.length === 0 ? "" : `\n${childRunLines.join("")}`
   }`;
 }
@@ -237,29 +252,38 @@ function timelineBarOf(
   { began: taskStartedAt, ended: taskEndedAt, until: waitEndsAt }: TimedTask,
   { tasks, now }: RunDetails,
 ): string {
-  const startAt = tasks[0]!.began;
-  const endAt = Math.max(startAt + 1, ...tasks.map((task) => task.ended ?? Math.max(now, task.until ?? 0)));
+  const timelineStartAt = tasks[0]!.began;
+  const timelineEndAt = Math.max(
+    timelineStartAt + 1,
+    ...tasks.map((task) => task.ended ?? Math.max(now, task.until ?? 0)),
+  );
   const columnOf = (time: number): number =>
-    Math.round((time - startAt) / (endAt - startAt) * TIME_LINE_WIDTH);
+    Math.round((time - timelineStartAt) / (timelineEndAt - timelineStartAt) * TIME_LINE_WIDTH);
   return `${" ".repeat(Math.min(TIME_LINE_WIDTH - 1, columnOf(taskStartedAt)))}█`.padEnd(
     columnOf(taskEndedAt ?? now),
     "█",
   )
-    .padEnd(columnOf(waitEndsAt ?? startAt), "░");
+    .padEnd(columnOf(waitEndsAt ?? timelineStartAt), "░");
 }
 
-function resultText(task: TimedTask): string {
-  const { outcome, signal, failures: failedAttemptCount, reason } = task;
+function taskResultText(task: TimedTask): string {
+  const { outcome, signal: signalName, failures: failedAttemptCount, reason } = task;
   const awaitedDescription = awaitedText(task);
-  const openText = awaitedDescription === "" ? "open" : `waits ${awaitedDescription}`;
-  const outcomeText = outcome === "open" ? openText : signal === undefined ? outcome : `got ${signal}`;
+  const openStatusText = awaitedDescription === "" ? "open" : `waits ${awaitedDescription}`;
+  const outcomeText = outcome === "open"
+    ? openStatusText
+    : signalName === undefined
+    ? outcome
+    : `got ${signalName}`;
   return failedAttemptCount === 0
     ? outcomeText
     : `${outcomeText}; error in attempt ${failedAttemptCount}: ${reason}`;
 }
 
-function awaitedText({ signals, child, until: waitEndsAt }: OpenTask): string {
-  const awaitedDescription = child === undefined ? signals?.join(" or ") : `its child in ${child.workflow}`;
+function awaitedText({ signals: signalNames, child: childRun, until: waitEndsAt }: OpenTask): string {
+  const awaitedDescription = childRun === undefined
+    ? signalNames?.join(" or ")
+    : `its child in ${childRun.workflow}`;
   return [awaitedDescription && `for ${awaitedDescription}`, waitEndsAt && `until ${dateText(waitEndsAt)}`]
     .filter(
       Boolean,
