@@ -51,8 +51,13 @@ export function backlogJson(
 
 /** Returns the backlog as text tables, each preceded by an empty line. */
 export function backlogText(
-  { queues, scheduled: scheduledEvents, outboxes, left: leftoverSqliteBacklog, stranded: strandedBacklog }:
-    Backlog,
+  {
+    queues,
+    scheduled: scheduledCountsPerTopic,
+    outboxes,
+    left: leftoverSqliteBacklog,
+    stranded: strandedBacklog,
+  }: Backlog,
   { io, now }: { io: Io; now: number },
 ): string {
   const formatAge = (time: number | undefined) =>
@@ -79,7 +84,7 @@ export function backlogText(
       : "",
     formatSection(
       columnsOf("TOPIC", "FOR LATER,NEXT IN"),
-      scheduledEvents.map((
+      scheduledCountsPerTopic.map((
         { topic, count, next: nextDueAt },
       ) => [
         topic,
@@ -91,8 +96,8 @@ export function backlogText(
       columnsOf("OUTBOX,FOR BROKER", "WAITING,OLDEST,FOR LATER"),
       outboxes.flatMap(({ name: outboxName, lanes }) =>
         lanes.map((
-          { broker: brokerName, waiting: waitingCount, oldest: oldestEventAt, scheduled: scheduledEvents },
-        ) => [outboxName, brokerName, `${waitingCount}`, formatAge(oldestEventAt), `${scheduledEvents}`])
+          { broker: brokerName, waiting: waitingCount, oldest: oldestEventAt, scheduled: scheduledCount },
+        ) => [outboxName, brokerName, `${waitingCount}`, formatAge(oldestEventAt), `${scheduledCount}`])
       ),
     ),
     ...outboxes.map(({ name: outboxName, refused: refusedCount, problem: readErrorMessage }) =>
