@@ -32,7 +32,7 @@ export class EventLoop implements Clock {
     return this.#hasCrashed;
   }
 
-  /** The time on the steady (monotonic) clock, in ms. */
+  /** The time on the monotonic clock, in ms. */
   now(): number {
     return this.#clock.now();
   }

@@ -90,7 +90,7 @@ export class BrokerAliases {
    * events.
    */
   #isPublisher = false;
-  /** When the next update is due, on the steady clock. */
+  /** When the next update is due, on the monotonic clock. */
   #nextUpdateAt = -Infinity;
   #pendingUpdate: Promise<void> | undefined;
   #idRequest: Promise<string | undefined> | undefined;

@@ -73,7 +73,10 @@ type EntryWithValue = OutboxEntry & { readonly value: Uint8Array };
  */
 interface LaneListing {
   readonly entries: Map<string, ListedEntry>;
-  /** The earliest time at which the lane may be listed again while some of its entries are skipped, on the steady clock. */
+  /**
+   * The earliest time at which the lane may be listed again while some of its entries are skipped, on the monotonic
+   * clock.
+   */
   readonly stale: number;
 }
 
@@ -248,8 +251,9 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   }
 
   /**
-   * Whether a full check of the outbox would find nothing before the next slow poll tick. This shortcut uses only the
-   * store's cheap polls, and applies only to a process that saves statements because they are billed.
+   * Whether the relay may skip its full check, because no event is waiting and none becomes due before the next slow
+   * poll. The answer is always `false` unless the database bills each statement, since the shortcut exists to save that
+   * cost.
    */
   async #isQuiet(kv: Kv, broker: string): Promise<boolean> {
     const nextSlowPollAt = this.#clock.wall() + SLOW_POLL_INTERVAL;

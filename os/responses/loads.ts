@@ -31,8 +31,8 @@ export interface SharedLoadResult {
 
 interface Load {
   /**
-   * When other calls stop waiting for this load, in ms on the steady clock. The limit is needed because workerd may end
-   * a request at any point, so a load may never report its end.
+   * When other calls stop waiting for this load, in ms on the monotonic clock. The limit is needed because workerd may
+   * end a request at any point, so a load may never report its end.
    */
   readonly until: number;
   readonly wakeCallbacks: Set<() => void>;

@@ -23,7 +23,7 @@ interface Miss {
   /** For each field, the number of consecutive misses in which its value has changed. */
   readonly changes: ReadonlyMap<CallerFieldName, number>;
   readonly generation: string;
-  /** When the response that was cached after this miss expires, in ms on the steady clock. */
+  /** When the response that was cached after this miss expires, in ms on the monotonic clock. */
   readonly expires: number;
 }
 

@@ -257,7 +257,8 @@ function conditionsOf(
   if (from === null || to === null || typeof (from ?? to) !== typeof (to ?? from)) {
     throw invalidQueryError(`from and to of ${path} must be both numbers or both texts`, condition);
   }
-  // Close an open end within the type of the other end, so that the range does not extend to values of another type.
+  // If one bound is missing, use the extreme value of the other bound's type. So the range does not match values of
+  // another type.
   const type = typeof (from ?? to);
   if (type === "number") {
     conditions.push({ field, from: from ?? -Number.MAX_VALUE, to: to ?? Number.MAX_VALUE });

@@ -36,7 +36,10 @@ export interface LockRequest {
 export interface LockGrant extends Fence {
   /** Time to live, in ms. */
   readonly ttl: number;
-  /** When the request was sent, in ms on the steady clock. The lock's time to live cannot have begun before this time. */
+  /**
+   * When the request was sent, in ms on the monotonic clock. The lock's time to live cannot have begun before this
+   * time.
+   */
   readonly asked: number;
 }
 

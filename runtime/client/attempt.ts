@@ -42,7 +42,7 @@ export interface AttemptedCall {
   metadata: Metadata;
   /** Ids of the nodes on which the call has failed. */
   readonly tried: readonly string[] | undefined;
-  /** The deadline of the call, in ms on the steady clock. */
+  /** The deadline of the call, in ms on the monotonic clock. */
   readonly deadline: number | undefined;
   /** Whether the call has its own timer for its deadline. Otherwise the connection enforces the deadline. */
   readonly timed: boolean;
@@ -101,7 +101,7 @@ export class Attempt implements ReplySink, CalledMethod {
   inputUsed = false;
   /** Whether the input stream is still being sent. */
   isSendingInput = false;
-  /** When the response arrived, in ms on the steady clock. */
+  /** When the response arrived, in ms on the monotonic clock. */
   answered: number | undefined = undefined;
   /** Whether the attempt was abandoned because its connection was silent. */
   isStranded = false;
@@ -127,7 +127,7 @@ export class Attempt implements ReplySink, CalledMethod {
    */
   #response: PromiseWithResolvers<unknown> | undefined = undefined;
 
-  /** @param options `pick`: the selector's choice of the node. `began`: the current time, in ms on the steady clock. */
+  /** @param options `pick`: the selector's choice of the node. `began`: the current time, in ms on the monotonic clock. */
   constructor(plan: CallPlan, call: AttemptedCall, options: { readonly pick: Pick; readonly began: number }) {
     const { pick, began } = options;
     this.#plan = plan;

@@ -154,7 +154,7 @@ export class CallAttempts implements AttemptedCall {
    * timer: if the node is known and connected, the input is sent before this method returns, and the attempt calls
    * `succeeded` or `failed` later.
    *
-   * @param now The time in ms on the steady clock.
+   * @param now The time in ms on the monotonic clock.
    */
   start(now: number): void {
     this.current = this.movedFrom = this.#failedAttempts = undefined;

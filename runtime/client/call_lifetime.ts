@@ -24,11 +24,11 @@ export interface EndableCall {
 
 /** The deadline of a call, and the signals that cancel the call. */
 export class CallLifetime extends WheelTimer {
-  /** When the call began, in ms on the steady clock. */
+  /** When the call began, in ms on the monotonic clock. */
   readonly began: number;
   /** Time from the beginning to the deadline, in ms. */
   timeout = Infinity;
-  /** The deadline, in ms on the steady clock, or `undefined` if the call has none. */
+  /** The deadline, in ms on the monotonic clock, or `undefined` if the call has none. */
   deadline: number | undefined = undefined;
   /** Whether the call has its own timer for its deadline. Otherwise the connection enforces the deadline. */
   watched = false;

@@ -69,7 +69,7 @@ export class Connect {
   #lastWantedTick = 0;
   #isOver = false;
   /**
-   * Time until which the host counts as alive, in ms on the steady clock. It is `undefined` until the first call of
+   * Time until which the host counts as alive, in ms on the monotonic clock. It is `undefined` until the first call of
    * {@link Connect.mayBeBusy}.
    */
   #aliveUntil: number | undefined;

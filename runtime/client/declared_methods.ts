@@ -30,7 +30,7 @@ const MAX_RESULTS = 10_000;
 interface DescribeResult {
   /** A record with the methods, or `undefined` if the node has not declared them. */
   readonly record: ServiceRecord | undefined;
-  /** When to query the node again, in ms on the steady clock. */
+  /** When to query the node again, in ms on the monotonic clock. */
   readonly next: number;
 }
 

@@ -32,7 +32,7 @@ export interface DetachmentOptions {
  * not been used yet counts as busy, because its work is still to come.
  */
 export class Detachment extends SignalCalls {
-  /** The deadline of the context, in ms on the steady clock. */
+  /** The deadline of the context, in ms on the monotonic clock. */
   readonly deadline: number;
   /** Aborted at the deadline. */
   readonly signal: AbortSignal;

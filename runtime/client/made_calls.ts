@@ -27,7 +27,7 @@ export interface MadeCall {
   readonly from?: string | undefined;
   /** Whether a record or a definition contains the endpoint. */
   readonly listed: boolean;
-  /** When the call began, in ms on the steady clock. */
+  /** When the call began, in ms on the monotonic clock. */
   readonly began: number;
   /** Number of the last attempt, from 1. */
   readonly attempt: number;
@@ -50,7 +50,7 @@ export class MadeStats extends CallStats {
 
   /**
    * @param name Service and endpoint, with a space between them.
-   * @param now Time in ms on the steady clock.
+   * @param now Time in ms on the monotonic clock.
    */
   constructor(name: string, now: number) {
     super();

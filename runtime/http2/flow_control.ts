@@ -31,7 +31,7 @@ export class FlowControl {
   readonly inbound: Backlog;
   /** Counts the bytes that streams have queued for sending. */
   readonly outbound: Backlog;
-  /** When the last bytes arrived, in ms on the steady clock. */
+  /** When the last bytes arrived, in ms on the monotonic clock. */
   now = 0;
   /** Streams that wait to send, because the connection's window or the socket is full. They are served round-robin. */
   readonly senders: Set<WaitingStream> = new Set();

@@ -31,7 +31,10 @@ export interface InProcessServicesOptions extends Pick<Components, "system" | "r
 /** Finds the started services of this process for one mesh. */
 export class InProcessServices implements OwnNodes {
   readonly #options: InProcessServicesOptions;
-  /** The services that were missing from the registry, each with the time of its next lookup, in ms on the steady clock. */
+  /**
+   * The services that were missing from the registry, each with the time of its next lookup, in ms on the monotonic
+   * clock.
+   */
   readonly #nextLookupByService = new Map<string, number>();
 
   constructor(options: InProcessServicesOptions) {

@@ -54,7 +54,7 @@ export function isCutStream(thrown: unknown): boolean {
 /** Key of the method of {@link IgnoresCutStreams}. */
 export const IGNORE_CUT_STREAMS: unique symbol = Symbol("muon.ignoreCutStreams");
 
-/** A method that muon's built-in platforms have in addition to the members of `Platform`. */
+/** A platform that can be told to survive unhandled errors of {@link cutStream}. muon's built-in platforms can. */
 export interface IgnoresCutStreams {
   /** After this call, an unhandled rejection with an error of {@link cutStream} does not end the process. */
   readonly [IGNORE_CUT_STREAMS]?: () => void;

@@ -54,8 +54,8 @@ export const REPLACES: unique symbol = Symbol.for("muon.resource.replaces");
 export const RELAY_DUE: unique symbol = Symbol.for("muon.resource.relayDue");
 
 /**
- * The key under which a config resource has a function that counts its sources with an ignored change. Like the
- * function under {@link RELAY_DUE}, it receives the opened value.
+ * The key of a function on a config resource. The function counts the config's sources whose change was ignored. Like
+ * the function under {@link RELAY_DUE}, it receives the opened value.
  */
 export const IGNORED_CHANGES: unique symbol = /* @__PURE__ */ Symbol.for("muon.resource.ignoredChanges");
 

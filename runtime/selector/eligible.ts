@@ -25,8 +25,8 @@ export interface Eligible {
   /** The eligible nodes, grouped by weight. The list is empty only if the filters leave no node. */
   readonly classes: readonly WeightClass[];
   /**
-   * When this result expires, in ms on the steady clock: the time at which an ejected node may be probed, or a silent
-   * node is checked again.
+   * When this result expires, in ms on the monotonic clock: the time at which an ejected node may be probed, or a
+   * silent node is checked again.
    */
   readonly until: number;
 }
@@ -43,7 +43,7 @@ export interface EligibleOptions {
   readonly filters: readonly Filter[];
   /** Weights of the selector and of the call. */
   readonly weights: readonly Weight[];
-  /** Returns the time in ms on the steady clock. It is called only if a node was ejected or is silent. */
+  /** Returns the time in ms on the monotonic clock. It is called only if a node was ejected or is silent. */
   readonly now: () => number;
 }
 

@@ -167,7 +167,7 @@ export class NodeState implements Candidate {
     return this.node.metadata[UNREADY] ?? this.probedUnready;
   }
 
-  /** When a call to the node last had a response, in ms on the steady clock. */
+  /** When a call to the node last had a response, in ms on the monotonic clock. */
   get respondedAt(): number {
     return this.#respondedAt;
   }
@@ -182,12 +182,12 @@ export class NodeState implements Candidate {
     return msSinceResponse <= 0 ? this.#latency : this.#latency * Math.exp(-msSinceResponse / LATENCY_WINDOW);
   }
 
-  /** Until when the node is ejected because it could not be reached, in ms on the steady clock; 0 if it is not. */
+  /** Until when the node is ejected because it could not be reached, in ms on the monotonic clock; 0 if it is not. */
   get unreachableUntil(): number {
     return this.#wasOnlySlow ? 0 : this.#failures?.until ?? 0;
   }
 
-  /** Until when the node is ejected for calls of an endpoint, in ms on the steady clock; 0 if it is not. */
+  /** Until when the node is ejected for calls of an endpoint, in ms on the monotonic clock; 0 if it is not. */
   ejectedUntilFor(endpoint: string): number {
     return Math.max(this.#failures?.until ?? 0, this.#timeoutsByEndpoint?.get(endpoint)?.until ?? 0);
   }

@@ -47,11 +47,11 @@ const SUMMARY_INTERVAL = 10_000;
 interface FailureLogState {
   /** Number of failures that may be logged now: the tokens of a token bucket. */
   lines: number;
-  /** When `lines` was last refilled, in ms on the steady clock. */
+  /** When `lines` was last refilled, in ms on the monotonic clock. */
   at: number;
   /** Failures since the last summary that were not logged. */
   unlogged: number;
-  /** When the first unlogged failure happened, in ms on the steady clock. */
+  /** When the first unlogged failure happened, in ms on the monotonic clock. */
   since: number;
   last: LogFields;
   timer: Timer | undefined;

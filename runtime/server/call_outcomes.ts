@@ -48,7 +48,7 @@ export interface CallSuccessDetails {
 export interface FailedHandlerCall {
   /** What was thrown. */
   readonly error: unknown;
-  /** When the call arrived, in ms on the steady clock. */
+  /** When the call arrived, in ms on the monotonic clock. */
   readonly started: number;
   /** The context of the call; `undefined` if its input could not be decoded. */
   readonly context: ServerCall | undefined;

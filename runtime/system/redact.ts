@@ -63,9 +63,9 @@ const SHORT_BEARER =
  */
 const BEARER_PROSE = /(?:[Bb]earer|BEARER)\s+[A-Z]?[a-z]{1,20}/;
 /**
- * Matches "Basic" in ordinary prose. Basic credentials are base64, so more counts as prose here: joined words, words in
- * capitals, short numbers, and short names with a length that base64 cannot have. Examples: "Basic e-mail", "Basic
- * 10GB", "Basic PayPal".
+ * Matches "Basic" followed by ordinary words, which are not redacted. Basic credentials are base64, so this pattern can
+ * accept more than {@link BEARER_PROSE}: joined words, words in capitals, short numbers, and short names with a length
+ * that base64 cannot have. Examples: "Basic e-mail", "Basic 10GB", "Basic PayPal".
  */
 const BASIC_PROSE =
   /(?:[Bb]asic|BASIC)\s+(?:(?:(?:[A-Z]?[a-z]{1,24}|[A-Z]{1,15}|\d{1,4}[A-Z]{0,2})\b[./+-]?){1,4}|\w{1,3}|\w{5,7})/;

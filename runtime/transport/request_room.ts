@@ -13,8 +13,9 @@ import type { ExtraDial } from "./transport.ts";
  */
 export const SHARED_REQUESTS = 192;
 /**
- * Maximum number of TCP connections behind one extra connection to a node. It is low for unary calls, so that a burst
- * does not flood the server, and high for streams, because each stream needs its own TCP connection.
+ * Maximum number of TCP connections of a separate `fetch`, which a client creates for a node when the shared `fetch` is
+ * full. It is low for unary calls, so that a burst does not flood the server, and high for streams, because each stream
+ * needs its own TCP connection.
  */
 export const EXTRA_SOCKETS: { readonly forCalls: number; readonly forStreams: number } = {
   forCalls: 256,

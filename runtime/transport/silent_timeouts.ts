@@ -25,7 +25,7 @@ export class SilentTimeouts {
    * Counts a call that was sent and has timed out. Returns whether new calls should use a new connection.
    *
    * @param timeout The call's timeout, in ms.
-   * @param now The current time, in ms on the steady clock.
+   * @param now The current time, in ms on the monotonic clock.
    */
   timedOut(timeout: number, now: number): boolean {
     if (this.#timeoutCount++ === 0) this.#firstCallStartedAt = now - timeout;

@@ -22,8 +22,8 @@ const MAX_OUTPUT_LENGTH = 3 * MAX_REPLY_LENGTH;
 /** The most messages that are handled at the same time. */
 const MAX_CONCURRENT_MESSAGES = 16;
 /**
- * The most refused users that are remembered. Each is told of the refusal only once, so that nobody can use up the
- * bot's rate limit.
+ * The most refused users that are remembered. The bot replies to each with a refusal only once, so that nobody can use
+ * up the bot's rate limit.
  */
 const MAX_REFUSED_USERS = 1_000;
 
@@ -31,7 +31,7 @@ const MAX_REFUSED_USERS = 1_000;
 export interface ChatOptions {
   /** The bot that runs the text of each message as a command. */
   readonly bot: Pick<Bot, "run">;
-  /** The IDs of the users who may use the bot. `*` allows everyone. */
+  /** The ids of the users who may use the bot. `*` allows everyone. */
   readonly allowed: readonly string[];
   /** The stop signal, clock and log that the chat {@link ChatAdapter} was created with. */
   readonly context: ChatAdapterContext;

@@ -8,7 +8,7 @@ import type { Clock } from "../../plugin.ts";
 
 /** A message that is addressed to the bot. */
 export interface ChatMessage {
-  /** The ID of the author, as `--bot_allow` lists it. It must be an ID that users cannot choose themselves. */
+  /** The id of the author, as `--bot_allow` lists it. It must be an id that users cannot choose themselves. */
   readonly user: string;
   /** The plain text of the message, without the mention of the bot. */
   readonly text: string;

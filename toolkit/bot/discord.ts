@@ -23,9 +23,9 @@ export interface DiscordOptions {
 
 /** A message in Discord. */
 export interface DiscordMessage extends ChatMessage {
-  /** The ID of the message. */
+  /** The id of the message. */
   readonly id: string;
-  /** The ID of the channel that the message was sent in. */
+  /** The id of the channel that the message was sent in. */
   readonly channel: string;
 }
 

@@ -22,7 +22,7 @@ export interface SlackOptions {
 
 /** A message in Slack. */
 export interface SlackMessage extends ChatMessage {
-  /** The ID of the channel that the message was sent in. */
+  /** The id of the channel that the message was sent in. */
   readonly channel: string;
   /** The thread for the reply; `undefined` for a direct message outside of a thread. */
   readonly thread: string | undefined;

@@ -28,14 +28,14 @@ export type CallEvent =
   | { readonly value: string }
   /** The name of a declared error, and its data as readable JSON. The error itself follows in the final event. */
   | { readonly declared: { readonly type: string; readonly data?: string } }
-  /** The final event: the error if the call failed, the call's duration in ms, and the ID of its trace. */
+  /** The final event: the error if the call failed, the call's duration in ms, and the id of its trace. */
   | { readonly error?: unknown; readonly ms: number; readonly trace: string };
 
 /**
  * Calls an endpoint, and streams the response as one {@link CallEvent} per line.
  *
  * @param request The page's request. It has `service`, `endpoint`, and `input` (or `inputs`, for a stream). `node` is a
- *   prefix of the ID of the node to call. `token` replaces this process's token. `asJson` sends JSON, from which the
+ *   prefix of the id of the node to call. `token` replaces this process's token. `asJson` sends JSON, from which the
  *   node restores dates and bytes.
  * @param signal Cancels the call.
  * @throws {MuonError} `invalid_argument`, if a field of the request is missing or invalid.

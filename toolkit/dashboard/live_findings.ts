@@ -26,7 +26,7 @@ interface CheckState {
   findings: readonly Finding[];
   /** When the check may run again, in ms on the monotonic clock. */
   due: number;
-  /** The IDs of the nodes that were registered when the check last ran. */
+  /** The ids of the nodes that were registered when the check last ran. */
   deployment?: string;
 }
 
@@ -49,7 +49,7 @@ export class LiveFindings {
     this.#clock = clock;
   }
 
-  /** The counters of each node as they were up to a minute ago, by node ID. */
+  /** The counters of each node as they were up to a minute ago, by node id. */
   get earlier(): ReadonlyMap<string, NodeStatistics> {
     return this.#counterSnapshots.older;
   }

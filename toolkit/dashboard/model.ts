@@ -87,9 +87,9 @@ export interface MethodView {
 export interface NodeView {
   readonly service: string;
   readonly version: string;
-  /** The node's ID in the registry. */
+  /** The node's id in the registry. */
   readonly id: string;
-  /** The node's ID for display, abbreviated as far as possible. */
+  /** The node's id for display, abbreviated as far as possible. */
   readonly short: string;
   readonly address: string;
   /** The metadata that is specific to this node, such as `zone`. */
@@ -169,7 +169,7 @@ export interface Line {
   readonly level: string;
   readonly message: string;
   readonly service: string;
-  /** The abbreviated ID of the node that wrote the line. */
+  /** The abbreviated id of the node that wrote the line. */
   readonly node: string;
   /**
    * The remaining fields, one `key=value` per line. A field of a nested object is named by its path, such as

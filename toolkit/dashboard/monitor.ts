@@ -91,7 +91,7 @@ export class MeshMonitor implements AsyncDisposable {
   };
   #liveFindings: LiveFindings;
   /**
-   * The IDs of the nodes that refused to show their backlog. They are not queried again, because they would log each
+   * The ids of the nodes that refused to show their backlog. They are not queried again, because they would log each
    * refused request.
    */
   readonly #nodesDenyingBacklog = new Set<string>();

@@ -21,7 +21,7 @@ const MAX_PAYLOAD_LENGTH = 8_000;
 /** The line width, in columns, for the JSON values that the page shows. */
 const JSON_WIDTH = 64;
 
-/** Stores the latest payloads by the ID of their span. */
+/** Stores the latest payloads by the id of their span. */
 export class PayloadStore {
   readonly #payloadsBySpan = new Map<string, Readonly<Record<keyof PayloadView, RecordedValues>>>();
 

@@ -56,7 +56,7 @@ export function serviceViewsOf(records: readonly ServiceRecord[]): readonly Serv
 /**
  * Returns a view of each node, including the statistics of the nodes that were polled.
  *
- * @param earlier The statistics of each node as they were up to a minute ago, by node ID.
+ * @param earlier The statistics of each node as they were up to a minute ago, by node id.
  */
 export function nodeViewsOf(
   registeredNodes: readonly RegisteredNode[],

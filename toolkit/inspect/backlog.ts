@@ -32,7 +32,7 @@ type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
 const DEFAULT_COUNT_TIMEOUT = 30_000;
 
 /**
- * For each command, the IDs of the nodes that run an earlier release without `Debug.Backlog`. They are not queried
+ * For each command, the ids of the nodes that run an earlier release without `Debug.Backlog`. They are not queried
  * again, because they log each such request as an error.
  */
 const NODES_WITHOUT_BACKLOG_ENDPOINT = new WeakMap<CommandDependencies, Set<string>>();

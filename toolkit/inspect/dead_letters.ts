@@ -55,7 +55,7 @@ export interface UnreadSources {
 
 /** The nodes, brokers and queues that a redelivery or deletion of dead letters did not reach. */
 export interface UnreachedDeadLetters extends UnreadSources {
-  /** The queues whose dead letters were skipped in spite of the ID `all`, because they may belong to another team. */
+  /** The queues whose dead letters were skipped in spite of the id `all`, because they may belong to another team. */
   readonly otherQueues: ReadonlySet<string>;
 }
 

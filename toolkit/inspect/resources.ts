@@ -14,7 +14,7 @@ import type { ResourceReport, ServiceRecord } from "../../plugin.ts";
 export interface Usage {
   /** Version of the service. */
   readonly version: string;
-  /** The ID of the node that responded. Another node may have different environment variables or files. */
+  /** The id of the node that responded. Another node may have different environment variables or files. */
   readonly node?: string;
   /** The node's resources. */
   readonly resources: readonly ResourceReport[];

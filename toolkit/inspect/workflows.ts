@@ -65,7 +65,7 @@ export class WorkflowOperatorClient {
   readonly #line: CommandLineWithTimeout;
   readonly #signal: AbortSignal;
   /**
-   * For each node ID, the sequence number of the node's last failed request. Nodes are tried in this order, so the node
+   * For each node id, the sequence number of the node's last failed request. Nodes are tried in this order, so the node
    * that failed most recently comes last.
    */
   readonly #lastFailureByNode = new Map<string, number>();

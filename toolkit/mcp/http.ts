@@ -14,8 +14,8 @@ const SESSION_HEADER = "mcp-session-id";
 /**
  * Handles an MCP message that arrives as the body of an HTTP request.
  *
- * Each client gets a random session ID. A cancellation needs it to find the right request, because different clients
- * use the same request IDs. Nothing is stored for a session, so its ID stays valid after a restart.
+ * Each client gets a random session id. A cancellation needs it to find the right request, because different clients
+ * use the same request ids. Nothing is stored for a session, so its id stays valid after a restart.
  */
 export async function handleMcpRequest(request: Request, server: McpServer): Promise<Response> {
   if (new URL(request.url).pathname !== "/mcp") {

@@ -68,11 +68,11 @@ interface McpRequest {
 /** Handles the messages of clients. */
 export class McpServer {
   readonly #tools: MeshTools;
-  /** The abort controllers of the running requests, by session and request ID. */
+  /** The abort controllers of the running requests, by session and request id. */
   readonly #runningRequests = new Map<string, AbortController>();
   readonly #sendsNotifications: boolean;
   /**
-   * The IDs of the requests that subscribe to changes of the tools. `undefined` for a client of an older protocol
+   * The ids of the requests that subscribe to changes of the tools. `undefined` for a client of an older protocol
    * version, which is notified without subscribing.
    */
   #subscriptionIds: Set<unknown> | undefined;

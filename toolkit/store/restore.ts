@@ -58,7 +58,7 @@ async function restoreLive(
 ): Promise<TransferResult> {
   const { live, url } = target;
   const { existing, signal, note } = options;
-  // The restore's ID depends on the source's keys. So a restore with the same ID overwrites everything that the
+  // The restore's id depends on the source's keys. So a restore with the same id overwrites everything that the
   // interrupted restore wrote, and nothing else.
   const keysHash = await hashOfKeys(source, target, options);
   const id = `${existing} ${keysHash}`;
@@ -105,7 +105,7 @@ async function restoreLive(
   const hasLeftovers = existing !== "replace" &&
     earlierRecord?.ids.some((other) => !other.endsWith(keysHash));
   const lockOutServices = async (): Promise<void> => {
-    // Save the record first, with both the old and the new ID. It then matches the ID that the store holds for the
+    // Save the record first, with both the old and the new id. It then matches the id that the store holds for the
     // unfinished restore, wherever the command is interrupted.
     const ids = [...new Set([...earlierRecord?.ids ?? [], id])];
     const nextRecord = { ids, origin: originHash, existing, since: earlierRecord?.since };

@@ -18,7 +18,7 @@ const RESTORE_RECORD_KEY = `${PROBE_KEY_PREFIX}restore`;
 /** A restore or a copy that has begun. */
 export interface RestoreRecord {
   /**
-   * The IDs of the attempts whose entries the store may contain. The record is valid only if the ID of the store's
+   * The ids of the attempts whose entries the store may contain. The record is valid only if the id of the store's
    * unfinished restore is among them.
    */
   readonly ids: readonly string[];

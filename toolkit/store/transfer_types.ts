@@ -59,7 +59,7 @@ export interface OpenStore {
 
 /** The dependencies that all steps of a transfer need. */
 export interface TransferContext {
-  /** The clock, and the randomness for IDs. */
+  /** The clock, and the randomness for ids. */
   readonly system: Pick<System, "clock" | "entropy">;
   /** Cancels the transfer. */
   readonly signal: AbortSignal;

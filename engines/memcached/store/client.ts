@@ -195,7 +195,7 @@ class Connection {
         } catch (error) {
           this.end(messageOf(error), "refused");
         }
-        // Release the socket when it is idle, so that it does not keep the process alive.
+        // An idle socket stays open, but must not keep the process alive.
         if (this.#isIdle) socket.hold?.(false);
       },
       drain() {},

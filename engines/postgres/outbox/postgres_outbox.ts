@@ -127,7 +127,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   readonly #commitPolls: CommitPolls;
   readonly #writeCheck: WriteCheck;
   #listenerPromise: Promise<{ unlisten(): Promise<void> } | undefined> | undefined;
-  /** When an event was last written or found, on the steady clock. */
+  /** When an event was last written or found, on the monotonic clock. */
   #lastEventAt: number;
 
   constructor(pool: unknown, options: PostgresOutboxOptions) {

@@ -471,8 +471,8 @@ return call('ZREM', KEYS[8], ARGV[1])`,
    * ARGV: topic, ms to retain events, ms to retain queues without consumers, ms to retain subscriptions without a
    * queue, "1" to delete handled events of any age.
    *
-   * Returns the named queues that have been unused for too long, the unnamed queues that have, and the number of
-   * deleted events.
+   * Returns two lists of queues that have been unused for too long, the named queues and the unnamed queues, and then
+   * the number of deleted events.
    */
   muonSweep: {
     numberOfKeys: 4,

@@ -91,7 +91,7 @@ return { #found, found[1] and found[#found][1] or '' }`,
   /**
    * Adds events to their topics.
    *
-   * KEYS: events, queues and alone of each topic, and then topics.
+   * KEYS: the keys `events`, `queues` and `alone` of each topic, and then the key `topics`.
    *
    * ARGV: the topics, and then for each event: the 1-based index of its topic, id, header, body, and "=key" or "".
    *
@@ -166,7 +166,7 @@ return last and last[1] or '0-0'`,
 
   /**
    * Reads events. KEYS: events, deleted. ARGV: topic, the position after which to begin, maximum number of events.
-   * Returns the position of the last deleted event or "", and then the events.
+   * Returns the position of the last deleted event, or "" if none was deleted, and then the events.
    */
   muonRead: {
     numberOfKeys: 2,

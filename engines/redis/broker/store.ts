@@ -44,7 +44,7 @@ export interface Claim {
   readonly message: Message;
   /** The event's key as it is stored on the server, if the event has a key. */
   readonly storedKey: Uint8Array | undefined;
-  /** The reason why the stream entry is not a valid event. @default {it is one} */
+  /** The reason why the stream entry is not a valid event. @default {the entry is a valid event} */
   readonly unreadable?: string | undefined;
 }
 

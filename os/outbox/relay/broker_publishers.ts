@@ -28,18 +28,18 @@ interface BrokerState {
   pagePart?: { readonly ended: Promise<void>; result?: PageResult } | undefined;
   /** The length of the broker's last retry pause, in ms; 0 while the broker accepts events. */
   pause: number;
-  /** When the current series of failures began, on the steady clock. */
+  /** When the current series of failures began, on the monotonic clock. */
   failedAt: number;
   /**
    * Whether the broker has timed out, or has been failing for {@link FAILURE_GRACE_PERIOD}. Events of other brokers then no longer
    * wait for its events with the same key.
    */
   isAway: boolean;
-  /** When the current retry pause ends, on the steady clock. */
+  /** When the current retry pause ends, on the monotonic clock. */
   retryAt?: number | undefined;
   /**
    * For each lane: this broker's first entry that waits for an event in another lane, and when that wait began on the
-   * steady clock.
+   * monotonic clock.
    */
   readonly blocked: Map<string, { readonly position: string; readonly since: number }>;
 }

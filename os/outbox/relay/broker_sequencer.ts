@@ -25,7 +25,7 @@ export class BrokerSequencer<Broker> {
   readonly #clock: Clock;
   readonly #progressByBroker: Map<Broker, BrokerProgress>;
   readonly #completion = Promise.withResolvers<void>();
-  /** When a broker last made progress, on the steady clock. */
+  /** When a broker last made progress, on the monotonic clock. */
   #lastProgressAt = 0;
   #timer: Timer | undefined;
 

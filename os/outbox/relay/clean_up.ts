@@ -31,7 +31,7 @@ export interface OutboxCleanUpOptions {
 export class OutboxCleanUp {
   readonly #store: Pick<RelaySource, "forget">;
   readonly #options: OutboxCleanUpOptions;
-  /** When the last clean-up began, on the steady clock. */
+  /** When the last clean-up began, on the monotonic clock. */
   #lastStartedAt: number;
   #runningCleanUp: Promise<void> | undefined;
 

@@ -11,7 +11,7 @@ import { leaseDurationFor, MIN_LEASE_DURATION, type RelaySource } from "../outbo
 export class LaneLeases {
   readonly #store: Pick<RelaySource, "lease" | "release" | "wait">;
   readonly #clock: Clock;
-  /** For each lane whose lease is held, the time at which the lease expires, on the steady clock. */
+  /** For each lane whose lease is held, the time at which the lease expires, on the monotonic clock. */
   readonly #expiryByLane = new Map<string, number>();
   #renewalTimer: Timer | undefined;
   /** The last queued lease operation. Operations run one at a time, because a renewal must not overtake a release. */

@@ -67,7 +67,7 @@ export class PagePublisher {
    * when.
    */
   #offeredEvent: { readonly id: string; readonly since: number } | undefined;
-  /** Until when each service counts as absent, on the steady clock. */
+  /** Until when each service counts as absent, on the monotonic clock. */
   readonly #absentUntilByService = new Map<string, number>();
 
   constructor(dependencies: PagePublisherDependencies) {

@@ -75,7 +75,7 @@ export class PublicationSequence {
   readonly #runningPublications = new Set<AbortController>();
   /** The total size of the events that are being published, in bytes. */
   #runningBytes = 0;
-  /** When a publication last began or ended, on the steady clock. */
+  /** When a publication last began or ended, on the monotonic clock. */
   #lastProgressAt = 0;
   #timer: Timer | undefined;
 

@@ -66,7 +66,7 @@ export class Relay implements AsyncDisposable {
   readonly #runningLoop: Promise<void>;
   #interruptSleep: (() => void) | undefined;
   #wasWoken = false;
-  /** When a closing relay must stop, on the steady clock. */
+  /** When a closing relay must stop, on the monotonic clock. */
   #closeDeadline = Infinity;
   /** How many events of the last page were published, and the average time for each event, in ms. */
   #lastPageStats = { events: 0, eventTime: ASSUMED_EVENT_TIME };

@@ -17,7 +17,7 @@ const STALL_THRESHOLD = 10_000;
  */
 const EVENT_FAILURE_LIFETIME = 30_000;
 
-/** A failure that keeps recurring. Times are on the steady clock. */
+/** A failure that keeps recurring. Times are on the monotonic clock. */
 interface OngoingFailure {
   readonly since: number;
   readonly error: unknown;

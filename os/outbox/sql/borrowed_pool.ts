@@ -48,7 +48,7 @@ export interface BorrowedConnection<On> {
   end(outcome: "done" | "failed" | "silent"): void;
 }
 
-/** A borrowed connection, and the time until which further statements may reuse it, on the steady clock. */
+/** A borrowed connection, and the time until which further statements may reuse it, on the monotonic clock. */
 interface HeldConnection<On> {
   readonly borrowed: BorrowedConnection<On>;
   readonly reusableUntil: number;
@@ -83,7 +83,7 @@ export class BorrowedPool<On> {
     return this.#recentLatency;
   }
 
-  /** When the database last responded, on the steady clock. */
+  /** When the database last responded, on the monotonic clock. */
   get lastAnswer(): number {
     return this.#lastResponseAt;
   }

@@ -13,12 +13,18 @@ import { hasAt } from "../../../runtime/util/bytes.ts";
 import { unsuitableClient } from "../orm/unsuitable_client.ts";
 import { bytesOfBody, isUnexpectedRowsError, type Row } from "./rows.ts";
 
-/** Has characters that a client could take for quotes or parameters, and characters that need several bytes. */
+/**
+ * The text that the trial selects. It has characters that a client could mistake for quotes or parameters, and
+ * characters that need several bytes.
+ */
 const TRIAL_TEXT = `' " \\ $1 ? ü 😀`;
-/** Not valid UTF-8, so a client that decodes these bytes as a text changes them. */
+/** The bytes that the trial selects. They are not valid UTF-8, so a client that decodes them as a text changes them. */
 const TRIAL_BYTES = /* @__PURE__ */ new Uint8Array([0, 255, 39, 128, 0]);
 
-/** After so many attempts without a result, the cause is lasting, such as a server encoding without emoji. */
+/**
+ * The client is accepted after this many attempts have failed with an error. The cause is then probably permanent, such
+ * as a server encoding without emoji.
+ */
 const MAX_ATTEMPTS = 2;
 
 /** What a trial needs of an outbox. */

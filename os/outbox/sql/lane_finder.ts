@@ -46,7 +46,7 @@ export interface LaneFinderOptions {
 /** The outbox table, and how long its statements wait for a connection, in ms. */
 type Table = SqlTable & { readonly wait?: number | undefined };
 
-/** Tracks which lanes may have events for this process. All times are on the steady clock. */
+/** Tracks which lanes may have events for this process. All times are on the monotonic clock. */
 export class LaneFinder {
   readonly #table: Table;
   readonly #options: LaneFinderOptions;

@@ -134,7 +134,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   #hasMarkedOldRows = false;
   /** The promise of the last check of the tables. It is cleared after a failure, so that the tables are checked again. */
   #tablesCheck: Promise<void> | undefined;
-  /** When the tables were last inspected, on the steady clock. */
+  /** When the tables were last inspected, on the monotonic clock. */
   #inspectedAt: number;
 
   constructor(expressions: SqlExpressions, options: SqlOutboxOptions) {

@@ -18,7 +18,7 @@ import type { Journal, JournalBatch, JournalEnd, RunStore, WorkflowStoreCall } f
 
 /** A run that this node has claimed. */
 export interface RunClaim extends StoredRunRecord {
-  /** When the commit of the claim was sent, on the steady clock. */
+  /** When the commit of the claim was sent, on the monotonic clock. */
   readonly sentAt: number;
 }
 
@@ -278,7 +278,7 @@ export class RunOwnership {
 
   /**
    * Returns the time left on the lease, as the smaller value of two clocks. Other nodes use the wall clock, which can
-   * be set back. The steady clock may stand still while a machine sleeps.
+   * be set back. The monotonic clock may stand still while a machine sleeps.
    */
   #leaseLeft(): number {
     return Math.min(

@@ -68,7 +68,7 @@ export class RunSlots {
   readonly #otherSuspects = new Set<string>();
   readonly #parkedRuns = new ParkedRunCache();
   readonly #replayBudget = new ReplayBudget();
-  /** Until when this node takes over no run from another owner, on the steady clock. */
+  /** Until when this node takes over no run from another owner, on the monotonic clock. */
   #graceEnd = -Infinity;
   #isAbandoned = false;
 

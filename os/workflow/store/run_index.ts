@@ -78,7 +78,7 @@ export class RunIndex {
   #lastRound: Promise<unknown> = Promise.resolve();
   #isComparing = false;
   /**
-   * The bounds for the next round, on the steady clock. At `latest`, a round is due even if this node has committed
+   * The bounds for the next round, on the monotonic clock. At `latest`, a round is due even if this node has committed
    * nothing. No round should begin before `earliest`.
    */
   #nextRound = { latest: -Infinity, earliest: -Infinity };
@@ -301,8 +301,8 @@ export class RunIndex {
       const mayBeInLiveGroup = !trustsLiveKeys || await runs.get(keysIn("live")[1]!) !== undefined;
       // Most writes of a live run leave its index keys unchanged.
       if (group === "live" && trustsLiveKeys && mayBeInLiveGroup) return [];
-      // Only a retry takes a run out of a final state, so a run without rewrites can have old keys only in the group
-      // `live`.
+      // Delete the run's index keys in the groups that it may have left. A run that was never retried can only have
+      // left the group `live`, because only a retry takes a run out of a final state.
       const earlierGroups: readonly RunIndexGroup[] = runRecord.rewrites !== undefined
         ? RUN_INDEX_GROUPS
         : mayBeInLiveGroup

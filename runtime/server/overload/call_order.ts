@@ -25,7 +25,7 @@ export class CallOrder {
   #lastGrowthAt = -Infinity;
   #overtakesOrphans = false;
 
-  /** Adds a call that has arrived. `now` is in ms on the steady clock. */
+  /** Adds a call that has arrived. `now` is in ms on the monotonic clock. */
   add(waiting: WaitingCall, now: number): void {
     const { peer } = waiting.call;
     if (peer !== undefined) {

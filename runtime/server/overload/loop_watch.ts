@@ -32,7 +32,7 @@ interface HandlerGaps {
 
 /**
  * Samples the delay of the event loop, for as long as its callback asks for more samples. All times are in ms, on the
- * steady clock.
+ * monotonic clock.
  */
 export class LoopWatch<Method> {
   readonly #clock: Clock;

@@ -30,7 +30,7 @@ export interface QueuedMethod {
   readonly readOnly?: boolean | undefined;
 }
 
-/** Decides when the calls of one method may start. All times are in ms, on the steady clock. */
+/** Decides when the calls of one method may start. All times are in ms, on the monotonic clock. */
 export class Pacer {
   readonly #method: QueuedMethod;
   readonly #cost = new ThreadCost();

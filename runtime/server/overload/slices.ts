@@ -21,7 +21,7 @@ import {
   SOCKET_READING_TICKS,
 } from "./tuning.ts";
 
-/** The calls that {@link Slices} starts. All times are in ms, on the steady clock. */
+/** The calls that {@link Slices} starts. All times are in ms, on the monotonic clock. */
 export interface SlicedWork {
   /** Number of calls that wait. */
   readonly size: number;
@@ -46,7 +46,7 @@ interface SliceTick {
   isBlocked: boolean;
 }
 
-/** Starts waiting calls in time slices. All times are in ms, on the steady clock. */
+/** Starts waiting calls in time slices. All times are in ms, on the monotonic clock. */
 export class Slices {
   readonly #work: SlicedWork;
   readonly #clock: Clock;

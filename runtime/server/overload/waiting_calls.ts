@@ -43,7 +43,7 @@ export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | 
 export interface WaitingCall {
   /** The call. */
   readonly call: QueuedCall;
-  /** When the call arrived, in ms on the steady clock. */
+  /** When the call arrived, in ms on the monotonic clock. */
   readonly arrived: number;
   /** The call's sequence number among the waiting calls of all methods. */
   readonly number: number;
@@ -65,7 +65,7 @@ export interface WaitingCall {
 /** Receives a call that leaves the waiting calls, with an error if its handler must not run. */
 export type ReleaseWaitingCall = (waiting: WaitingCall, refusal: MuonError | undefined) => void;
 
-/** The waiting calls of one method. All times are in ms on the steady clock. */
+/** The waiting calls of one method. All times are in ms on the monotonic clock. */
 export class WaitingCalls {
   readonly #calls = new LinkedList<WaitingCall>();
   readonly #onRelease: ReleaseWaitingCall;

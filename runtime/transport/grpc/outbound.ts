@@ -74,7 +74,7 @@ class StreamResults {
 export class OutboundCall extends WheelTimer
   implements CallHandle, ClientStream, HttpStreamEvents, MessageSource {
   readonly head: RequestHeader;
-  /** Deadline of the first message, in ms on the steady clock. */
+  /** Deadline of the first message, in ms on the monotonic clock. */
   deadline: number | undefined = undefined;
   /** The `traceparent` that is sent in addition to the call's metadata. */
   readonly ownTrace: string | undefined;

@@ -62,7 +62,7 @@ export class SilenceWatch extends WheelTimer {
    * a response.
    */
   #receivedAtLastCall = -1;
-  /** When the first call since the last received message was made, in ms on the steady clock. */
+  /** When the first call since the last received message was made, in ms on the monotonic clock. */
   #calledAt = 0;
   /** How many messages had arrived when the last PING was sent. */
   #receivedAtLastPing = -1;

@@ -35,8 +35,8 @@ export class WindowBudget {
 }
 
 /**
- * Tracks the number of bytes by which one stream's window has grown beyond the default. Times are in ms on the steady
- * clock.
+ * Tracks the number of bytes by which one stream's window has grown beyond the default. Times are in ms on the
+ * monotonic clock.
  */
 export class WindowGrowth {
   bytes = 0;
