@@ -23,7 +23,7 @@ export async function kvRegistry(options: KvRegistryOptions): Promise<Registry> 
   // The cast is safe: the store in the options may lack `get`, but this registry never calls `get`.
   const { address, access } = accessOf(options as DenoKvRegistryOptions, {
     name: "kv",
-    below: await formerDirectory(platform),
+    parentDirectory: await formerDirectory(platform),
   });
   const listStoredValues = async (group: string | undefined): Promise<StoredValue[]> => {
     const entries = await access.run("be read", (kv) => Array.fromAsync(kv.list({ prefix: PREFIX })));

@@ -19,9 +19,9 @@ export interface SimulatedDiskOptions {
   /** The random numbers that decide how long each operation takes. */
   readonly random: Random;
   /** The real system, which opens the SQLite files. */
-  readonly real: System;
+  readonly realSystem: System;
   /** Stops the virtual time while real work runs. */
-  readonly outside: <T>(work: Promise<T>) => Promise<T>;
+  readonly runOutsideVirtualTime: <T>(work: Promise<T>) => Promise<T>;
 }
 
 /** The longest time that a disk operation takes, in ms. */
@@ -60,12 +60,12 @@ export class SimulatedDisk implements AsyncDisposable {
 
   /** Opens a database for a process. If the process crashes, the database is closed without a commit. */
   async openDatabase(loop: EventLoop, name: string): Promise<SqlDatabase> {
-    const { real: { platform, entropy }, outside } = this.#options;
+    const { realSystem: { platform, entropy }, runOutsideVirtualTime } = this.#options;
     const directory = `${platform.runtimeDirectory}/simulations`;
     const file = this.#databases.get(name) ??
       { path: `${directory}/${uuid(entropy)}.db`, watchers: new Set() };
     this.#databases.set(name, file);
-    const { database, forget: removeCrashHandler } = await outside((async () => {
+    const { database, forget: removeCrashHandler } = await runOutsideVirtualTime((async () => {
       await platform.files!.makeDirectory(directory, { mode: 0o700 });
       const database = await platform.openDatabase!(file.path);
       return { database, forget: loop.onCrash(() => closeWithoutCommit(database)) };
@@ -93,7 +93,7 @@ export class SimulatedDisk implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     for (const { path } of this.#databases.values()) {
       for (const suffix of ["", "-wal", "-shm"]) {
-        await this.#options.real.platform.files!.remove(path + suffix);
+        await this.#options.realSystem.platform.files!.remove(path + suffix);
       }
     }
   }

@@ -297,8 +297,8 @@ export class Simulation {
     const disk = this.#disksByMachine.get(machine) ?? new SimulatedDisk({
       clock: this.#clock,
       random: seeded(this.#nextSeed()),
-      real: this.#realSystem,
-      outside: (work) => this.outside(work),
+      realSystem: this.#realSystem,
+      runOutsideVirtualTime: (work) => this.outside(work),
     });
     this.#disksByMachine.set(machine, disk);
     const pid = this.#loops.push(loop);

@@ -21,7 +21,7 @@ const AVOID_DURATION = 30_000;
 /** Response codes. Source: RFC 1035 §4.1.1. */
 const RESPONSE_CODE = { success: 0, noSuchName: 3, refused: 5 } as const;
 
-type ServerAndTransport = Pick<DnsQueryOptions, "server" | "over">;
+type ServerAndTransport = Pick<DnsQueryOptions, "server" | "transport">;
 
 /**
  * Creates a DNS client for `servers`, each given as `ip:port`. If the list is empty, the machine's DNS servers are
@@ -73,7 +73,7 @@ class DnsClient implements Dns {
   /** Queries the servers in turn, and returns the answer records of the first server that gives a usable response. */
   async #query(question: Question): Promise<readonly DnsRecord[]> {
     const { signal } = this.#abortController;
-    const rankOf = (server: string): number => Number(this.#isAvoided({ server, over: "udp" }));
+    const rankOf = (server: string): number => Number(this.#isAvoided({ server, transport: "udp" }));
     const servers = new Set(this.#servers.toSorted((a, b) => rankOf(a) - rankOf(b)));
     let queryError: unknown;
     for (const timeout of ATTEMPT_TIMEOUTS) {
@@ -95,10 +95,10 @@ class DnsClient implements Dns {
    */
   async #queryServer(
     question: Question,
-    options: Omit<DnsQueryOptions, "over">,
+    options: Omit<DnsQueryOptions, "transport">,
   ): Promise<readonly DnsRecord[]> {
-    const { answers, truncated } = await this.#exchange(question, { ...options, over: "udp" });
-    const tcpOptions = { ...options, over: "tcp" } as const;
+    const { answers, truncated } = await this.#exchange(question, { ...options, transport: "udp" });
+    const tcpOptions = { ...options, transport: "tcp" } as const;
     const isList = answers.length > (question.type === TYPE.SRV ? 0 : 1);
     if (!truncated && (!isList || this.#isAvoided(tcpOptions))) return answers;
     try {
@@ -114,7 +114,7 @@ class DnsClient implements Dns {
 
   async #exchange(question: Question, options: DnsQueryOptions): Promise<DnsResponse> {
     const response = await sendDnsQuery(question, options).catch((error) => {
-      if (isTimeout(error)) this.#lastTimeoutAt[options.over].set(options.server, performance.now());
+      if (isTimeout(error)) this.#lastTimeoutAt[options.transport].set(options.server, performance.now());
       throw error;
     });
     if (response.code === RESPONSE_CODE.success || response.code === RESPONSE_CODE.noSuchName) {
@@ -123,8 +123,8 @@ class DnsClient implements Dns {
     throw dnsError(response.code === RESPONSE_CODE.refused ? "EREFUSED" : "ESERVFAIL");
   }
 
-  #isAvoided({ server, over }: ServerAndTransport): boolean {
-    return performance.now() - (this.#lastTimeoutAt[over].get(server) ?? -Infinity) < AVOID_DURATION;
+  #isAvoided({ server, transport }: ServerAndTransport): boolean {
+    return performance.now() - (this.#lastTimeoutAt[transport].get(server) ?? -Infinity) < AVOID_DURATION;
   }
 }
 

@@ -24,7 +24,7 @@ export interface DnsQueryOptions {
   /** The DNS server's address: `ip` or `ip:port`. */
   readonly server: string;
   /** The transport. */
-  readonly over: "udp" | "tcp";
+  readonly transport: "udp" | "tcp";
   /** How long the server may take, in ms. */
   readonly timeout: number;
   /** Aborts the wait for the response. */
@@ -51,7 +51,7 @@ export function dnsError(code: string): Error {
  */
 export async function sendDnsQuery(
   question: Question,
-  { server, over, timeout, signal }: DnsQueryOptions,
+  { server, transport, timeout, signal }: DnsQueryOptions,
 ): Promise<DnsResponse> {
   signal.throwIfAborted();
   const [, bracketedHost, plainHost, port = 53] = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(server) ?? [];
@@ -60,7 +60,7 @@ export async function sendDnsQuery(
   const { promise, resolve, reject } = Promise.withResolvers<DnsResponse>();
   const matchesQuestion = ({ name, type }: Question): boolean =>
     type === question.type && name.toLowerCase() === question.name.toLowerCase();
-  const close = (over === "udp" && mayUseUdp(host) ? sendUdp : sendTcp)({
+  const close = (transport === "udp" && mayUseUdp(host) ? sendUdp : sendTcp)({
     host,
     port: Number(port),
     bytes: encodeQuery(id, question),

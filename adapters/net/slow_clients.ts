@@ -29,7 +29,7 @@ interface ConnectionSnapshot {
   readonly bytes: number;
   readonly busy: boolean;
   /** The time since which the server has been waiting for the client to send headers or more of a body. */
-  readonly since: number | undefined;
+  readonly waitingSince: number | undefined;
 }
 
 /** Options of {@link watchSlowClients}. */
@@ -63,12 +63,12 @@ export function watchSlowClients<C extends WatchedConnection>(
       ? message?.complete === false && message.readableLength === 0 && previousInSamePhase?.bytes === bytes
       : served === 0 ||
         previousInSamePhase !== undefined &&
-          (previousInSamePhase.since !== undefined || previousInSamePhase.bytes < bytes);
-    const waitingSince = isWaitingForClient ? previousInSamePhase?.since ?? now : undefined;
+          (previousInSamePhase.waitingSince !== undefined || previousInSamePhase.bytes < bytes);
+    const waitingSince = isWaitingForClient ? previousInSamePhase?.waitingSince ?? now : undefined;
     if (
       waitingSince !== undefined && now - waitingSince >= (isConnectionBusy ? bodyTimeout : headersTimeout)
     ) socket.destroy();
-    else snapshots.set(connection, { served, bytes, busy: isConnectionBusy, since: waitingSince });
+    else snapshots.set(connection, { served, bytes, busy: isConnectionBusy, waitingSince });
   };
   const checkAll = () => {
     const now = clock.now();

@@ -206,7 +206,7 @@ export class Accounts {
     const requestedScopes = new Set(scope.split(" ").filter((name) => name !== ""));
     const wantsRefreshToken = requestedScopes.delete(OFFLINE_SCOPE) || type === "refresh_token";
     const grant = type === "refresh_token"
-      ? await this.#redeemRefreshToken(refresh_token, { account, asked: requestedScopes })
+      ? await this.#redeemRefreshToken(refresh_token, { account, requestedScopes })
       : { ...account, scopes: narrowScopes(account, requestedScopes) };
     const scopes = narrowScopes(grant, requestedScopes);
     const claims = {
@@ -255,7 +255,7 @@ export class Accounts {
   /** Redeems a refresh token, which deletes it. If two requests use the same token, one of them fails. */
   async #redeemRefreshToken(
     token: string,
-    { account, asked: requestedScopes }: { readonly account: Grant; readonly asked: ReadonlySet<string> },
+    { account, requestedScopes }: { readonly account: Grant; readonly requestedScopes: ReadonlySet<string> },
   ): Promise<Grant> {
     const hash = hashOf(token);
     const storedGrant = await this.#refreshGrants.get(hash);

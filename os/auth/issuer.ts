@@ -31,7 +31,7 @@ export interface PublishedKeys {
   /** The provider's public keys. The array keeps its identity as long as the keys do not change. */
   readonly keys: readonly Jwk[];
   /** When the keys were fetched, in ms on the monotonic clock. */
-  readonly fetched: number;
+  readonly fetchedAt: number;
 }
 
 /** Options of {@link Issuer}. */
@@ -39,7 +39,7 @@ export interface IssuerOptions {
   /** Whether the URL points directly to a key set instead of to an issuer. */
   readonly isKeySet: boolean;
   /** Whether the `issuer` in the provider's metadata must equal the configured URL. */
-  readonly namesItself: boolean;
+  readonly requiresMatchingIssuer: boolean;
   /** An origin at which the provider may use plain `http:`, from `--auth_http_origin`. @default {none} */
   readonly httpOrigin?: string | undefined;
   /** The names of the flags that error messages mention, such as `--auth` and `--auth_issuer`. */
@@ -91,9 +91,9 @@ export class Issuer {
    * The cached metadata and keys, or `undefined` if they are missing or too old. Reading this starts a background
    * refresh when one is due.
    */
-  get known(): PublishedKeys | undefined {
+  get cachedKeys(): PublishedKeys | undefined {
     if (this.#cachedKeys === undefined) return undefined;
-    const age = this.#options.system.clock.now() - this.#cachedKeys.fetched;
+    const age = this.#options.system.clock.now() - this.#cachedKeys.fetchedAt;
     if (age >= KEY_REFRESH_AGE) void this.refresh();
     return age < MAX_KEY_AGE ? this.#cachedKeys : undefined;
   }
@@ -148,13 +148,13 @@ export class Issuer {
     const keys = JSON.stringify(keySet.keys) === JSON.stringify(this.#cachedKeys?.keys)
       ? this.#cachedKeys!.keys
       : keySet.keys;
-    return this.#cachedKeys = { metadata, keys, fetched: clock.now() };
+    return this.#cachedKeys = { metadata, keys, fetchedAt: clock.now() };
   }
 
   async #discoverMetadata(): Promise<Record<string, unknown>> {
-    const { namesItself, flags } = this.#options;
+    const { requiresMatchingIssuer, flags } = this.#options;
     const metadata = await this.#fetchJson(new URL(`${this.name}/.well-known/openid-configuration`));
-    if (!namesItself || this.is(metadata.issuer)) return metadata;
+    if (!requiresMatchingIssuer || this.is(metadata.issuer)) return metadata;
     const advice = String(metadata.issuer).includes(ANY_TENANT)
       ? `. List the issuers of your tenants in ${flags.issuer}`
       : "";

@@ -30,7 +30,7 @@ import { toBase64, utf8 } from "../../runtime/util/bytes.ts";
 const DEFAULT_TOKEN_LIFETIME = 60;
 
 /** Options of {@link OidcAuth}. */
-export interface OidcOptions extends ClaimRules, Omit<IssuerOptions, "namesItself"> {
+export interface OidcOptions extends ClaimRules, Omit<IssuerOptions, "requiresMatchingIssuer"> {
   /** The URL of a key set, or the URLs of issuers, separated by commas. */
   readonly address: string | undefined;
   /** The accepted values of a token's claim `iss`. @default {the URL of its issuer; for a key set, any} */
@@ -52,7 +52,9 @@ export class OidcAuth implements AuthProvider {
       throw new TypeError(`With several URLs in ${flags.url}, each is an issuer: leave out ${flags.issuer}`);
     }
     this.#options = options;
-    this.#issuers = urls.map((url) => new Issuer(url, { ...options, namesItself: issuers === undefined }));
+    this.#issuers = urls.map((url) =>
+      new Issuer(url, { ...options, requiresMatchingIssuer: issuers === undefined })
+    );
   }
 
   /** Warns if a key set is configured without a list of issuers, because tokens with any `iss` are then accepted. */
@@ -84,7 +86,7 @@ export class OidcAuth implements AuthProvider {
 
   async ready(): Promise<void> {
     await checkJose(this.#options.system.clock);
-    await Promise.all(this.#issuers.map((issuer) => issuer.known ?? issuer.refresh()));
+    await Promise.all(this.#issuers.map((issuer) => issuer.cachedKeys ?? issuer.refresh()));
   }
 
   verify(token: string): Promise<VerifiedToken> {
@@ -98,8 +100,8 @@ export class OidcAuth implements AuthProvider {
   async #verifyToken(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
     const issuer = await this.#issuerOf(token);
     // Refuse a token that is not a JWT before contacting the provider.
-    if (issuer.known === undefined) await unverifiedClaims(token);
-    let publishedKeys = issuer.known ?? await issuer.refresh();
+    if (issuer.cachedKeys === undefined) await unverifiedClaims(token);
+    let publishedKeys = issuer.cachedKeys ?? await issuer.refresh();
     let keyId: string | undefined;
     const claims = await verifyJwt(token, async (kid) => {
       keyId = kid;
@@ -123,7 +125,11 @@ export class OidcAuth implements AuthProvider {
         "an ID token was accepted; to take only access tokens, set --auth_audience_claims",
       );
     }
-    return { account, expires: Number(claims.exp) * 1_000, isCurrent: () => issuer.known?.keys === keys };
+    return {
+      account,
+      expires: Number(claims.exp) * 1_000,
+      isCurrent: () => issuer.cachedKeys?.keys === keys,
+    };
   }
 
   accountOf(claims: Account["claims"]): Account {
@@ -171,7 +177,7 @@ export class OidcAuth implements AuthProvider {
       );
     }
     const issuer = this.#issuers[0]!;
-    const { metadata } = issuer.known ?? await issuer.refresh();
+    const { metadata } = issuer.cachedKeys ?? await issuer.refresh();
     const [audience = ""] = this.#options.audiences ?? [];
     const authMethods = metadata.token_endpoint_auth_methods_supported;
     const usesBasicAuth = !Array.isArray(authMethods) || authMethods.includes("client_secret_basic");

@@ -104,7 +104,7 @@ export async function withIndexableValues(
 /** Reads the stored rows of a table. */
 interface StoredRows {
   /** Returns the rows that have any of these values in a unique field. */
-  having(field: string, values: readonly DbValue[]): Promise<readonly Pick<KvEntry, "value">[]>;
+  findByValues(field: string, values: readonly DbValue[]): Promise<readonly Pick<KvEntry, "value">[]>;
   /** Returns an arbitrary row, which may have been deleted since, or `undefined` if the table is empty. */
   sample(): Promise<Pick<KvEntry, "value"> | undefined>;
 }
@@ -189,7 +189,7 @@ async function uniqueFieldVariantsOf(
       }
     }
   }
-  for (const entry of await rows.having(field, [...valuesByVariant.keys()])) {
+  for (const entry of await rows.findByValues(field, [...valuesByVariant.keys()])) {
     const variant = fieldValueOf(entry, field);
     for (const givenValue of valuesByVariant.get(variant) ?? []) {
       const [parsedValue, withGiven] = await parseFieldWithChanges(entry, {

@@ -36,7 +36,7 @@ interface CompletedSearch {
   /** The page of rows, or the count. */
   readonly result: readonly KvEntry[] | number;
   /** How long the search took, in ms. */
-  readonly took: number;
+  readonly durationMs: number;
 }
 
 /** One access path of a search: the rows that a store would read along one index. */
@@ -60,13 +60,13 @@ export class SlowQueryDetector {
   }
 
   /** Examines a completed query or count, and warns if it was slow. Any probe queries run in the background. */
-  note({ name }: Db, completed: CompletedSearch): void {
-    const { query, result, took } = completed;
+  warnIfSlow({ name }: Db, completed: CompletedSearch): void {
+    const { query, result, durationMs } = completed;
     const isSlow = typeof result !== "number" &&
       rowsReadFor(result) - neededRows(completed) >= SLOW_QUERY_ROWS;
     const needsProbe = ALWAYS_PROBED_STORES.includes(name) ||
       SOMETIMES_PROBED_STORES.includes(name) && (query.order === undefined || query.has !== undefined);
-    if (!isSlow && !(took >= PROBE_THRESHOLDS.slow && needsProbe)) return;
+    if (!isSlow && !(durationMs >= PROBE_THRESHOLDS.slow && needsProbe)) return;
     const { index, compound } = this.#declaredIndexes;
     const advice = queryAdviceFor(query, { index, compound, indexesLists: name !== "mysql" });
     if (advice === undefined) return;
@@ -79,9 +79,9 @@ export class SlowQueryDetector {
     const lastDuration = lastProbe !== undefined && now < lastProbe.until
       ? lastProbe.took
       : isolateCache?.get()?.value ?? 0;
-    if (took < PROBE_THRESHOLDS.factor * lastDuration) return;
-    this.#lastProbes.set(adviceId, { took, until: now + PROBE_THRESHOLDS.pause });
-    isolateCache?.set(took);
+    if (durationMs < PROBE_THRESHOLDS.factor * lastDuration) return;
+    this.#lastProbes.set(adviceId, { took: durationMs, until: now + PROBE_THRESHOLDS.pause });
+    isolateCache?.set(durationMs);
     this.#store.use((db, options) => this.#probeReadsManyRows(db as Db, completed, options)).then(
       (readsManyRows) => readsManyRows && this.#warnOfSlowQuery(adviceId, { query, advice }),
       (error) => this.#store.log.debug("a slow query could not be examined", { table: query.table, error }),

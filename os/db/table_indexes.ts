@@ -39,7 +39,7 @@ export interface SharedTableState extends TableSearchState {
    */
   digestChecks?: Map<string, { readonly until: number; readonly waited: Promise<void> }>;
   /** The most recently logged message about existing duplicates. */
-  duplicates?: string;
+  lastDuplicatesMessage?: string;
   /** Whether queries have stopped waiting for the indexes to be built. */
   indexed?: boolean;
   /** Until when readiness checks assume that the indexes are complete, in ms on the monotonic clock. */
@@ -168,10 +168,10 @@ export class TableIndexes {
     const { name, context } = this.#sharedState;
     const field = notUniqueField(error) ?? longTextsField(error);
     if (field === undefined) return error;
-    if (this.#sharedState.duplicates !== error.detail) {
+    if (this.#sharedState.lastDuplicatesMessage !== error.detail) {
       context?.log.error("a table takes no writes", { table: name, reason: error.detail });
     }
-    this.#sharedState.duplicates = error.detail;
+    this.#sharedState.lastDuplicatesMessage = error.detail;
     const problem = notUniqueField(error) === undefined ? "texts that are too long" : "duplicates";
     const message =
       `The table ${name} has ${problem} in its unique field ${field}. The service's log has their keys`;

@@ -61,14 +61,14 @@ export class TablePages {
   /** Returns the pages of a query. */
   async *find(
     { offset, after, ...query }: Omit<DbQuery, "limit">,
-    { rowsNeeded: wanted = () => Infinity, warnsIfSlow: warns = false }: TablePageOptions = {},
+    { rowsNeeded = () => Infinity, warnsIfSlow = false }: TablePageOptions = {},
   ): AsyncGenerator<readonly KvEntry[], void> {
-    for (let pageSize = TABLE_PAGE_SIZE; wanted() > 0; offset = 0) {
+    for (let pageSize = TABLE_PAGE_SIZE; rowsNeeded() > 0; offset = 0) {
       const pageQuery = {
         ...query,
         ...(offset ? { offset } : {}),
         after,
-        limit: Math.min(wanted(), pageSize),
+        limit: Math.min(rowsNeeded(), pageSize),
       };
       const entries = await this.use("find", async (db, options) => {
         this.#checkQuery(db, pageQuery);
@@ -81,13 +81,13 @@ export class TablePages {
         if (db.name !== "muon") {
           pageSize = Math.max(pageSize, grownPageSize(entries, { took: durationMs, where: query.where }));
         }
-        if (warns) this.#slowQueries?.note(db, { query: pageQuery, result: entries, took: durationMs });
+        if (warnsIfSlow) this.#slowQueries?.warnIfSlow(db, { query: pageQuery, result: entries, durationMs });
         return entries;
       });
       yield entries;
       if (entries.length < pageQuery.limit && valueBytesOf(entries) < PAGE_BYTES) return;
       this.#call?.signal.throwIfAborted();
-      if (wanted() > 0) after = cursorPositionOf(entries.at(-1)!, query);
+      if (rowsNeeded() > 0) after = cursorPositionOf(entries.at(-1)!, query);
     }
   }
 
@@ -97,7 +97,11 @@ export class TablePages {
       this.#checkQuery(db, filter);
       const startedAt = this.#now();
       const count = await countInParts(db, filter, options);
-      this.#slowQueries?.note(db, { query: filter, result: count, took: this.#now() - startedAt });
+      this.#slowQueries?.warnIfSlow(db, {
+        query: filter,
+        result: count,
+        durationMs: this.#now() - startedAt,
+      });
       return count;
     });
   }
@@ -106,7 +110,7 @@ export class TablePages {
   withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {
     const anyRow = { table: this.#sharedState.name, where: [], limit: 1 };
     return withParsedValues(this.#sharedState, where, {
-      having: (field, values) => this.#rowsWith(field, values),
+      findByValues: (field, values) => this.#rowsWith(field, values),
       sample: async () =>
         this.#sharedState.sample ??= (await this.use("find", (db, options) => db.find(anyRow, options)))[0],
     });

@@ -98,14 +98,18 @@ async function publishChanges(
       return waiting.slice(MAX_QUEUED_CHANGES / 2);
     },
   });
-  const nodes = await retryUntilDone(context, { signal: closing, doing: "watch the registry" }, async () => {
-    const nodes = watchNodes(context, (change) => changes.push(change));
-    await untilAborted(nodes.watch.first, closing).catch(async (error) => {
-      await nodes.watch[Symbol.asyncDispose]();
-      throw error;
-    });
-    return nodes;
-  });
+  const nodes = await retryUntilDone(
+    context,
+    { signal: closing, actionDescription: "watch the registry" },
+    async () => {
+      const nodes = watchNodes(context, (change) => changes.push(change));
+      await untilAborted(nodes.watch.first, closing).catch(async (error) => {
+        await nodes.watch[Symbol.asyncDispose]();
+        throw error;
+      });
+      return nodes;
+    },
+  );
   if (nodes === undefined) return;
   const finish = () => void nodes.finish(signal).finally(() => changes.end());
   if (closing.aborted) finish();
@@ -115,7 +119,7 @@ async function publishChanges(
     const options = { id: uuid(entropy), key: change.node, signal };
     await retryUntilDone(
       context,
-      { signal, doing: "publish starts and stops" },
+      { signal, actionDescription: "publish starts and stops" },
       () => caller.publish(serviceChanged, change, options),
     );
   }
@@ -173,14 +177,16 @@ function instancesOf(records: readonly ServiceRecord[]): ReadonlyMap<string, Ins
 /** Retries `work` until it succeeds. Returns `undefined` if the signal is aborted first. */
 async function retryUntilDone<T>(
   { log, system }: ResourceContext,
-  { signal, doing }: { readonly signal: AbortSignal; readonly doing: string },
+  { signal, actionDescription }: { readonly signal: AbortSignal; readonly actionDescription: string },
   work: () => Promise<T>,
 ): Promise<T | undefined> {
   for (let hasFailed = false; !signal.aborted; hasFailed = true) {
     try {
       return await work();
     } catch (error) {
-      if (!hasFailed && !signal.aborted) log.warn(`muon.event cannot ${doing}, and keeps trying`, { error });
+      if (!hasFailed && !signal.aborted) {
+        log.warn(`muon.event cannot ${actionDescription}, and keeps trying`, { error });
+      }
     }
     await sleep(system.clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
   }

@@ -116,12 +116,13 @@ class TimedOperation extends WheelTimer implements KvOptions {
   }
 
   fire(): void {
-    const { url, wheel, lastQueuedSuccess: served, loads } = this.#timeoutState;
+    const { url, wheel, lastQueuedSuccess, loads } = this.#timeoutState;
     // If the operation waits in a queue, restart its timeout with each response to an earlier operation.
-    const isQueued = served !== undefined && served.began <= this.#startedAt + QUEUED_THRESHOLD;
+    const isQueued = lastQueuedSuccess !== undefined &&
+      lastQueuedSuccess.began <= this.#startedAt + QUEUED_THRESHOLD;
     const lastActivityAt = Math.max(
       this.#progressedAt,
-      isQueued ? served.ended : -Infinity,
+      isQueued ? lastQueuedSuccess.ended : -Infinity,
       loads?.lastActive ?? -Infinity,
     );
     const extendedDeadline = Math.min(
@@ -246,7 +247,7 @@ export class Store {
 
   /** Captures the event of a write from its caller, so that it can later be passed to {@link Store.publication}. */
   take(event: EventToPublish, parent?: Parent): CapturedEvent {
-    return this.#outbox.take(event, parent);
+    return this.#outbox.captureEvent(event, parent);
   }
 
   /** Returns the commit step that adds an event to the outbox. Call {@link Store.committed} after the commit. */

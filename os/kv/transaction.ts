@@ -94,7 +94,7 @@ export function transaction<R>(
 async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: TransactionWork<R>): Promise<R> {
   const sharedByAttempts = { caller, outer: openTransaction() };
   const firstAttempt = new TransactionAttempt(sharedByAttempts);
-  const result = await firstAttempt.run(work, { hasTurn: false });
+  const result = await firstAttempt.run(work, { holdsMutexes: false });
   if (result !== CONFLICT) return result;
   const { store, call } = firstAttempt.draft!;
   const contendedKeys = new Set(await firstAttempt.draft!.contendedKeys());
@@ -103,7 +103,7 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Transact
       await store.loop.next();
       call?.signal.throwIfAborted();
       const attempt = new TransactionAttempt(sharedByAttempts);
-      const result = await attempt.run(work, { hasTurn: true });
+      const result = await attempt.run(work, { holdsMutexes: true });
       if (result !== CONFLICT) return { result };
       const previousCount = contendedKeys.size;
       for (const key of await attempt.draft!.contendedKeys()) contendedKeys.add(key);
@@ -163,7 +163,7 @@ class TransactionAttempt implements OpenTransaction {
 
   async run<R>(
     work: TransactionWork<R>,
-    { hasTurn }: { readonly hasTurn: boolean },
+    { holdsMutexes }: { readonly holdsMutexes: boolean },
   ): Promise<R | typeof CONFLICT> {
     try {
       const tx: Transaction = { use: (resource) => this.#useBucket(resource) as never };
@@ -183,7 +183,7 @@ class TransactionAttempt implements OpenTransaction {
       if (this.draft === undefined) return result;
       // Treat it as a conflict if other operations wait for one of the keys. Otherwise new transactions would keep
       // overtaking those that have had a conflict.
-      if (!hasTurn && this.draft.wouldOvertakeWaiters()) return CONFLICT;
+      if (!holdsMutexes && this.draft.wouldOvertakeWaiters()) return CONFLICT;
       let pendingCommit = this.draft.commit();
       for (const bucket of this.#buckets.values()) pendingCommit = bucket.withPublicErrors(pendingCommit);
       return await pendingCommit ? result : CONFLICT;

@@ -38,7 +38,7 @@ const FIRST_RESULT_TIMEOUT = 5_000;
 const MAX_CONCURRENT_CHECKS = 64;
 
 interface TrackedNode {
-  place: RegisteredNode;
+  registeredNode: RegisteredNode;
   health: NodeHealth;
   /** The timer for the node's next check, or for removing a node that is gone. */
   timer?: Timer;
@@ -93,7 +93,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   /** Returns the registered nodes of a service, or of all services. */
   async places(service?: string): Promise<readonly RegisteredNode[]> {
     await this.#startWatching();
-    return this.#registeredNodes(service).map(({ place: registeredNode }) => registeredNode);
+    return this.#registeredNodes(service).map(({ registeredNode }) => registeredNode);
   }
 
   async *watch(
@@ -209,7 +209,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
       const oldTrackedNode = nodes.get(key);
       const { record: { version }, node: { address } } = registeredNode;
       if (oldTrackedNode?.health.address === address && oldTrackedNode.health.state !== "gone") {
-        oldTrackedNode.place = registeredNode;
+        oldTrackedNode.registeredNode = registeredNode;
         continue;
       }
       if (oldTrackedNode !== undefined) {
@@ -224,7 +224,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
         since: clock.wall(),
         failing: {},
       };
-      nodes.set(key, { place: registeredNode, health });
+      nodes.set(key, { registeredNode, health });
       void this.#checkTrackedNode(nodes.get(key)!);
     }
     if (nodes.size > 0) this.#services.set(service, nodes);
@@ -234,7 +234,9 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   #checkTrackedNode(tracked: TrackedNode): Promise<void> {
     const { caller, system: { clock, random } } = this.#context;
     const { signal } = this.#closeController;
-    return tracked.checking ??= this.#withConcurrencyLimit(() => checkNode(caller, tracked.place, signal))
+    return tracked.checking ??= this.#withConcurrencyLimit(() =>
+      checkNode(caller, tracked.registeredNode, signal)
+    )
       .then((finding) => {
         tracked.checking = undefined;
         if (signal.aborted || tracked.health.state === "gone") return;

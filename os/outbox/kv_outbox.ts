@@ -77,7 +77,7 @@ interface LaneListing {
    * The earliest time at which the lane may be listed again while some of its entries are skipped, on the monotonic
    * clock.
    */
-  readonly stale: number;
+  readonly staleAt: number;
 }
 
 /** What a {@link KvOutbox} needs to know about its process. */
@@ -318,7 +318,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
       : await readOldest(kv, cachedListing, this.#exclusionFilter(isSkipped));
     if (
       (remainingEntries.length > 0 && !page?.holdsBack) ||
-      (cachedListing?.entries.size && this.#clock.now() < cachedListing.stale)
+      (cachedListing?.entries.size && this.#clock.now() < cachedListing.staleAt)
     ) {
       return remainingEntries;
     }
@@ -471,7 +471,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     }
     const listing = {
       entries,
-      stale: startedAt + (this.#clock.now() - startedAt) / MAX_LISTING_TIME_FRACTION,
+      staleAt: startedAt + (this.#clock.now() - startedAt) / MAX_LISTING_TIME_FRACTION,
     };
     this.#listingsByLane.set(name, listing);
     return listing;

@@ -308,12 +308,12 @@ function openDatabaseOutbox(
     deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relays.wake()),
     reassign: (from, to) => store.reassign(from, to).finally(() => relays.wake()),
   });
-  const setUpWarnings = new SetUpWarnings({ log, isOpenedLate, hasOwnLayer: layer !== undefined });
+  const setUpWarnings = new SetUpWarnings({ log, isOpenedLate, hasCustomDatabaseLayer: layer !== undefined });
   return new DatabaseOutboxImpl({
     store,
     relays,
     servicesWithOwnLane,
-    listed: registration,
+    registration,
     codecs,
     context,
     setUpWarnings,
@@ -343,7 +343,7 @@ interface OutboxDependencies {
   /** The names of the services that write to their own lanes. */
   readonly servicesWithOwnLane: readonly string[];
   readonly codecs: Codecs;
-  readonly listed: Disposable;
+  readonly registration: Disposable;
   readonly setUpWarnings: SetUpWarnings;
   readonly trial: ClientTrial | undefined;
   readonly context: ResourceContext;
@@ -434,7 +434,7 @@ class DatabaseOutboxImpl {
   }
 
   async close(): Promise<void> {
-    this.#dependencies.listed[Symbol.dispose]();
+    this.#dependencies.registration[Symbol.dispose]();
     await this.#dependencies.relays[Symbol.asyncDispose]();
     await this.store[Symbol.asyncDispose]();
   }

@@ -26,7 +26,7 @@ export interface OutboxSetUp {
    * Whether the program supplies a custom database layer that runs the statements. The outbox then tracks no
    * transactions.
    */
-  readonly hasOwnLayer: boolean;
+  readonly hasCustomDatabaseLayer: boolean;
 }
 
 /** Logs each set-up warning once, at the moment when the mistake first has an effect. */
@@ -44,7 +44,7 @@ export class SetUpWarnings {
    * the transaction, which starts the tracking.
    */
   onTransaction(transaction: unknown): void {
-    const untrackedOrm = this.#hasWarnedOfOrm || this.#setUp.hasOwnLayer
+    const untrackedOrm = this.#hasWarnedOfOrm || this.#setUp.hasCustomDatabaseLayer
       ? undefined
       : untrackedOrmOf(transaction);
     if (untrackedOrm === undefined) return;

@@ -309,9 +309,9 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
    * Selects the text and bytes back, to test the client. A client that returns a promise fails the test, because the
    * outbox cannot await results within the program's transaction.
    */
-  protected echo(text: string, bytes: Uint8Array, pauses = 0): unknown {
+  protected selectTestValues(text: string, bytes: Uint8Array, pauses = 0): unknown {
     if (hasTransaction(this.#database)) {
-      return this.#waitForProgram(pauses).then(() => this.echo(text, bytes, pauses + 1));
+      return this.#waitForProgram(pauses).then(() => this.selectTestValues(text, bytes, pauses + 1));
     }
     const rows: unknown = this.#run(["SELECT $1 AS topic, $2 AS body", text, bytes]);
     if (!isPromise(rows)) return rows;

@@ -101,7 +101,7 @@ export class StoreOutbox implements AsyncDisposable {
   }
 
   /** Captures an event that the caller has passed to a write, so that the caller's later changes do not affect it. */
-  take(event: EventToPublish, parent?: Parent): CapturedEvent {
+  captureEvent(event: EventToPublish, parent?: Parent): CapturedEvent {
     return captureEvent(event, {
       codecs: this.#codecs ??= createCodecs([], LIMITS),
       report: onDroppedKey(parent, this.#context.log),
@@ -114,7 +114,7 @@ export class StoreOutbox implements AsyncDisposable {
    * succeeded.
    */
   step(event: EventToPublish | CapturedEvent, parent: Parent | undefined): KvStep {
-    const waitingEvent = encodeWaitingEvent("passed" in event ? event : this.take(event, parent), {
+    const waitingEvent = encodeWaitingEvent("passed" in event ? event : this.captureEvent(event, parent), {
       context: this.#context,
       parent,
     });

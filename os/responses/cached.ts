@@ -113,7 +113,7 @@ export function cached(options: CacheOptions): Interceptor {
       maxBytes,
     });
     const cache = new Cache(site, {
-      shelf: partition,
+      partition,
       by,
       ttl,
       missesEvents: topics.length > 0 && !site.edge,
@@ -220,8 +220,8 @@ class Cache {
    */
   constructor(
     { definition, endpoint, edge, web = false }: ShortcutTarget,
-    { shelf: partition, by, ttl, missesEvents }: {
-      shelf: Resource<CachePartition>;
+    { partition, by, ttl, missesEvents }: {
+      partition: Resource<CachePartition>;
       by: By | undefined;
       ttl: number;
       missesEvents: boolean;

@@ -163,7 +163,7 @@ class RingKv implements Kv {
     call: (owner: Client<RingMethods>) => PromiseLike<T>,
     { isRead, options }: { readonly isRead: boolean; readonly options: KvOptions | undefined },
   ): Promise<T | undefined> {
-    if (!this.#members.known) await untilAborted(this.#members.load(), options?.signal);
+    if (!this.#members.isLoaded) await untilAborted(this.#members.load(), options?.signal);
     const failureCountsByAddress = new Map<string | undefined, number>();
     for (let tries = 0;; tries++) {
       throwIfAborted(options);

@@ -43,7 +43,7 @@ export class RingMembers implements AsyncDisposable {
   }
 
   /** Whether the registry has responded once. If not, wait for {@link RingMembers.load}. */
-  get known(): boolean {
+  get isLoaded(): boolean {
     return this.#watch?.known === true;
   }
 

@@ -121,7 +121,7 @@ class Member implements AsyncDisposable {
 
   /** Returns this member once it knows the other members. */
   loaded(): Member | Promise<Member> {
-    return this.#members.known ? this : this.#members.load().then(() => this);
+    return this.#members.isLoaded ? this : this.#members.load().then(() => this);
   }
 
   /**

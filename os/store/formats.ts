@@ -255,8 +255,8 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
       marker = new FormatMarker(this.#kv, {
         ...this.#options,
         key,
-        known: isLayout ? this.#kv.format : undefined,
-        what: `the ${dataName} in the store ${this.#options.url}`,
+        knownFormat: isLayout ? this.#kv.format : undefined,
+        dataDescription: `the ${dataName} in the store ${this.#options.url}`,
       });
       this.#markersByKey.set(key, marker);
     }
@@ -286,8 +286,8 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
 
 type MarkerOptions = FormatCheckOptions & {
   readonly key: string;
-  readonly what: string;
-  readonly known: number | undefined;
+  readonly dataDescription: string;
+  readonly knownFormat: number | undefined;
 };
 
 /** The state of one format marker, as this process last read it. */
@@ -339,7 +339,7 @@ class FormatMarker {
 
   update(entry: KvEntry | undefined): void {
     try {
-      checkFormat(this.#options.what, entry && looseText(entry.value), this.#options.known);
+      checkFormat(this.#options.dataDescription, entry && looseText(entry.value), this.#options.knownFormat);
       this.#formatError = undefined;
     } catch (error) {
       this.#formatError = error;

@@ -44,7 +44,7 @@ export class PageSizeEstimator {
   }
 
   /** Updates the page size of a bucket from a page that was read. The page's values may still be encoded. */
-  note(bucket: string, page: readonly { readonly value?: Uint8Array | string | null }[]): void {
+  recordPage(bucket: string, page: readonly { readonly value?: Uint8Array | string | null }[]): void {
     if (page.length === 0) return;
     const totalBytes = page.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 1);
     this.#sizes.set(bucket, Math.ceil(this.#targetBytes * page.length / totalBytes));

@@ -49,7 +49,7 @@ export class SelfRenewingLease implements Lease {
     this.metadata = fenceMetadata([...options.inheritedFences, grant]);
     this.#ttl = grant.ttl;
     this.#options = options;
-    this.#scheduleRenewalAndExpiry(grant.asked);
+    this.#scheduleRenewalAndExpiry(grant.requestedAt);
   }
 
   get signal(): AbortSignal {
@@ -118,12 +118,12 @@ export class SelfRenewingLease implements Lease {
   }
 
   #endLease(outcomeText: string): Promise<void> {
-    const { locks, log, onEnded: ended } = this.#options;
+    const { locks, log, onEnded } = this.#options;
     this.#renewalTimer?.cancel();
     this.#expiryTimer?.cancel();
     this.interrupt(new MuonError("aborted", `The lock ${this.lock} ${outcomeText}`, { id: "muon.sync" }));
     return this.#pendingRelease ??= locks.release(this).catch((error) => {
       log.warn("a lock was not released, and will expire", { lock: this.lock, error });
-    }).then(ended);
+    }).then(onEnded);
   }
 }

@@ -40,7 +40,7 @@ export interface LockGrant extends Fence {
    * When the request was sent, in ms on the monotonic clock. The lock's time to live cannot have begun before this
    * time.
    */
-  readonly asked: number;
+  readonly requestedAt: number;
 }
 
 /** A lock as it is stored. */
@@ -89,7 +89,7 @@ export class LockStore {
           queueStep === undefined || kv.can.steps === 1 ? [step] : [step, queueStep],
           options,
         )
-          .then((token) => token === undefined ? undefined : { lock, token, ttl, asked: requestedAt });
+          .then((token) => token === undefined ? undefined : { lock, token, ttl, requestedAt });
       },
       call,
       `lock ${lock.split("/", 1)[0]}`,

@@ -22,9 +22,9 @@ export interface EngineDependencies extends HasEdition {
   /** The workflow's runs in the store. */
   readonly runs: RunStore;
   /** Enforces the workflow's option `limit` for each key. */
-  readonly gates: RunLimiters;
+  readonly limiters: RunLimiters;
   /** Counts the runs that end on this node, and notifies the callers that wait for them. */
-  readonly endings: RunEndNotifier;
+  readonly endNotifier: RunEndNotifier;
   /** Creates the owner ids for this node's claims, and notifies the nodes that own other runs. */
   readonly owners: ClaimOwners;
   /** Clock, random numbers and platform. */
@@ -50,7 +50,7 @@ export interface SiblingEngine {
    */
   readonly worker: {
     readonly method: WorkflowMethod | undefined;
-    expect(time?: number): void;
+    expectDueRun(time?: number): void;
     onRunChanged(id: string): void;
   };
   /** Cancels a child. */

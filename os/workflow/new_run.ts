@@ -28,9 +28,9 @@ export interface NewRun
   /** The id under which the run will be stored. */
   readonly id: string;
   /** The run's first journal entry. */
-  readonly fact: Omit<JournalStartEntry, "time">;
+  readonly startEntry: Omit<JournalStartEntry, "time">;
   /** The run record of the parent, if the run is a child. */
-  readonly parentHead?: RunRecord;
+  readonly parentRecord?: RunRecord;
 }
 
 /** The contents of the commit that creates a run. `steps` does not include the steps that write the run record. */
@@ -43,7 +43,7 @@ interface NewRunCommit {
 
 /** @throws {MuonError} `invalid_argument`, if the input does not fit its schema, or cannot be recorded. */
 export async function checkRunInput(
-  { workflow: { member, settings }, gates }: EngineDependencies,
+  { workflow: { member, settings }, limiters }: EngineDependencies,
   rawInput: unknown,
   parent?: ParentRunRef,
 ): Promise<CheckedInput> {
@@ -54,7 +54,7 @@ export async function checkRunInput(
     // Digest the input as it was sent, because the schema's result may differ between two starts, for example with a
     // default of the current time.
     digest: digest(rawInput).slice(0, 32),
-    gate: gates.nameFor(input, parent),
+    gate: limiters.nameFor(input, parent),
   };
 }
 
@@ -66,8 +66,8 @@ export async function prepareNewRun(
   dependencies: EngineDependencies,
   { id, gate, account, causes, parent, ...run }: NewRun,
 ): Promise<NewRunCommit> {
-  const { workflow: { settings: { version } }, gates, runs, system: { clock } } = dependencies;
-  const limiterEntry = gate === undefined ? undefined : await gates.prepareEntry(gate, id);
+  const { workflow: { settings: { version } }, limiters, runs, system: { clock } } = dependencies;
+  const limiterEntry = gate === undefined ? undefined : await limiters.prepareEntry(gate, id);
   const time = Math.floor(clock.wall());
   const runRecord: RunRecord = {
     ...limiterEntry?.admission ?? { state: "running", due: time },
@@ -79,9 +79,9 @@ export async function prepareNewRun(
     account,
     causes,
     ...(parent !== undefined || isAccountScopedId(id)) && { parent, format: 2 },
-    ...getsFormat3(dependencies, run.parentHead) && { format: 3 },
+    ...getsFormat3(dependencies, run.parentRecord) && { format: 3 },
   };
-  const journalEntries = [{ ...run.fact, time }];
+  const journalEntries = [{ ...run.startEntry, time }];
   const entry = runs.appending(id, 0, journalEntries);
   return {
     head: runRecord,

@@ -154,7 +154,7 @@ export class WorkflowOperations {
     { id, byParent }: RunRequest & Pick<RunRecord, "byParent">,
     call: WorkflowStoreCall,
   ): Promise<void> {
-    const { workflow: { settings: { retention } }, runs, gates, endings, owners } = this.#dependencies;
+    const { workflow: { settings: { retention } }, runs, limiters, endNotifier, owners } = this.#dependencies;
     const updatedRun = await this.#updateRunRecord(id, call, async (runRecord, now) => {
       if (runRecord.canceled) return undefined;
       if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be canceled");
@@ -178,12 +178,12 @@ export class WorkflowOperations {
         head: { ...endedRecord, canceled: true, byParent },
         steps: [
           runs.appending(id, 1, [{ kind: "end", time: now }]),
-          ...await gates.prepareExit(runRecord),
+          ...await limiters.prepareExit(runRecord),
           ...await parentNotificationSteps(runs, endedRecord, call),
         ],
       };
     });
-    if (updatedRun?.head.ended !== undefined) endings.ended(id, { state: "canceled" });
+    if (updatedRun?.head.ended !== undefined) endNotifier.notifyEnded(id, { state: "canceled" });
     else if (updatedRun !== undefined) void owners.notify(updatedRun);
   }
 
@@ -235,7 +235,7 @@ export class WorkflowOperations {
 
   /** For operators: deletes a run that has ended, or a blocked run without undoing its steps. */
   async delete({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
-    const { runs, gates } = this.#dependencies;
+    const { runs, limiters } = this.#dependencies;
     const markedRun = await this.#updateRunRecord(id, call, async (runRecord, now) => {
       if (runRecord.ended === undefined && (runRecord.state !== "blocked" || runRecord.owner !== undefined)) {
         throw ownError(
@@ -250,7 +250,7 @@ export class WorkflowOperations {
         retention: 0,
       });
       const steps = [
-        ...await gates.prepareExit(runRecord),
+        ...await limiters.prepareExit(runRecord),
         ...await parentNotificationSteps(runs, endedRecord, call),
       ];
       return { head: { ...endedRecord, deleting: true }, steps };
@@ -276,7 +276,7 @@ export class WorkflowOperations {
       if (revision === undefined) return CONFLICT;
       const updatedRun = { id, head: update.head, revision };
       if (update.head.ended !== undefined) wakeParent(this.#dependencies, update.head);
-      else if (!this.#worker.slots?.wake(updatedRun)) this.#worker.expect(update.head.due);
+      else if (!this.#worker.slots?.wake(updatedRun)) this.#worker.expectDueRun(update.head.due);
       return updatedRun;
     });
   }

@@ -38,16 +38,16 @@ export interface AwaitedRun {
  */
 export async function waitForRunResult(
   dependencies: EngineDependencies,
-  { id, isOnThisNode: isHere }: AwaitedRun,
+  { id, isOnThisNode }: AwaitedRun,
   ctx: Context,
 ): Promise<RunResult> {
-  const { runs, endings, system: { clock } } = dependencies;
+  const { runs, endNotifier, system: { clock } } = dependencies;
   const maxWait = Math.min(ctx.remaining(), maxResultWait(clock));
   const deadline = clock.now() + maxWait - Math.min(RESPONSE_MARGIN, maxWait / 5);
   const wakeup = new Wakeup();
   let endedHere: RunEnd | undefined;
   let hasWarned = false;
-  using _listening = endings.listen(id, (runEnd) => {
+  using _listening = endNotifier.listen(id, (runEnd) => {
     endedHere = runEnd;
     wakeup.raise();
   });
@@ -76,7 +76,7 @@ export async function waitForRunResult(
           `muon: result() waits for the run "${publicId(id)}", which is blocked. ${storedRun.head.reason}`,
         );
       }
-      const nextReadDelay = isNotified ? Infinity : isHere(storedRun) ? POLL_DELAY.longest : pollDelay;
+      const nextReadDelay = isNotified ? Infinity : isOnThisNode(storedRun) ? POLL_DELAY.longest : pollDelay;
       const waitMs = Math.max(0, Math.min(nextReadDelay, deadline - clock.now()));
       if (!waitSignal.aborted) await wakeup.wait((raise) => clock.after(waitMs, raise));
       if (endedHere !== undefined) return responseTo(id, endedHere);

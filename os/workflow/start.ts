@@ -44,7 +44,7 @@ interface PreparedStart {
   readonly givenId: string;
   readonly located: LocatedRun;
   readonly input: Omit<CheckedInput, "value">;
-  readonly fact: NewRun["fact"];
+  readonly fact: NewRun["startEntry"];
   /**
    * A digest of what triggered the start. It is the same for all repeats of this start.
    * @default {the workflow does not store causes}
@@ -102,7 +102,7 @@ export class RunStarter {
         32,
       )
       : undefined;
-    const startEntry: NewRun["fact"] = {
+    const startEntry: NewRun["startEntry"] = {
       kind: "start",
       value,
       metadata: inheritedMetadataOf(ctx),
@@ -121,13 +121,13 @@ export class RunStarter {
     { givenId, located, input, fact: startEntry, cause }: PreparedStart,
     ctx: Context,
   ): Promise<string | undefined> {
-    const { workflow: { settings: { perAccount, reuseId } }, gates, runs, log } = this.#dependencies;
+    const { workflow: { settings: { perAccount, reuseId } }, limiters, runs, log } = this.#dependencies;
     let causes = cause === undefined ? undefined : [cause];
     const attemptStart = async (): Promise<string | undefined | typeof CONFLICT> => {
       const { id } = located;
       const predatesPerAccount = perAccount && !isAccountScopedId(id);
       if (
-        !predatesPerAccount && await this.#createRun({ ...input, ...located, fact: startEntry, causes }, ctx)
+        !predatesPerAccount && await this.#createRun({ ...input, ...located, startEntry, causes }, ctx)
       ) return;
       const storedRun = await runs.head(id, ctx);
       if (storedRun !== undefined && !storedRun.head.deleting) {
@@ -168,7 +168,7 @@ export class RunStarter {
     };
     return input.gate === undefined
       ? runs.store.keyMutexes.run(runs.keys.of("run", located.id), attemptStart)
-      : gates.commitExclusively(input.gate, attemptStart);
+      : limiters.commitExclusively(input.gate, attemptStart);
   }
 
   /** Commits a new run. Returns `false` if the run already exists, or its limiter state has changed. */
@@ -190,14 +190,14 @@ export class RunStarter {
       const journal = {
         facts,
         lengths: [1],
-        skipped: 0,
+        skippedEntryCount: 0,
         entries: 1,
         bytes: entry.length,
         revision,
         last: entry,
       };
       startResult.resolve({ claim: { id, head: runRecord, revision, sentAt }, journal });
-      if (runRecord.owner === undefined) this.#worker.expect(runRecord.due);
+      if (runRecord.owner === undefined) this.#worker.expectDueRun(runRecord.due);
       return true;
     } finally {
       startResult.resolve(undefined);

@@ -18,7 +18,7 @@
  *
  * If the broker redelivers a message that is `waiting` or `running`, the existing `HeldMessage` gets the new
  * reservation and keeps its state. No field marks a reservation as expired. Instead, a reservation may have expired if
- * `HeldMessage.lapses` differs from `Renewals.lapses`.
+ * `HeldMessage.lapses` differs from `Renewals.possibleExpiryCount`.
  *
  * ## The states of the consumer
  *
@@ -136,7 +136,7 @@ interface HeldMessage {
   /** The latest reservation of the message. */
   reserved: Reserved;
   state: "waiting" | "running" | "succeeded" | "returning";
-  /** The value of {@link Renewals.lapses} at the time when the message was reserved. */
+  /** The value of {@link Renewals.possibleExpiryCount} at the time when the message was reserved. */
   lapses: number;
   /** The message's node in the linked list of held messages. */
   link?: ListNode<HeldMessage>;
@@ -195,7 +195,7 @@ export class Consumer implements Subscription {
     this.#options = options;
     this.#retryPolicy = retryPolicyOf(subscribe.retry, options.retry ?? STORED_RETRY);
     this.#pacer = new Pacer({ clock, platform, budget: lease / 5 });
-    this.#renewals = renew && new Renewals({ renew, held, lease, clock, log, about: logFields });
+    this.#renewals = renew && new Renewals({ renew, heldMessages: held, lease, clock, log, logFields });
     this.#refusals = new Refusals(() => clock.now());
     this.#takeLoop = this.#run();
   }
@@ -287,7 +287,7 @@ export class Consumer implements Subscription {
 
   /** Number of held messages that occupy a concurrency slot. */
   get #activeCount(): number {
-    return this.#heldMessages.size - this.#refusals.aside;
+    return this.#heldMessages.size - this.#refusals.countWithoutSlot;
   }
 
   async #run(): Promise<void> {
@@ -328,7 +328,7 @@ export class Consumer implements Subscription {
 
   #acceptMessage(reserved: Reserved): void {
     const { attempt, position, begin } = reserved;
-    const lapseCount = this.#renewals?.lapses ?? 0;
+    const lapseCount = this.#renewals?.possibleExpiryCount ?? 0;
     const duplicate = attempt > 1 && position !== undefined
       ? this.#heldMessages.values().find((held) =>
         held.reserved.position === position && held.state !== "returning"
@@ -349,7 +349,7 @@ export class Consumer implements Subscription {
     }
     sharedBy(this.#options.system.clock, "suspects", () => new CrashSuspects()).add({
       attempt,
-      last: attempt === attempts,
+      isLastAttempt: attempt === attempts,
       run: () => untilAborted(this.#deliver(held), this.#cancelHandlersController.signal).catch(ignore),
     });
   }
@@ -400,7 +400,7 @@ export class Consumer implements Subscription {
   }
 
   #mayHaveExpired({ lapses }: HeldMessage): boolean {
-    return lapses !== (this.#renewals?.lapses ?? 0);
+    return lapses !== (this.#renewals?.possibleExpiryCount ?? 0);
   }
 
   #completeMessage(held: HeldMessage): Promise<void> {
@@ -454,7 +454,7 @@ export class Consumer implements Subscription {
         const canWait = this.#refusals.hasRoomFor(held) && !(error instanceof ImpossibleLetter);
         if (isOutage(error) || canWait) throw error;
         await reserved.retry(PARKED_DELAY);
-        this.#refusals.parked(error, PARKED_DELAY);
+        this.#refusals.recordRequeued(error, PARKED_DELAY);
         return log.error("event is refused as a dead letter, and stays in its queue", {
           ...logFields,
           error,

@@ -56,7 +56,7 @@ export class Refusals<E> {
   }
 
   /** Number of refused events that occupy no concurrency slot. */
-  get aside(): number {
+  get countWithoutSlot(): number {
     return this.#bodySizesByEvent.size;
   }
 
@@ -82,7 +82,7 @@ export class Refusals<E> {
   /** Whether an event can be held without a concurrency slot, within the limits of {@link MAX_REFUSED}. */
   hasRoomFor(event: E): boolean {
     return this.#bodySizesByEvent.has(event) ||
-      (this.aside < MAX_REFUSED.events && this.#bytes < MAX_REFUSED.bytes);
+      (this.countWithoutSlot < MAX_REFUSED.events && this.#bytes < MAX_REFUSED.bytes);
   }
 
   /** Records a refusal. The event frees its concurrency slot if {@link MAX_REFUSED} allows that. */
@@ -94,7 +94,7 @@ export class Refusals<E> {
   }
 
   /** Records that an event whose dead letter was refused has gone back to its queue for `delay` ms. */
-  parked(error: unknown, delay: number): void {
+  recordRequeued(error: unknown, delay: number): void {
     this.#parkedRefusal = { outcome: "dead letter", error, until: this.#now() + delay };
   }
 

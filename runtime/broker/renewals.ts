@@ -14,7 +14,7 @@ export interface RenewalsOptions {
   /** Extends reservations. */
   readonly renew: (held: readonly Reserved[]) => Promise<void> | void;
   /** Returns the messages that the subscription currently holds. */
-  readonly held: () => readonly Reserved[];
+  readonly heldMessages: () => readonly Reserved[];
   /** How long a reservation lasts, in ms. */
   readonly lease: number;
   /** Times the renewals. */
@@ -22,7 +22,7 @@ export interface RenewalsOptions {
   /** Logs reservations that may be lost. */
   readonly log: Logger;
   /** Topic and queue, for the log. */
-  readonly about: { readonly topic: string; readonly queue: string | undefined };
+  readonly logFields: { readonly topic: string; readonly queue: string | undefined };
 }
 
 /** Renews reservations three times per lease period, and detects when a renewal came too late. */
@@ -31,7 +31,7 @@ export class Renewals {
    * How many times reservations may have expired. A message that was held at such a time may have gone to another
    * consumer.
    */
-  lapses = 0;
+  possibleExpiryCount = 0;
   /** Why the last renewal failed. */
   problem: Error | undefined;
   readonly #options: RenewalsOptions;
@@ -72,13 +72,13 @@ export class Renewals {
   }
 
   async #renew(): Promise<void> {
-    const { renew, clock, lease, log, about: logFields } = this.#options;
-    const heldMessages = this.#options.held();
+    const { renew, clock, lease, log, logFields } = this.#options;
+    const heldMessages = this.#options.heldMessages();
     const now = clock.now();
     const msSinceRenewal = Math.round(now - Math.max(this.#renewedAt, this.#heldSince));
     this.#renewedAt = now;
     if (heldMessages.length > 0 && msSinceRenewal > lease) {
-      this.lapses++;
+      this.possibleExpiryCount++;
       log.warn(
         "the process stood still for longer than events stay reserved, so another member may handle them, too: " +
           "compute in a worker, or raise --broker_lease",
@@ -89,7 +89,7 @@ export class Renewals {
       await renew(heldMessages);
       this.problem = undefined;
     } catch (error) {
-      this.lapses++;
+      this.possibleExpiryCount++;
       if (this.problem === undefined) {
         log.warn("events not renewed: another member may handle them, too", { ...logFields, error });
       }

@@ -35,7 +35,7 @@ export class RetryShare {
 interface QueuedRetry<T> {
   readonly item: T;
   /** Number of new items that were added before the retry. */
-  readonly after: number;
+  readonly precedingNewItemCount: number;
 }
 
 /** A first-in, first-out queue, except that a retry never follows another retry while a new item waits. */
@@ -62,7 +62,7 @@ export class DeliveryQueue<T> {
 
   /** Adds an item that is to be delivered again. */
   pushRetry(item: T): void {
-    this.#retries.push({ item, after: this.#removedNewCount + this.#newItems.length });
+    this.#retries.push({ item, precedingNewItemCount: this.#removedNewCount + this.#newItems.length });
   }
 
   /** Removes and returns the next item. */
@@ -70,7 +70,8 @@ export class DeliveryQueue<T> {
     if (this.length === 0) return undefined;
     const [retry] = this.#retries;
     const isRetryNext = this.#newItems.length === 0 ||
-      retry !== undefined && retry.after <= this.#removedNewCount && !this.#retryShare.prefersNew;
+      retry !== undefined && retry.precedingNewItemCount <= this.#removedNewCount &&
+        !this.#retryShare.prefersNew;
     this.#retryShare.record(isRetryNext ? 1 : 0, 1);
     if (isRetryNext) return this.#retries.shift()!.item;
     this.#removedNewCount++;

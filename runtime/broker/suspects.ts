@@ -9,7 +9,7 @@ export interface CrashSuspect {
   /** Attempt number of the message's next delivery. */
   readonly attempt: number;
   /** Whether this is the last attempt, so that the message becomes a dead letter if this delivery is interrupted too. */
-  readonly last: boolean;
+  readonly isLastAttempt: boolean;
   /** Handles the message. Never rejects. */
   run(): Promise<void>;
 }
@@ -36,12 +36,15 @@ export class CrashSuspects {
 
   #startWaiting(): void {
     for (let nextSuspect; (nextSuspect = this.#waitingSuspects[0]) !== undefined;) {
-      if (this.#isLastAttemptRunning || this.#runningCount >= (nextSuspect.last ? 1 : this.#concurrency)) {
+      if (
+        this.#isLastAttemptRunning ||
+        this.#runningCount >= (nextSuspect.isLastAttempt ? 1 : this.#concurrency)
+      ) {
         return;
       }
       this.#waitingSuspects.shift();
       this.#runningCount++;
-      this.#isLastAttemptRunning = nextSuspect.last;
+      this.#isLastAttemptRunning = nextSuspect.isLastAttempt;
       void nextSuspect.run().then(() => {
         this.#runningCount--;
         this.#isLastAttemptRunning = false;

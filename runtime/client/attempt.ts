@@ -45,7 +45,7 @@ export interface AttemptedCall {
   /** The deadline of the call, in ms on the monotonic clock. */
   readonly deadline: number | undefined;
   /** Whether the call has its own timer for its deadline. Otherwise the connection enforces the deadline. */
-  readonly timed: boolean;
+  readonly hasDeadlineTimer: boolean;
   /** Aborted when the call ends early. */
   readonly signal: AbortSignal;
   /** Why the call ended early, if it did. */
@@ -63,7 +63,7 @@ export interface AttemptedCall {
    * Called when a provisional route (one with default options) has been replaced by the options that the node declares.
    * Throws if the call must not be sent to this node.
    */
-  routed(): void;
+  onRouteResolved(): void;
   /** Receives the output of an attempt that was started with {@link Attempt.send}. */
   succeeded(output: unknown): void;
   /** Receives the error of an attempt that was started with {@link Attempt.send}. */
@@ -144,7 +144,7 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   get timed(): boolean {
-    return this.#call.timed;
+    return this.#call.hasDeadlineTimer;
   }
 
   get trace(): Traced | undefined {
@@ -174,7 +174,8 @@ export class Attempt implements ReplySink, CalledMethod {
    * method options.
    */
   isReady(connection: Connection): boolean {
-    return this.#completeRoute(connection) && !this.#plan.client.methods.waitingCallsAt(connection)?.calls;
+    return this.#completeRoute(connection) &&
+      !this.#plan.client.methods.waitingCallsAt(connection)?.waitingCallCount;
   }
 
   /**
@@ -187,7 +188,7 @@ export class Attempt implements ReplySink, CalledMethod {
     const declared = client.methods.of(connection, this.node, target.service);
     if (isPromise(declared)) return false;
     this.route = target.route(declared);
-    this.#call.routed();
+    this.#call.onRouteResolved();
     return true;
   }
 
@@ -198,13 +199,13 @@ export class Attempt implements ReplySink, CalledMethod {
     for (let isReady = this.isReady(connection); !isReady; isReady = this.#completeRoute(connection)) {
       this.#throwIfSilent(connection);
       const waitingCalls = this.#plan.client.methods.waitingCallsAt(connection)!;
-      waitingCalls.calls++;
+      waitingCalls.waitingCallCount++;
       try {
-        await untilAborted(waitingCalls.answered, call.signal);
+        await untilAborted(waitingCalls.allResponded, call.signal);
       } finally {
         // There must be no `await` between this decrement and sending the call. Otherwise a newer call could overtake
         // this call.
-        waitingCalls.calls--;
+        waitingCalls.waitingCallCount--;
       }
     }
     const { options, target: { service } } = this.#plan;

@@ -103,7 +103,7 @@ export class CallAttempts implements AttemptedCall {
     return this.#lifetime.deadline;
   }
 
-  get timed(): boolean {
+  get hasDeadlineTimer(): boolean {
     return this.#lifetime.watched;
   }
 
@@ -133,7 +133,7 @@ export class CallAttempts implements AttemptedCall {
       endpoint,
       from: parent?.service,
       listed,
-      began: this.#lifetime.began,
+      startedAt: this.#lifetime.began,
       attempt,
       node,
       traceparent,
@@ -267,7 +267,7 @@ export class CallAttempts implements AttemptedCall {
    * Called when the node of the current attempt has declared the endpoint's options, or has failed to. Applies those
    * options to the call.
    */
-  routed(): void {
+  onRouteResolved(): void {
     const attempt = this.current!;
     const { endpoint, timeout } = this.route = attempt.route;
     if (this.#hasProvisionalTimeout && (timeout !== undefined || endpoint !== this.#plan.target.endpoint)) {

@@ -31,7 +31,7 @@ interface DescribeResult {
   /** A record with the methods, or `undefined` if the node has not declared them. */
   readonly record: ServiceRecord | undefined;
   /** When to query the node again, in ms on the monotonic clock. */
-  readonly next: number;
+  readonly nextQueryAt: number;
 }
 
 /** The cached results of queries, by service and address. On the edge, this cache outlives a request. */
@@ -55,15 +55,15 @@ export interface DeclaredMethodsOptions {
 interface ServiceQueryState {
   declared: DescribeResult;
   /** The first query on the connection, while it is pending and calls wait for it. */
-  awaited: Promise<void> | undefined;
+  pendingFirstQuery: Promise<void> | undefined;
 }
 
 /** The first method queries on a connection, and the number of calls that wait for their responses. */
 export interface CallsAwaitingMethods {
   /** Resolves when all queries so far have their responses. */
-  answered: Promise<unknown>;
+  allResponded: Promise<unknown>;
   /** Number of waiting calls. While it is above 0, each new call waits too, so that calls stay in order. */
-  calls: number;
+  waitingCallCount: number;
 }
 
 /**
@@ -99,9 +99,9 @@ export class DeclaredMethods {
       if (services.size >= MAX_RESULTS) services.clear();
       services.set(service, state = this.#createState(connection, node, service));
     }
-    if (state.awaited !== undefined) return state.awaited;
-    const { record, next } = state.declared;
-    if (next !== Infinity && this.#clock.now() >= next) {
+    if (state.pendingFirstQuery !== undefined) return state.pendingFirstQuery;
+    const { record, nextQueryAt } = state.declared;
+    if (nextQueryAt !== Infinity && this.#clock.now() >= nextQueryAt) {
       void this.#queryNode(state, { connection, node, service });
     }
     return record;
@@ -113,17 +113,25 @@ export class DeclaredMethods {
   }
 
   #createState(connection: Connection, node: Node, service: string): ServiceQueryState {
-    const state: ServiceQueryState = { declared: { record: undefined, next: -Infinity }, awaited: undefined };
+    const state: ServiceQueryState = {
+      declared: { record: undefined, nextQueryAt: -Infinity },
+      pendingFirstQuery: undefined,
+    };
     const cachedResult = this.#results.get(keyOf(node, service));
-    if (this.#outlivesConnections && cachedResult !== undefined && this.#clock.now() < cachedResult.next) {
+    if (
+      this.#outlivesConnections && cachedResult !== undefined && this.#clock.now() < cachedResult.nextQueryAt
+    ) {
       state.declared = cachedResult;
     } // Make calls wait for the query, unless an earlier query to this address returned no methods.
     else if (cachedResult === undefined || cachedResult.record !== undefined) {
-      state.awaited = this.#queryNode(state, { connection, node, service }).then(() => {
-        state.awaited = undefined;
+      state.pendingFirstQuery = this.#queryNode(state, { connection, node, service }).then(() => {
+        state.pendingFirstQuery = undefined;
       });
-      const waitingCalls = this.#waitingCalls.get(connection) ?? { answered: state.awaited, calls: 0 };
-      waitingCalls.answered = Promise.all([waitingCalls.answered, state.awaited]).then(() => {});
+      const waitingCalls = this.#waitingCalls.get(connection) ??
+        { allResponded: state.pendingFirstQuery, waitingCallCount: 0 };
+      waitingCalls.allResponded = Promise.all([waitingCalls.allResponded, state.pendingFirstQuery]).then(
+        () => {},
+      );
       this.#waitingCalls.set(connection, waitingCalls);
     }
     return state;
@@ -138,7 +146,7 @@ export class DeclaredMethods {
     },
   ): Promise<void> {
     const previousRecord = state.declared.record;
-    state.declared = { record: previousRecord, next: Infinity };
+    state.declared = { record: previousRecord, nextQueryAt: Infinity };
     const { record, error } = await describe(connection, service, this.#namespacesFor?.(node));
     const isSilent = error?.status === "unavailable" || error?.status === "deadline_exceeded";
     const requeryDelay = isSilent
@@ -148,10 +156,10 @@ export class DeclaredMethods {
       : REQUERY_DELAYS.declared;
     const describeResult = {
       record: isSilent ? previousRecord : record,
-      next: this.#clock.now() + requeryDelay,
+      nextQueryAt: this.#clock.now() + requeryDelay,
     };
     state.declared = !isSilent && connection.reachesOneProcess === true
-      ? { record, next: Infinity }
+      ? { record, nextQueryAt: Infinity }
       : describeResult;
     // Do not cache the result of a broken connection, because it says nothing about the next process at that address.
     if (error?.status === "unavailable") return;

@@ -28,7 +28,7 @@ export interface MadeCall {
   /** Whether a record or a definition contains the endpoint. */
   readonly listed: boolean;
   /** When the call began, in ms on the monotonic clock. */
-  readonly began: number;
+  readonly startedAt: number;
   /** Number of the last attempt, from 1. */
   readonly attempt: number;
   /** Node of the last attempt. */
@@ -125,7 +125,7 @@ export class MadeCalls {
   fail(call: MadeCall, error: MuonError): void {
     const { service, endpoint, traceparent } = call;
     const { status, detail, where: { node, attempts } = {} } = error;
-    const durationMs = this.#clock.now() - call.began;
+    const durationMs = this.#clock.now() - call.startedAt;
     const isDeclared = declaredOf(error) !== undefined;
     const stats = this.of(isDeclared ? { ...call, listed: true } : call);
     stats.senders.count(call.from, isDeclared ? undefined : status);
@@ -149,12 +149,12 @@ export class MadeCalls {
 
   #logDebug(message: string, call: MadeCall, { status, detail }: MuonError): void {
     if (this.#log === undefined || !writes(this.#log, "debug")) return;
-    const { service, endpoint, began, attempt, node, traceparent } = call;
+    const { service, endpoint, startedAt, attempt, node, traceparent } = call;
     this.#log.debug(message, {
       service,
       method: endpoint,
       status,
-      ms: roundMs(this.#clock.now() - began),
+      ms: roundMs(this.#clock.now() - startedAt),
       attempts: attempt,
       node: node?.id,
       address: node?.address,

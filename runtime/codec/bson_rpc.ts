@@ -21,7 +21,7 @@ const WRAPPED_VALUE_KEY = "_Val_";
  * sizes of integers, so only the schema can distinguish them.
  */
 const RESTORE_TYPES_BY_SCHEMA: Replacement = {
-  where: ({ types, isAny }) => !isAny && (types.has("Uint8Array") || types.has("bigint")),
+  appliesTo: ({ types, isAny }) => !isAny && (types.has("Uint8Array") || types.has("bigint")),
   replace(value, { shape: { types } }) {
     if (typeof value === "string") {
       return types.has("Uint8Array") && !types.has("string") ? utf8(value) : value;

@@ -51,7 +51,7 @@ export interface ChosenImplementations {
 
 /** What one source of settings says about one kind of implementation, such as the registry. */
 interface SourceLayer {
-  readonly place: "line" | "code" | "other";
+  readonly origin: "line" | "code" | "other";
   /** The chosen implementation: a name, or an object passed in code. */
   readonly choice?: string | object | undefined;
   readonly address?: string | undefined;
@@ -95,7 +95,7 @@ export async function chooseParts(
     );
     let addressLayer = addressLayers.at(0);
     if (
-      addressLayer?.place === "other" && typeof winningChoice === "object" && !isConfigured(winningChoice)
+      addressLayer?.origin === "other" && typeof winningChoice === "object" && !isConfigured(winningChoice)
     ) {
       logMessages.push(
         `${addressLayer.from.address} has no effect: the program passes its own ${kind}, "${
@@ -114,7 +114,7 @@ export async function chooseParts(
       };
     }
     if (winningChoice !== undefined) options[kind] = winningChoice;
-    if (winningLayer !== undefined && winningLayer.place !== "code") {
+    if (winningLayer !== undefined && winningLayer.origin !== "code") {
       sourcesBySetting.set(kind, winningLayer.from.choice);
     }
     if (kind !== "selector") {
@@ -122,7 +122,7 @@ export async function chooseParts(
       if (addressLayer !== undefined || sources.code[`${kind}Address`] !== undefined) {
         options[`${kind}Address`] = addressLayer?.address;
       }
-      if (addressLayer !== undefined && addressLayer.place !== "code") {
+      if (addressLayer !== undefined && addressLayer.origin !== "code") {
         sourcesBySetting.set(`${kind}Address`, addressLayer.from.address);
       }
     } else if (addressLayer !== undefined && !isConfigured(winningChoice)) {
@@ -141,7 +141,7 @@ function layersOf(
   { notes: logMessages, catalog }: { readonly notes: string[]; readonly catalog: PluginCatalog },
 ): readonly SourceLayer[] {
   const isPlugin = (name: string) => catalog.has(kind, name);
-  const readLayer = (lookup: Lookup, place: SourceLayer["place"]): SourceLayer => {
+  const readLayer = (lookup: Lookup, place: SourceLayer["origin"]): SourceLayer => {
     const choice = lookup(kind);
     const address = kind === "selector" ? undefined : lookup(`${kind}_address`);
     const unusedReason = choice === undefined ? undefined : FLAGS[kind]!.unusedValues?.[choice.value];
@@ -180,7 +180,7 @@ const HOST_AND_PORT = /^[^:]+:\d+(?:,[^{]*)?$/;
 
 /** Creates a layer. The choice can be a URL: `consul://10.0.0.2:8500` is the name `consul` with an address. */
 function layerOf(
-  place: SourceLayer["place"],
+  place: SourceLayer["origin"],
   { choice, address, isPlugin }: {
     readonly isPlugin: (name: string) => boolean;
     readonly choice: { readonly value: string | object; readonly from: string } | undefined;
@@ -189,14 +189,14 @@ function layerOf(
 ): SourceLayer {
   const sources = { choice: choice?.from ?? "", address: address?.from ?? choice?.from ?? "" };
   if (typeof choice?.value !== "string" || HOST_AND_PORT.test(choice.value)) {
-    return { place, choice: choice?.value, address: address?.value, from: sources };
+    return { origin: place, choice: choice?.value, address: address?.value, from: sources };
   }
   const url = splitUrl(choice.value, isPlugin);
   if (url.address !== undefined && address !== undefined) {
     const message = `${choice.from} and ${address.from} both have an address: leave one out`;
     throw place === "code" ? new TypeError(message) : new UsageError(message);
   }
-  return { place, choice: url.name, address: url.address ?? address?.value, from: sources };
+  return { origin: place, choice: url.name, address: url.address ?? address?.value, from: sources };
 }
 
 /** Returns log messages about the choices and addresses that were overridden by a source with a higher precedence. */

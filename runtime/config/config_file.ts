@@ -22,7 +22,7 @@ export type Config = ReadonlyMap<string, ConfigEntry>;
 interface ConfigEntry {
   readonly value: unknown;
   /** The same value, but with numbers and booleans as the text that is in the file. */
-  readonly typed: unknown;
+  readonly valueAsWritten: unknown;
   readonly from: string;
 }
 
@@ -58,7 +58,7 @@ function entriesOf({ values, texts }: ConfigContent, path: string): Config {
     if (flagName === "config_file") {
       throw new UsageError(`${sourceText} cannot be: a file names no other; leave it out`);
     }
-    if (value !== null) entries.set(flagName, { value, typed: texts[key], from: sourceText });
+    if (value !== null) entries.set(flagName, { value, valueAsWritten: texts[key], from: sourceText });
   }
   return entries;
 }
@@ -120,17 +120,17 @@ const NUMERIC_KINDS: readonly FlagKind[] = [
 
 function configValues(
   flag: { readonly kind: FlagKind },
-  { value, typed, from }: ConfigEntry,
+  { value, valueAsWritten, from }: ConfigEntry,
 ): readonly string[] {
-  if ((flag.kind === "pairs" || flag.kind === "routes") && isObject(typed)) {
-    return Object.entries(typed).map(([key, inner]) => {
+  if ((flag.kind === "pairs" || flag.kind === "routes") && isObject(valueAsWritten)) {
+    return Object.entries(valueAsWritten).map(([key, inner]) => {
       if (!isObject(inner)) return `${key}=${inner ?? ""}`;
       throw new UsageError(`${from} must be an object of strings, and "${key}" has none`);
     });
   }
-  if (typeof typed === "string") {
+  if (typeof valueAsWritten === "string") {
     const isParsed = typeof value === "boolean" ? flag.kind !== "text" : NUMERIC_KINDS.includes(flag.kind);
-    return given(flag, isParsed ? String(value) : typed, from).values;
+    return given(flag, isParsed ? String(value) : valueAsWritten, from).values;
   }
   const acceptsArray = isList(flag.kind) && flag.kind !== "pairs";
   if (acceptsArray && Array.isArray(value) && value.every((each) => typeof each === "string")) return value;

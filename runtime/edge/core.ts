@@ -127,7 +127,7 @@ export class EdgeCore {
       coreOptions.services.every(({ definition }) => isRoutesOnly(definition));
     this.#dispatcher = new EdgeDispatcher({
       closed: isClosed,
-      partlyClosed: isPartlyClosed,
+      someServicesRequireSecret: isPartlyClosed,
       key,
       address: this.#advertisedAddress?.address,
       log,
@@ -140,7 +140,7 @@ export class EdgeCore {
       now: () => clock.wall(),
       health: () => "ok",
       failing: () => this.#runInInvocation(() => {}, (invocation) => unready(this.#opsOptions(invocation))),
-      deaf: () => this.#systemClient?.registration?.deaf ?? {},
+      deaf: () => this.#systemClient?.registration?.subscriptionProblemsByService ?? {},
       registryAway: () => this.#systemClient?.registry?.away ?? 0,
       interceptors: options.interceptors,
       editionRows: (service: string) =>
@@ -187,7 +187,7 @@ export class EdgeCore {
     const registration = this.#systemClient?.registration;
     // Do not start a background registration for this health probe: the probe registers by itself and waits for the
     // result.
-    const isProbe = registration?.subscribes && edgeRequest.head.path === "/healthz";
+    const isProbe = registration?.hasSubscriptions && edgeRequest.head.path === "/healthz";
     if (registration?.isDue && !isProbe) edgeRequest.waitUntil(this.register());
     this.#invocationsByPeer.set(edgeRequest.peer, this.visit(edgeRequest.waitUntil, edgeRequest.environment));
     setDestination(edgeRequest.peer, { url: edgeRequest.request.url, host: edgeRequest.head.header("host") });
@@ -242,7 +242,7 @@ export class EdgeCore {
     return new EdgeInvocation({
       environment,
       waitUntil,
-      open: isMeshLongLived
+      openMesh: isMeshLongLived
         ? (invocation) => this.#longLivedMesh ??= runInCapturedContext!(openMesh, invocation)
         : openMesh,
       close: (mesh, invocation) => {
@@ -305,11 +305,11 @@ export class EdgeCore {
       builtIn: loaders.builtIn!,
       services: this.#server.services.map(({ definition }) => definition),
       node: this.#server.debug.node,
-      place: this.#advertisedAddress,
+      advertisedAddress: this.#advertisedAddress,
       protocols,
       key: this.#key,
       subscriptions: needsPush ? this.subscriptions : [],
-      answer: (request, { waitUntil, environment }) =>
+      respondToSelf: (request, { waitUntil, environment }) =>
         this.answer({
           request,
           head: headOf(request),

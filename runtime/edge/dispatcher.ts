@@ -48,7 +48,7 @@ export interface EdgeDispatcherOptions {
   /** Whether callers of `inner` protocols must prove that they know `MUON_EDGE_SECRET`. */
   readonly closed: boolean;
   /** Whether some of the services require proof of `MUON_EDGE_SECRET`, even if `closed` is false. @default {false} */
-  readonly partlyClosed?: boolean;
+  readonly someServicesRequireSecret?: boolean;
   /** Verifies that a caller knows `MUON_EDGE_SECRET`. If it is `undefined`, every proof is rejected. */
   readonly key: EdgeKey | undefined;
   /** The `host:port` for which a caller's proof must be signed. @default {that of each request} */
@@ -111,7 +111,9 @@ export class EdgeDispatcher {
     }
     const access = this.#accessByProtocol.get(protocol);
     const needsProof = access !== "inner" || this.#options.closed;
-    if (!edgeRequest.trusted && access !== "open" && (needsProof || this.#options.partlyClosed)) {
+    if (
+      !edgeRequest.trusted && access !== "open" && (needsProof || this.#options.someServicesRequireSecret)
+    ) {
       const proofProblem = await this.#proofProblemOf(edgeRequest);
       if (proofProblem !== undefined && needsProof) return forbiddenResponse(proofProblem);
       if (proofProblem !== undefined) this.#proofProblemsByPeer.set(peer, proofProblem);

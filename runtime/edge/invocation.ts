@@ -23,7 +23,7 @@ export interface EdgeInvocationOptions {
   /** The platform's `waitUntil` function for this invocation. */
   readonly waitUntil: WaitUntil;
   /** Creates the mesh. */
-  readonly open: (invocation: EdgeInvocation) => MeshCore;
+  readonly openMesh: (invocation: EdgeInvocation) => MeshCore;
   /** Called when the last handler has ended, with the mesh if a mesh was created. It must not reject. */
   readonly close: (mesh: MeshCore | undefined, invocation: EdgeInvocation) => Promise<void> | undefined;
 }
@@ -46,7 +46,7 @@ export class EdgeInvocation {
   /** The mesh, which is created at its first use. */
   get mesh(): MeshCore {
     if (this.#mesh !== undefined) return this.#mesh;
-    this.#mesh = this.#options.open(this);
+    this.#mesh = this.#options.openMesh(this);
     // Schedule the closing of the mesh if no handler is running: code may still use a handler's context after the
     // handler has ended.
     if (this.#holdCount === 0) void Promise.resolve().then(this.#holdOpen());

@@ -56,13 +56,13 @@ export interface LookupCacheOptions {
 interface CacheEntry {
   readonly records: ServiceRecord[];
   /** When the records were read, by the monotonic clock. */
-  readonly at: number;
+  readonly readAt: number;
   /** When the latest read of the registry was started. */
-  asked: number;
+  readStartedAt: number;
   /** Whether a call to the service has failed since the latest read was started. */
   hasFailed?: boolean;
   /** The result of the latest read, or the cached records if that read has failed. */
-  reading?: Promise<ServiceRecord[]>;
+  latestRead?: Promise<ServiceRecord[]>;
 }
 
 /** Caches the records of services. */
@@ -106,18 +106,18 @@ export class LookupCache {
       return await this.#readRecords(name, waitUntil);
     }
     const now = clock.now();
-    const isUsable = now - cacheEntry.at < MAX_LOOKUP_AGE;
+    const isUsable = now - cacheEntry.readAt < MAX_LOOKUP_AGE;
     const refreshInterval = cacheEntry.hasFailed ? REFRESH_INTERVAL_AFTER_FAILURE : LOOKUP_REFRESH_INTERVAL;
-    if (now - cacheEntry.asked < refreshInterval) {
+    if (now - cacheEntry.readStartedAt < refreshInterval) {
       return isUsable ? cacheEntry.records : await this.#awaitSharedRead(cacheEntry);
     }
-    cacheEntry.asked = now;
+    cacheEntry.readStartedAt = now;
     cacheEntry.hasFailed = false;
-    cacheEntry.reading = this.#readRecords(name, waitUntil).catch((error) => {
+    cacheEntry.latestRead = this.#readRecords(name, waitUntil).catch((error) => {
       log.warn("registry is unreachable; known nodes are kept", { service: name, error });
       return cacheEntry.records;
     });
-    return isUsable ? cacheEntry.records : await cacheEntry.reading;
+    return isUsable ? cacheEntry.records : await cacheEntry.latestRead;
   }
 
   /** Records that a call to a service has failed, so that the service's records are read again sooner. */
@@ -130,13 +130,15 @@ export class LookupCache {
    * Waits briefly for the read that another request has started, and falls back to the cached records. With a long
    * wait, an unresponsive registry would stall every request.
    */
-  async #awaitSharedRead({ records, asked, reading }: CacheEntry): Promise<ServiceRecord[]> {
+  async #awaitSharedRead(
+    { records, readStartedAt, latestRead }: CacheEntry,
+  ): Promise<ServiceRecord[]> {
     const { clock } = this.#options;
-    const remainingMs = asked + SHARED_READ_TIMEOUT - clock.now();
+    const remainingMs = readStartedAt + SHARED_READ_TIMEOUT - clock.now();
     if (remainingMs <= 0) return records;
     const fallbackResolvers = Promise.withResolvers<ServiceRecord[]>();
     const timer = clock.after(remainingMs, () => fallbackResolvers.resolve(records));
-    return await Promise.race([reading!, fallbackResolvers.promise]).finally(() => timer.cancel());
+    return await Promise.race([latestRead!, fallbackResolvers.promise]).finally(() => timer.cancel());
   }
 
   async *#watch(
@@ -160,7 +162,7 @@ export class LookupCache {
     const pendingRead = pendingLookup.then((records) => {
       const readAt = this.#options.clock.now();
       if (this.#cache.size >= MAX_CACHED_SERVICES) this.#cache.clear();
-      this.#cache.set(name, { records, at: readAt, asked: readAt });
+      this.#cache.set(name, { records, readAt, readStartedAt: readAt });
       return records;
     });
     waitUntil(pendingRead.catch(() => {}));

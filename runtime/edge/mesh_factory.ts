@@ -66,7 +66,7 @@ export interface EdgeMeshFactoryOptions extends Pick<LookupCacheOptions, "regist
   /** The chosen broker plugin, or `undefined` if the options contain a broker object. */
   readonly broker: ChosenPlugin<"broker"> | undefined;
   /** Responds to a request for {@link SELF_ADDRESS}. */
-  readonly answer: (request: Request, invocation: EdgeInvocation) => Promise<Response>;
+  readonly respondToSelf: (request: Request, invocation: EdgeInvocation) => Promise<Response>;
 }
 
 /** Creates the mesh of each request, and holds the caches that these meshes share. */
@@ -218,9 +218,9 @@ export class EdgeMeshFactory {
    * requests would double.
    */
   async #send(url: string, init: RequestInit, invocation: EdgeInvocation): Promise<Response> {
-    const { answer, system: { clock } } = this.#options;
+    const { respondToSelf, system: { clock } } = this.#options;
     const { address } = edgeAddressOf(new URL(url));
-    if (address === SELF_ADDRESS) return await answer(new Request(url, init), invocation);
+    if (address === SELF_ADDRESS) return await respondToSelf(new Request(url, init), invocation);
     const isHandshake = init.method === "OPTIONS";
     const cachedHandshake = isHandshake ? this.#handshakesByAddress.get(address) : undefined;
     if (cachedHandshake !== undefined && clock.now() < cachedHandshake.until) {

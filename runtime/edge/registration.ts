@@ -26,7 +26,9 @@ export interface EdgeRegistrationOptions {
    * Waits until `muon os` has subscribed to the queues that the records announce. Returns the reason for each service
    * for which it has not.
    */
-  readonly joined: (invocation: EdgeInvocation) => Promise<Readonly<Record<string, string>>>;
+  readonly waitForQueueSubscriptions: (
+    invocation: EdgeInvocation,
+  ) => Promise<Readonly<Record<string, string>>>;
   /** The services that have subscriptions. */
   readonly subscribers: readonly string[];
   /** Time to live of the records, in ms. */
@@ -53,12 +55,12 @@ export class EdgeRegistration {
   }
 
   /** Whether any service has subscriptions, to whose queues `muon os` must subscribe on its behalf. */
-  get subscribes(): boolean {
+  get hasSubscriptions(): boolean {
     return this.#options.subscribers.length > 0;
   }
 
   /** The services that could not receive events at the last registration, each with the reason. */
-  get deaf(): Readonly<Record<string, string>> {
+  get subscriptionProblemsByService(): Readonly<Record<string, string>> {
     return this.#subscriptionProblems ?? {};
   }
 
@@ -67,14 +69,14 @@ export class EdgeRegistration {
    * due, as it is shortly after a failure.
    */
   async isSubscribed(invocation: EdgeInvocation): Promise<boolean> {
-    if (!this.subscribes) return true;
+    if (!this.hasSubscriptions) return true;
     if (this.#subscriptionProblems === undefined || this.isDue) await this.register(invocation);
-    return Object.keys(this.deaf).length === 0;
+    return Object.keys(this.subscriptionProblemsByService).length === 0;
   }
 
   /** Writes the records. A failure is logged, and a later request tries again. */
   async register(invocation: EdgeInvocation): Promise<void> {
-    const { registry, records, joined, subscribers, ttl, clock, log } = this.#options;
+    const { registry, records, waitForQueueSubscriptions, subscribers, ttl, clock, log } = this.#options;
     // Set the next due time before registering, so that concurrent requests do not register as well.
     this.#dueAt = clock.now() + ttl / 2;
     try {
@@ -86,7 +88,7 @@ export class EdgeRegistration {
       );
       return log.warn("cannot register; the next request will try again", { registry: registry.name, error });
     }
-    this.#subscriptionProblems = this.subscribes ? await joined(invocation) : {};
+    this.#subscriptionProblems = this.hasSubscriptions ? await waitForQueueSubscriptions(invocation) : {};
     for (const [service, reason] of Object.entries(this.#subscriptionProblems)) {
       this.#dueAt = clock.now() + REGISTER_RETRY_DELAY;
       log.warn("a service gets no events; the next request will try again", { service, reason });

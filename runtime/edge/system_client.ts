@@ -40,7 +40,7 @@ export interface EdgeSystemClientOptions
   /** Id of the node. */
   readonly node: string;
   /** The address at which other services reach this node, or `undefined` if the node is not registered. */
-  readonly place: EdgeAddress | undefined;
+  readonly advertisedAddress: EdgeAddress | undefined;
   /** The names of the protocols that this node serves. */
   readonly protocols: readonly string[];
 }
@@ -115,7 +115,7 @@ export class EdgeSystemClient {
   }
 
   private constructor(options: EdgeSystemClientOptions, registry: Registry | undefined, problem?: string) {
-    const { settings, builtIn, place: address, system: { clock }, log } = this.#options = options;
+    const { settings, builtIn, advertisedAddress: address, system: { clock }, log } = this.#options = options;
     const { namespace, registerTtl: ttl = REGISTER_TTL } = settings.options;
     this.registry = registry;
     this.problem = problem;
@@ -140,7 +140,7 @@ export class EdgeSystemClient {
     this.registration = new EdgeRegistration({
       registry,
       records: getSignedRecords,
-      joined: (invocation) => this.#waitUntilSubscribed(invocation),
+      waitForQueueSubscriptions: (invocation) => this.#waitUntilSubscribed(invocation),
       subscribers: options.key === undefined
         ? []
         : [...new Set(options.subscriptions.map(({ service }) => service))],

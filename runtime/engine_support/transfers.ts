@@ -13,7 +13,7 @@ export interface Transfer {
   /** The size of the request, and its progress callback. */
   readonly request: TransferOptions;
   /** The number of progress checks that had run when the request began. */
-  readonly began: number;
+  readonly checkCountAtStart: number;
 }
 
 /**
@@ -44,7 +44,7 @@ export class Transfers {
 
   /** Records that a request is being sent. Keep the result for {@link Transfers.delete}. */
   add(request: TransferOptions): ListNode<Transfer> {
-    const listNode = this.#waitingTransfers.add({ request, began: this.#checkCount });
+    const listNode = this.#waitingTransfers.add({ request, checkCountAtStart: this.#checkCount });
     this.#pendingBytes += request.sends ?? 0;
     if (!this.#isCheckScheduled) this.#scheduleCheck();
     return listNode;
@@ -64,8 +64,8 @@ export class Transfers {
   }
 
   #checkProgress(): void {
-    for (const { request, began } of this.#waitingTransfers.values()) {
-      const waitedMs = (this.#checkCount - began) * TRANSFER_CHECK_INTERVAL;
+    for (const { request, checkCountAtStart } of this.#waitingTransfers.values()) {
+      const waitedMs = (this.#checkCount - checkCountAtStart) * TRANSFER_CHECK_INTERVAL;
       // Skip a request's first check, which may see bytes that arrived before the request began.
       if (waitedMs > 0 && (this.#hasReceived || waitedMs <= this.timeToSend)) request.progressed?.();
     }

@@ -60,7 +60,7 @@ export class Outboxes implements Disposable {
    * For each outbox name, the reason why its relay has made no progress for a while, or `undefined` if the relay is not
    * stalled.
    */
-  get relays(): ReadonlyMap<string, string | undefined> {
+  get stallReasonsByOutbox(): ReadonlyMap<string, string | undefined> {
     const stallReasonsByOutbox = new Map<string, string | undefined>();
     for (const { name, stalled } of this.#openOutboxes) {
       stallReasonsByOutbox.set(name, stallReasonsByOutbox.get(name) ?? stalled());

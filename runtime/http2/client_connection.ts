@@ -29,9 +29,9 @@ export class ClientConnection extends Http2Connection {
    * Whether the server has closed gracefully: it has sent a GOAWAY without an error, after accepting at least one
    * stream.
    */
-  retired = false;
+  isClosedGracefully = false;
   /** Whether the server's graceful GOAWAY says that the connection has reached its maximum age. */
-  aged = false;
+  hasReachedMaxAge = false;
   /** Whether the server has ended the connection because of too many pings. */
   pingedTooOften = false;
   readonly #options: ClientConnectionOptions;
@@ -59,12 +59,12 @@ export class ClientConnection extends Http2Connection {
     this.streams.set(id, stream);
     // Write the headers at once and never queue them, because streams must begin in the order of their ids.
     this.writer.headers(id, headers, false);
-    if (id === MAX_STREAM_ID) this.closeWhenIdle();
+    if (id === MAX_STREAM_ID) this.closeAfterLastStream();
     return stream;
   }
 
   /** Opens no more streams, and closes the connection after the last one. */
-  leave(): void {
+  closeAfterLastStream(): void {
     this.closeWhenIdle();
   }
 
@@ -94,9 +94,9 @@ export class ClientConnection extends Http2Connection {
   }
 
   onGoAway(lastId: number, code: number, debug: string): void {
-    this.floods.spend("GOAWAY frames");
-    this.retired = code === ErrorCode.NO_ERROR && Math.min(lastId, this.lastId) > 0;
-    this.aged = this.retired && debug === GOAWAY_DATA.maxAge;
+    this.floodGuard.spend("GOAWAY frames");
+    this.isClosedGracefully = code === ErrorCode.NO_ERROR && Math.min(lastId, this.lastId) > 0;
+    this.hasReachedMaxAge = this.isClosedGracefully && debug === GOAWAY_DATA.maxAge;
     this.pingedTooOften = code === ErrorCode.ENHANCE_YOUR_CALM && debug === GOAWAY_DATA.tooManyPings;
     this.closeWhenIdle();
     for (const stream of this.streams.values()) {

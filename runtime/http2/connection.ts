@@ -80,7 +80,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   readonly limits: Http2Limits;
   readonly writer: FrameWriter;
   readonly flow: FlowControl;
-  readonly floods: FloodGuard;
+  readonly floodGuard: FloodGuard;
   /** The open streams by id. */
   streams: Map<number, Http2Stream> = new Map();
   /** Whether the peer is muon, with no proxy in between that speaks HTTP/2 itself. */
@@ -117,7 +117,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     this.#socket = socket;
     this.clock = clock;
     this.limits = limits;
-    this.floods = new FloodGuard(clock, limits);
+    this.floodGuard = new FloodGuard(clock, limits);
     this.#reader = new FrameReader(this, { server: isServer, maxHeaders: limits.maxHeaders });
     this.writer = new FrameWriter(socket, { platform, resume: () => this.flow.resume() });
     if (!isServer) this.writer.preface();
@@ -179,7 +179,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   onData(id: number, bytes: Uint8Array, end: boolean, padding: number): void {
     const { length } = bytes;
     this.flow.received(length + padding);
-    if (length === 0 && !end) this.floods.spend("empty DATA frames");
+    if (length === 0 && !end) this.floodGuard.spend("empty DATA frames");
     const stream = this.find(id);
     if (stream === undefined) {
       if (id > this.lastReset) this.reject(id, ErrorCode.STREAM_CLOSED, "DATA follows the end of the stream");
@@ -198,7 +198,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
       const reason = `more than ${this.limits.maxHeld} bytes on the connection are not read`;
       return this.reject(id, ErrorCode.ENHANCE_YOUR_CALM, reason);
     }
-    if (stream.expected !== undefined) stream.expected -= length;
+    if (stream.remainingContentLength !== undefined) stream.remainingContentLength -= length;
     stream.receive(bytes, padding);
     this.deliver(stream, end);
   }
@@ -220,19 +220,19 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
    * `content-length`.
    */
   protected deliver(stream: Http2Stream, end: boolean): void {
-    const { expected = 0 } = stream;
-    if (expected === 0 || (expected > 0 && !end)) stream.received(end);
+    const { remainingContentLength = 0 } = stream;
+    if (remainingContentLength === 0 || (remainingContentLength > 0 && !end)) stream.received(end);
     else this.reject(stream.id, ErrorCode.PROTOCOL_ERROR, "the body does not match its content-length");
   }
 
   onReset(id: number, code: number): void {
     const stream = this.find(id);
-    if (this.isServer) this.floods.spend("resets");
+    if (this.isServer) this.floodGuard.spend("resets");
     stream?.abort(code, `the peer reset the stream with ${nameOfCode(code)}`);
   }
 
   onSettings(settings: ReadonlyMap<number, number>): void {
-    this.floods.spend("SETTINGS frames", SETTINGS_FLOOD_COST);
+    this.floodGuard.spend("SETTINGS frames", SETTINGS_FLOOD_COST);
     const { flow, writer } = this;
     this.peerIsMuon ||= settings.has(Setting.MUON);
     this.peerMixesTraces ||= (settings.get(Setting.MUON) ?? 0) >= 2;
@@ -248,7 +248,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   }
 
   onPing(payload: Uint8Array, ack: boolean): void {
-    this.floods.spend("pings");
+    this.floodGuard.spend("pings");
     if (!ack) this.writer.ping(payload, true);
   }
 
@@ -262,7 +262,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   }
 
   onIgnored(): void {
-    this.floods.spend("frames without effect");
+    this.floodGuard.spend("frames without effect");
   }
 
   /**
@@ -280,7 +280,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
    * because a client could provoke such resets instead of sending its own.
    */
   protected reject(id: number, code: number, reason: string): void {
-    this.floods.spend("invalid or refused streams");
+    this.floodGuard.spend("invalid or refused streams");
     const stream = this.streams.get(id);
     if (stream === undefined) this.remove(id, code);
     else stream.fail(code, reason);

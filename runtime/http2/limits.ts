@@ -68,7 +68,7 @@ export class FloodGuard {
    * Adds a token. Call this for each DATA frame that is sent, because gRPC libraries respond to DATA with a ping to
    * measure the bandwidth.
    */
-  earn(): void {
+  addToken(): void {
     if (this.#tokens < this.#capacity) this.#tokens++;
   }
 

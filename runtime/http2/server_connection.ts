@@ -85,7 +85,7 @@ export class ServerConnection extends Http2Connection {
     }
     const stream = new Http2Stream(this, id);
     stream.headers = fields;
-    stream.expected = contentLength(fields);
+    stream.remainingContentLength = contentLength(fields);
     this.streams.set(this.lastAccepted = id, stream);
     this.#newStreams.push(stream);
     this.#idleTimeLeft = IDLE_TIMEOUT;

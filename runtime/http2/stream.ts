@@ -30,7 +30,7 @@ export interface StreamOwner {
   /** Windows and memory that the streams share. */
   readonly flow: FlowControl;
   /** Limits the rate of frames that make no progress. */
-  readonly floods: FloodGuard;
+  readonly floodGuard: FloodGuard;
   /** Removes a closed stream from the connection. If `code` is given, also sends RST_STREAM with that code. */
   remove(id: number, code: number | undefined): void;
 }
@@ -56,7 +56,7 @@ export class Http2Stream implements HttpStream, WaitingStream {
   /** Number of bytes that the peer may still send on this stream. */
   receiveWindow: number;
   /** Bytes that `content-length` has announced and that have not arrived. */
-  expected: number | undefined = undefined;
+  remainingContentLength: number | undefined = undefined;
   /** Whether the client may go on sending after the response is complete. Otherwise the stream is reset at once. */
   discardsRest = false;
   readonly #owner: StreamOwner;
@@ -258,12 +258,12 @@ export class Http2Stream implements HttpStream, WaitingStream {
   }
 
   #sendData(prefix: Uint8Array, bytes: Uint8Array, end: boolean): void {
-    const { writer, flow, floods } = this.#owner;
+    const { writer, flow, floodGuard } = this.#owner;
     const size = prefix.length + bytes.length;
     this.sendWindow -= size;
     flow.sendWindow -= size;
     this.#lastSentAt = flow.now;
-    floods.earn();
+    floodGuard.addToken();
     writer.data(this.id, prefix, bytes, end);
   }
 

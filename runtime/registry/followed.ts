@@ -93,7 +93,7 @@ export function createFollowedRegistry(backend: FollowedBackend, options: Follow
 interface Feed {
   readonly hub: RecordHub;
   /** Settles with the first read. */
-  readonly first: PromiseWithResolvers<void>;
+  readonly firstRead: PromiseWithResolvers<void>;
   readonly abortController: AbortController;
 }
 
@@ -163,8 +163,9 @@ class FollowedRegistry implements Registry {
   watch(options: WatchOptions = {}): AsyncIterable<RegistryEvent> {
     return {
       [Symbol.asyncIterator]: () => {
-        const { hub, first } = this.#feedsByService.get(options.service) ?? this.#createFeed(options.service);
-        return hub.watch(options, () => first.promise)[Symbol.asyncIterator]();
+        const { hub, firstRead } = this.#feedsByService.get(options.service) ??
+          this.#createFeed(options.service);
+        return hub.watch(options, () => firstRead.promise)[Symbol.asyncIterator]();
       },
     };
   }
@@ -213,7 +214,7 @@ class FollowedRegistry implements Registry {
         feed.abortController.abort();
       },
     });
-    const feed: Feed = { hub, first: Promise.withResolvers(), abortController: new AbortController() };
+    const feed: Feed = { hub, firstRead: Promise.withResolvers(), abortController: new AbortController() };
     if (this.#closeController.signal.aborted) hub.close();
     return feed;
   }
@@ -230,7 +231,7 @@ class FollowedRegistry implements Registry {
       }
       feed.hub.replace(mergeRecordsOfService(records, service), { anew: anew || hasRecovered });
       hasReported = true;
-      feed.first.resolve();
+      feed.firstRead.resolve();
     };
     while (!signal.aborted) {
       try {
@@ -240,7 +241,7 @@ class FollowedRegistry implements Registry {
         if (!hasReported) {
           // Remove the failed feed, so that a later watch makes a new attempt.
           this.#feedsByService.delete(service);
-          return feed.first.reject(error);
+          return feed.firstRead.reject(error);
         }
         if (this.#failingSince.size === 0) {
           log.warn("registry cannot be read; known nodes are kept", { registry: this.name, error });

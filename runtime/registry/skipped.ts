@@ -25,7 +25,7 @@ export class SkippedRecordLog {
    * Logs that a record is skipped, unless that was logged before. `record` says where the record is. Returns an empty
    * list, which callers use in place of the record.
    */
-  note(record: string, error: unknown): never[] {
+  logOnce(record: string, error: unknown): never[] {
     if (!this.#logged.has(record)) {
       if (this.#logged.size === MAX_REMEMBERED_RECORDS) this.#logged.clear();
       this.#logged.add(record);

@@ -47,7 +47,7 @@ export interface AdmittedRequest<A extends Arrival = Arrival> {
   /** The request. */
   readonly request: BareRequest;
   /** The request context, which the code in front of the entry point provides. */
-  readonly arrival: A;
+  readonly requestContext: A;
   /** The path of the request, without the query. */
   readonly path: string;
   /** Which kind of web page caused the request. */
@@ -105,7 +105,7 @@ export function checkHostAndOrigin<A extends Arrival>(
   if (request.method === "OPTIONS" && (target !== undefined || !policy.hasOnlyRoutes)) {
     return { status: 204, headers: { ...headers, ...cors.preflight(requestHeaders) }, body: null };
   }
-  return { request, arrival, path: pathOf(request), page: pageKind, headers };
+  return { request, requestContext: arrival, path: pathOf(request), page: pageKind, headers };
 }
 
 /** Returns the HTTP method of the route that a request is for. */

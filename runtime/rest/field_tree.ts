@@ -40,9 +40,9 @@ interface Branch extends TargetField {
   values?: (string | RawContent)[];
   fields?: Map<string, Branch>;
   /** List items that were sent with an index, as in `a[3]`. The index determines only their order. */
-  numbered?: Map<number, Branch>;
+  itemsByIndex?: Map<number, Branch>;
   /** List items that were sent with `[]`. */
-  added?: Branch[];
+  appendedItems?: Branch[];
 }
 
 const NAME_SEGMENT = /\[([^[\]]*)\]|\.([^.[\]]+)/y;
@@ -81,8 +81,8 @@ export function objectFromFields(
   return objectAt(root, { shape, elsewhere });
 }
 
-function isEmpty({ values, fields, numbered, added }: Branch): boolean {
-  return (values ?? fields ?? numbered ?? added) === undefined;
+function isEmpty({ values, fields, itemsByIndex, appendedItems }: Branch): boolean {
+  return (values ?? fields ?? itemsByIndex ?? appendedItems) === undefined;
 }
 
 function segmentsOf(name: string, shape: Shape, maxDepth: number): readonly string[] {
@@ -112,7 +112,7 @@ function childBranch(
   const segment = steps[at]!;
   const isList = shape.types.has("array");
   if (segment === "" && (isList || shape.isAny)) {
-    const appendedItems = branch.added ??= [];
+    const appendedItems = branch.appendedItems ??= [];
     const lastItem = appendedItems.at(-1);
     // As in Rails, `items[][sku]` begins a new item only if the last item already has a `sku`.
     if (lastItem !== undefined && !hasPath(lastItem, steps.slice(at + 1))) return lastItem;
@@ -120,7 +120,7 @@ function childBranch(
     return appendedItems.at(-1)!;
   }
   if (isList && LIST_INDEX.test(segment)) {
-    const itemsByIndex = branch.numbered ??= new Map();
+    const itemsByIndex = branch.itemsByIndex ??= new Map();
     if (!itemsByIndex.has(+segment)) itemsByIndex.set(+segment, { shape: shape.item(+segment), name });
     return itemsByIndex.get(+segment)!;
   }
@@ -142,7 +142,7 @@ function hasPath(branch: Branch, steps: readonly string[]): boolean {
   let currentBranch: Branch | undefined = branch;
   for (const step of steps) {
     currentBranch = currentBranch?.fields?.get(currentBranch.shape.nameOf(step)) ??
-      currentBranch?.numbered?.get(+step);
+      currentBranch?.itemsByIndex?.get(+step);
   }
   return currentBranch !== undefined;
 }
@@ -181,8 +181,8 @@ function objectAt(
 
 function valueAt(branch: Branch, narrowed: NarrowedShape): unknown {
   const { shape } = narrowed;
-  const { name, values = [], fields, numbered, added } = branch;
-  const hasItems = (numbered ?? added) !== undefined;
+  const { name, values = [], fields, itemsByIndex, appendedItems } = branch;
+  const hasItems = (itemsByIndex ?? appendedItems) !== undefined;
   if (fields !== undefined) {
     if (values.length === 0 && !hasItems) return objectAt(branch, narrowed);
     throw invalidFieldError(name, "is sent both as an object and as a value");
@@ -197,10 +197,10 @@ function valueAt(branch: Branch, narrowed: NarrowedShape): unknown {
   }
   return [
     ...values.map((value, at) => convertFieldValue(value, { shape: isList ? shape.item(at) : shape, name })),
-    ...[...numbered ?? []].sort(([a], [b]) => a - b).map(([at, item]) =>
+    ...[...itemsByIndex ?? []].sort(([a], [b]) => a - b).map(([at, item]) =>
       valueAt(item, { shape: shape.item(at) })
     ),
-    ...(added ?? []).map((item, at) => valueAt(item, { shape: shape.item(at) })),
+    ...(appendedItems ?? []).map((item, at) => valueAt(item, { shape: shape.item(at) })),
   ].filter((item) => item !== undefined);
 }
 

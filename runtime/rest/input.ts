@@ -103,7 +103,7 @@ export function fieldsOrJsonOf(
   }
   const parameters = Object.entries(path);
   const isBodyWholeInput = query === "" && parameters.length === 0 && target.body === undefined;
-  const needsCheck = limits.maxItems < Infinity || shape.contains(ENUM_NAME_CHECK.where);
+  const needsCheck = limits.maxItems < Infinity || shape.contains(ENUM_NAME_CHECK.appliesTo);
   if (isBodyWholeInput && !needsCheck && body?.bytes.length && isJsonContentType(body.contentType)) {
     return body.bytes;
   }
@@ -269,7 +269,8 @@ function isNonBinaryObject(value: unknown): value is Fields {
  * have a newer schema, but in a REST request the name is a person's typo.
  */
 const ENUM_NAME_CHECK: Replacement = {
-  where: ({ isProtobuf, members }) => isProtobuf && members.length === 1 && Array.isArray(members[0]!.enum),
+  appliesTo: ({ isProtobuf, members }) =>
+    isProtobuf && members.length === 1 && Array.isArray(members[0]!.enum),
   replace(value, { shape, path }) {
     const names = valuesOf(shape.members[0]!)!;
     if (typeof value !== "string" || names.includes(value)) return value;

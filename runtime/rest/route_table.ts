@@ -17,7 +17,7 @@ export interface RouteMatch<T> {
 /** A node of the route tree. It holds the routes that begin with the same path segments. */
 interface Branch<T> {
   /** The child node for each literal segment. */
-  readonly fixed: Map<string, Branch<T>>;
+  readonly childrenByLiteral: Map<string, Branch<T>>;
   /** The child node for a parameter, which matches any segment that is not empty. */
   parameter: Branch<T> | undefined;
   /** The route that ends here, with the names of its parameters. */
@@ -41,7 +41,9 @@ export class RouteTable<T> {
     for (const { route: { method, path, parameters }, target } of routes) {
       let branch = branchAt(this.#byMethod, method);
       for (const segment of path.slice(1).split("/")) {
-        branch = segment.startsWith(":") ? branch.parameter ??= newBranch() : branchAt(branch.fixed, segment);
+        branch = segment.startsWith(":")
+          ? branch.parameter ??= newBranch()
+          : branchAt(branch.childrenByLiteral, segment);
       }
       branch.end ??= { target, names: parameters };
     }
@@ -76,7 +78,7 @@ export function routeKey({ method, path }: HttpRoute): string {
 }
 
 function newBranch<T>(): Branch<T> {
-  return { fixed: new Map(), parameter: undefined, end: undefined };
+  return { childrenByLiteral: new Map(), parameter: undefined, end: undefined };
 }
 
 function branchAt<T>(branches: Map<string, Branch<T>>, key: string): Branch<T> {
@@ -90,7 +92,7 @@ function findRoute<T>(branch: Branch<T>, path: string, from: number, values: str
   const slashIndex = path.indexOf("/", from);
   const segmentEnd = slashIndex < 0 ? path.length : slashIndex;
   const segment = path.slice(from, segmentEnd);
-  const literalBranch = branch.fixed.get(segment);
+  const literalBranch = branch.childrenByLiteral.get(segment);
   const literalMatch = literalBranch && findRoute(literalBranch, path, segmentEnd + 1, values);
   if (literalMatch !== undefined || branch.parameter === undefined || segment === "") return literalMatch;
   const parameterMatch = findRoute(branch.parameter, path, segmentEnd + 1, values);

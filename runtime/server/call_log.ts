@@ -48,11 +48,11 @@ interface FailureLogState {
   /** Number of failures that may be logged now: the tokens of a token bucket. */
   lines: number;
   /** When `lines` was last refilled, in ms on the monotonic clock. */
-  at: number;
+  refilledAt: number;
   /** Failures since the last summary that were not logged. */
-  unlogged: number;
+  unloggedCount: number;
   /** When the first unlogged failure happened, in ms on the monotonic clock. */
-  since: number;
+  firstUnloggedAt: number;
   last: LogFields;
   timer: Timer | undefined;
 }
@@ -133,20 +133,27 @@ export class CallLog {
     const key = `${status} ${endpoint}`;
     let state = this.#failureStates.get(key);
     if (state === undefined) {
-      state = { lines: MAX_LOG_BURST, at: now, unlogged: 0, since: now, last: {}, timer: undefined };
+      state = {
+        lines: MAX_LOG_BURST,
+        refilledAt: now,
+        unloggedCount: 0,
+        firstUnloggedAt: now,
+        last: {},
+        timer: undefined,
+      };
       this.#failureStates.set(key, state);
     }
-    state.lines = Math.min(MAX_LOG_BURST, state.lines + (now - state.at) / 1_000);
-    state.at = now;
+    state.lines = Math.min(MAX_LOG_BURST, state.lines + (now - state.refilledAt) / 1_000);
+    state.refilledAt = now;
     if (state.lines >= 1) {
       state.lines--;
       return this.#log[level](status === "canceled" ? "call canceled" : "call failed", fields());
     }
-    if (state.unlogged++ === 0) {
-      state.since = now;
+    if (state.unloggedCount++ === 0) {
+      state.firstUnloggedAt = now;
       state.last = fields();
       state.timer = this.#clock.after(SUMMARY_INTERVAL, () => this.#logSummary(status, state));
-    } else if (now - state.since > SUMMARY_INTERVAL) {
+    } else if (now - state.firstUnloggedAt > SUMMARY_INTERVAL) {
       // Log the overdue summary here, because on the edge a timer ends with the request that set it, and may never
       // fire.
       this.#logSummary(status, state);
@@ -161,9 +168,9 @@ export class CallLog {
   #logSummary(status: Status, state: FailureLogState): void {
     state.timer?.cancel();
     state.timer = undefined;
-    const { unlogged: calls, last } = state;
+    const { unloggedCount: calls, last } = state;
     if (calls === 0) return;
-    state.unlogged = 0;
+    state.unloggedCount = 0;
     const { service, method, detail } = last;
     this.#log[LOG_LEVEL_BY_STATUS[status]]("more calls failed in the same way", {
       service,

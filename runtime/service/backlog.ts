@@ -223,7 +223,7 @@ export class Backlog {
   }
 
   get #relayStates(): readonly (readonly [name: string, stalled: string | undefined])[] {
-    return this.#hasOutboxes ? [...this.#mesh.use(outboxes).relays] : [];
+    return this.#hasOutboxes ? [...this.#mesh.use(outboxes).stallReasonsByOutbox] : [];
   }
 
   get #hasOutboxes(): boolean {

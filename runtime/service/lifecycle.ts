@@ -134,7 +134,7 @@ export class Lifecycle {
       catalog: this.catalog(system.platform),
       code: declared.options,
     });
-    const { parts: partsOptions, warnings } = startOptions(declared, { system, settings });
+    const { runtimeOptions: partsOptions, warnings } = startOptions(declared, { system, settings });
     const { options, origins, tls, handled } = partsOptions;
 
     const cancelSignal = this.#startAbortController.signal;

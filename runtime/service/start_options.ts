@@ -79,7 +79,7 @@ export interface ServiceDeclarations {
 /** The validated options that a service starts with. */
 export interface StartOptions {
   /** The options for the runtime parts of the service. */
-  readonly parts: Omit<ServiceRuntimeOptions, "system" | "components" | "health">;
+  readonly runtimeOptions: Omit<ServiceRuntimeOptions, "system" | "components" | "health">;
   /** Problems of the keys and certificates that do not prevent the start. */
   readonly warnings: readonly string[];
 }
@@ -118,7 +118,7 @@ export function startOptions(
   checkAnswered(handled.map(({ definition }) => definition));
   checkNotWaitingForSelf(options, { services: handled.map(({ definition }) => definition.name), origins });
   return {
-    parts: {
+    runtimeOptions: {
       options,
       origins,
       listen: listenAddress,

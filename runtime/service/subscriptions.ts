@@ -39,16 +39,16 @@ const PROBLEM_POLL_INTERVAL = 2_000;
 
 /** A subscription that is open at the broker. */
 interface OpenSubscription {
-  readonly made: Subscription;
+  readonly subscription: Subscription;
   readonly stats: SubscriptionStats;
   /** The subscription's queue as shared work, if the broker stores the events of that queue. */
   readonly work: SharedWork | undefined;
   /** The error with which the subscription has ended by itself. */
-  ended?: Error | undefined;
+  endError?: Error | undefined;
   /** Whether it has been logged that the subscription cannot receive events. */
-  logged?: boolean;
+  hasLoggedProblem?: boolean;
   /** The warnings of the subscription that have already been logged. */
-  warned?: readonly string[];
+  loggedWarnings?: readonly string[];
 }
 
 /** Options of {@link Subscriptions}. */
@@ -127,7 +127,8 @@ export class Subscriptions {
   /** The stored queues from which this node currently takes events. */
   get work(): readonly SharedWork[] {
     return this.#openSubscriptions.flatMap((openSubscription) => {
-      const isPaused = openSubscription.made instanceof PausableSubscription && openSubscription.made.paused;
+      const isPaused = openSubscription.subscription instanceof PausableSubscription &&
+        openSubscription.subscription.paused;
       return openSubscription.work === undefined || isPaused || problemOf(openSubscription) !== undefined
         ? []
         : [openSubscription.work];
@@ -137,7 +138,7 @@ export class Subscriptions {
   /** The events that wait in the memory of this process. */
   get backlogs(): readonly ListedQueue[] {
     return sumOfQueues(
-      this.#openSubscriptions.flatMap(({ made: { backlog }, stats: { labels: { topic, queue } } }) =>
+      this.#openSubscriptions.flatMap(({ subscription: { backlog }, stats: { labels: { topic, queue } } }) =>
         backlog === undefined ? [] : [{ topic, queue, members: 1, ...backlog }]
       ),
     );
@@ -228,7 +229,7 @@ export class Subscriptions {
             : subscribe();
           const brokerSubscription = await until(signal, pendingSubscription, lateDrain);
           closeLater(brokerSubscription);
-          return { made: brokerSubscription, stats, work: sharedWork };
+          return { subscription: brokerSubscription, stats, work: sharedWork };
         };
       },
     );
@@ -238,12 +239,12 @@ export class Subscriptions {
   }
 
   #watchSubscription(openSubscription: OpenSubscription): void {
-    const { made } = openSubscription;
+    const { subscription } = openSubscription;
     this.#openSubscriptions.push(openSubscription);
     this.#logWarnings(openSubscription);
-    if ("problem" in made || "warnings" in made) this.#timer ??= this.#schedulePoll();
-    Promise.resolve(made.closed).catch((error: Error) => error).then((reason) => {
-      openSubscription.ended = reason;
+    if ("problem" in subscription || "warnings" in subscription) this.#timer ??= this.#schedulePoll();
+    Promise.resolve(subscription.closed).catch((error: Error) => error).then((reason) => {
+      openSubscription.endError = reason;
       this.#logProblems();
     });
   }
@@ -271,26 +272,30 @@ export class Subscriptions {
     const { log } = this.#options.how.components;
     for (const openSubscription of this.#openSubscriptions) {
       const [problem, { labels }] = [problemOf(openSubscription), openSubscription.stats];
-      if (problem !== undefined && !openSubscription.logged) {
+      if (problem !== undefined && !openSubscription.hasLoggedProblem) {
         log.error("a subscription receives no events", { ...labels, problem });
       }
-      if (problem === undefined && openSubscription.logged) {
+      if (problem === undefined && openSubscription.hasLoggedProblem) {
         log.info("a subscription receives events again", labels);
       }
-      openSubscription.logged = problem !== undefined;
+      openSubscription.hasLoggedProblem = problem !== undefined;
       this.#logWarnings(openSubscription);
     }
   }
 
   #logWarnings(openSubscription: OpenSubscription): void {
     const { log } = this.#options.how.components;
-    const { warned = [], stats: { labels } } = openSubscription;
+    const { loggedWarnings = [], stats: { labels } } = openSubscription;
     const warnings = warningsOf(openSubscription);
     for (const warning of warnings) {
-      if (!warned.includes(warning)) log.warn("a subscription needs attention", { ...labels, warning });
+      if (!loggedWarnings.includes(warning)) {
+        log.warn("a subscription needs attention", { ...labels, warning });
+      }
     }
-    if (warned.length > 0 && warnings.length === 0) log.info("a subscription is in order again", labels);
-    openSubscription.warned = warnings;
+    if (loggedWarnings.length > 0 && warnings.length === 0) {
+      log.info("a subscription is in order again", labels);
+    }
+    openSubscription.loggedWarnings = warnings;
   }
 
   /** Tracks an event handler while it is running. */
@@ -306,7 +311,7 @@ export class Subscriptions {
   /** Ends the subscriptions, and waits until all events that have arrived are handled, or until the signal is aborted. */
   async drain(signal: AbortSignal): Promise<void> {
     this.#timer?.cancel();
-    await drainAll(this.#openSubscriptions.splice(0).map(({ made }) => made), signal);
+    await drainAll(this.#openSubscriptions.splice(0).map(({ subscription }) => subscription), signal);
   }
 
   /** Whether there are subscriptions that were not drained. */
@@ -319,11 +324,11 @@ function nameOf({ stats }: OpenSubscription): string {
   return `subscription to ${stats.labels.topic}`;
 }
 
-function warningsOf({ made }: OpenSubscription): readonly string[] {
-  return made.warnings?.map((warning) => redact(warning)) ?? [];
+function warningsOf({ subscription }: OpenSubscription): readonly string[] {
+  return subscription.warnings?.map((warning) => redact(warning)) ?? [];
 }
 
-function problemOf({ made, ended }: OpenSubscription): string | undefined {
-  const problem = ended ?? made.problem;
+function problemOf({ subscription, endError }: OpenSubscription): string | undefined {
+  const problem = endError ?? subscription.problem;
   return problem === undefined ? undefined : redact(MuonError.from(problem).detail);
 }

@@ -18,7 +18,7 @@ export interface SerializableOptions {
   /** The key that this value has within a larger value. It is passed to the value's `toJSON`. @default {""} */
   readonly key?: string;
   /** Cached results for parts of the value that were converted before. @default {none} */
-  readonly known?: ReadonlyMap<unknown, Converted> | undefined;
+  readonly convertedByValue?: ReadonlyMap<unknown, Converted> | undefined;
 }
 
 /**
@@ -92,13 +92,13 @@ class ValueConverter {
   readonly #isJson: boolean;
   readonly #format: SerializableOptions["format"];
   readonly #maxDepth: number;
-  readonly #cache: SerializableOptions["known"];
+  readonly #cache: SerializableOptions["convertedByValue"];
   #valuesLeft = MAX_SERIALIZED_VALUES;
   /** The current depth of nested `toJSON` calls. */
   #toJsonDepth = 0;
 
-  constructor({ format, maxDepth, known }: SerializableOptions) {
-    this.#cache = known;
+  constructor({ format, maxDepth, convertedByValue }: SerializableOptions) {
+    this.#cache = convertedByValue;
     this.#isJson = format === "JSON";
     this.#format = format;
     this.#maxDepth = maxDepth;

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { imageFilesOf } from "../../toolkit/cli/project_image.ts";
+import { dockerFilesOf } from "../../toolkit/cli/project_image.ts";
 import { projectSourcesOf } from "../../toolkit/cli/project_sources.ts";
 import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
@@ -70,7 +70,7 @@ test("Deno runs, checks and tests a project that links a clone, and serves muon'
   );
   await using project = await Project.of("greeter", config);
   await copySources(join(project.folder, "vendor", "muon"));
-  const image = imageFilesOf("deno", { path: "./vendor/muon", isClone: true });
+  const image = dockerFilesOf("deno", { path: "./vendor/muon", isClone: true });
   for (const [name, text] of Object.entries(image)) await project.write(name, text);
   await using container = (await buildImage(project, project.folder)).run({
     env: { MUON_LOG_FORMAT: "text" },

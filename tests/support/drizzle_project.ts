@@ -39,7 +39,7 @@ export class ShopProject implements AsyncDisposable {
       await project.link(["cbor-x"]);
       const muon = "bun app/node_modules/@muon/muon/dist/bin/muon.mjs";
       await project.sh(`${muon} new shop --drizzle --runtime ${runtime}`, { cwd: project.parent });
-      await shop.sh(TEMPLATES[runtime]!.install);
+      await shop.sh(TEMPLATES[runtime]!.installCommand);
       return shop;
     } catch (error) {
       await shop[Symbol.asyncDispose]();
@@ -64,7 +64,7 @@ export class ShopProject implements AsyncDisposable {
 
   /** Runs the `muon` command, as the README writes it. */
   muon(line: string): Promise<string> {
-    return this.sh(`${TEMPLATES[this.#runtime]!.muon} ${line}`);
+    return this.sh(`${TEMPLATES[this.#runtime]!.muonCommand} ${line}`);
   }
 
   /** Starts the `muon` command without a wrapper, so that a signal reaches it. */

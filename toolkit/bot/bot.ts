@@ -16,7 +16,7 @@ import {
   runAsRemoteUser,
   writeRemoteUserFailure,
 } from "../cli/remote_user.ts";
-import { allServices, type KnownService, memberOf, methodsOf } from "../cli/services.ts";
+import { allServices, type KnownService, methodNameOf, methodsOf } from "../cli/services.ts";
 import { sanitize } from "../cli/view/style.ts";
 import { objectOrEmpty } from "../dashboard/stats.ts";
 import { wordsOf } from "./words.ts";
@@ -106,7 +106,7 @@ export class Bot {
 
   async #runServiceCommand(args: readonly string[], io: Io): Promise<number> {
     checkChangeAllowed(this.#remoteUser, args[0]!);
-    const mesh = await this.#remoteUser.line.mesh();
+    const mesh = await this.#remoteUser.commandLine.mesh();
     const { result, error } = objectOrEmpty(
       await mesh.call(this.#prefix + args[0], EXEC_ENDPOINT.name, { args }, { signal: io.signal }),
     );
@@ -118,8 +118,8 @@ export class Bot {
   }
 
   async #showHelp(io: Io): Promise<void> {
-    const { line, exposure, confirm } = this.#remoteUser;
-    const mayChange = this.#remoteUser.changes || confirm !== undefined;
+    const { commandLine, exposure, askForConfirmation } = this.#remoteUser;
+    const mayChange = this.#remoteUser.mayMakeChanges || askForConfirmation !== undefined;
     const usageRows: (readonly [string, string])[] = [];
     for (const { name, load } of COMMANDS.filter(({ remote }) => remote)) {
       const { default: command } = await load();
@@ -134,10 +134,10 @@ export class Bot {
           exposure.allows(service, method) && (mayChange || method.metadata.readOnly === "true")
         );
       if (methods.length > 0) {
-        usageRows.push([`${service.name} METHOD [INPUT]`, `Calls ${methods.map(memberOf).join(", ")}`]);
+        usageRows.push([`${service.name} METHOD [INPUT]`, `Calls ${methods.map(methodNameOf).join(", ")}`]);
       }
     }
-    const mesh = await line.mesh();
+    const mesh = await commandLine.mesh();
     usageRows.push(
       ...await Promise.all((mayChange ? this.#serviceCommandNames(services) : []).map(async (name) => {
         const helpCall = mesh.call(this.#prefix + name, "Command.Help", {}, { signal: io.signal });
@@ -154,7 +154,7 @@ export class Bot {
   }
 
   async #listServices({ signal }: Io): Promise<readonly KnownService[]> {
-    return await allServices(await this.#remoteUser.line.registry(), signal);
+    return await allServices(await this.#remoteUser.commandLine.registry(), signal);
   }
 
   /** Returns the names of the chat commands that the exposed services in the bot's namespace provide. */

@@ -8,7 +8,7 @@
 import { redact } from "../../runtime/system/redact.ts";
 import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
 import type { Io } from "../cli/command.ts";
-import { noStdin } from "../cli/input.ts";
+import { throwNoStdinError } from "../cli/input.ts";
 import { networkReason } from "../process/network_error.ts";
 import type { Bot } from "./bot.ts";
 import type { ChatAdapter, ChatAdapterContext, ChatMessage } from "./chat_adapter.ts";
@@ -95,7 +95,7 @@ async function runAndCaptureOutput(
     width: 100,
     colour: false,
     signal,
-    input: noStdin,
+    input: throwNoStdinError,
   };
   await untilAborted(bot.run(text, io), signal).catch(() => {});
   timer.cancel();

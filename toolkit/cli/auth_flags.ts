@@ -50,7 +50,7 @@ export const API_AUTH_FLAGS: AuthFlags<"api"> = authFlags("api");
  *
  * @throws {CommandError | OptionError} If a flag is wrong.
  */
-export function apiAuthorize(
+export function createApiAuthorizer(
   commandLine: CommandLine<typeof API_AUTH_FLAGS>,
   mesh: Mesh,
 ): Promise<Authorize | undefined> {
@@ -97,7 +97,7 @@ function credentialsHint(authSetting: string): string {
  *
  * @throws {CommandError | OptionError} If a flag is wrong.
  */
-export function serverIdentify(
+export function createCallerIdentifier(
   commandLine: CommandLine,
   { server: serverName, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: "mcp" | "sidecar" },
 ): Promise<Identify | undefined> {

@@ -9,7 +9,7 @@ import { type RecentTotals, SLOW_CALL_THRESHOLD, sumOfTotals } from "../../runti
 import { type NodeStatistics, recentActivityOf } from "../dashboard/stats.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
 import type { NodeResponse } from "./nodes.ts";
-import { memberOf, methodsOf } from "./services.ts";
+import { methodNameOf, methodsOf } from "./services.ts";
 
 /** A method is reported if at least this fraction of its calls fail or are slow. */
 const MIN_FAILURE_RATE = 0.01;
@@ -31,7 +31,7 @@ const BAD_NODE_FAILURE_RATE_RATIO = 5;
 
 /** The counters of one node for one method or topic. */
 interface NodeCounters extends RecentTotals {
-  readonly answer: NodeResponse<NodeStatistics>;
+  readonly nodeResponse: NodeResponse<NodeStatistics>;
   /** The endpoint or the topic. */
   readonly name: string;
 }
@@ -42,7 +42,7 @@ export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
     ? REFUSAL_THRESHOLDS.once
     : REFUSAL_THRESHOLDS.watching;
   return counterGroupsOf(snapshot, "calls").flatMap((nodeCounters): Finding | [] => {
-    const { name: endpointName, answer: { record } } = nodeCounters[0]!;
+    const { name: endpointName, nodeResponse: { record } } = nodeCounters[0]!;
     const { requests: requestCount, refused: refusedCount, slow: slowCount } = sumOfTotals(nodeCounters);
     const failureFinding = failureFindingOf(nodeCounters, { survey: snapshot, noun: "calls" });
     const hasManyRefusedCalls = refusedCount >= Math.max(minRefusedCount, minRefusedFraction * requestCount);
@@ -51,7 +51,7 @@ export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
       slowCount < Math.max(MIN_SLOW_CALLS, MIN_FAILURE_RATE * requestCount)
     ) return [];
     const method = methodsOf([record]).find((candidate) => candidate.name === endpointName);
-    const methodLabel = `${record.name} ${method === undefined ? endpointName : memberOf(method)}`;
+    const methodLabel = `${record.name} ${method === undefined ? endpointName : methodNameOf(method)}`;
     const findingSubject = { kind: "failure", service: record.name, name: endpointName } as const;
     if (failureFinding !== undefined) {
       return { ...failureFinding, what: `${methodLabel}: ${failureFinding.what}`, about: findingSubject };
@@ -79,11 +79,11 @@ export function checkSites(snapshot: MeshSnapshot): readonly Finding[] {
     return {
       ...siteStats.recent,
       requests: siteStats.recent.requests + siteStats.recentCalls,
-      answer: nodeResponse,
+      nodeResponse,
       name: "site",
     };
   });
-  return [...Map.groupBy(nodeCounters, ({ answer: nodeResponse }) => nodeResponse.record.name)].flatMap(
+  return [...Map.groupBy(nodeCounters, ({ nodeResponse }) => nodeResponse.record.name)].flatMap(
     ([serviceName, counterGroup]) => {
       const failureFinding = failureFindingOf(counterGroup, { survey: snapshot, noun: "requests" });
       return failureFinding === undefined ? [] : {
@@ -99,7 +99,7 @@ export function checkSites(snapshot: MeshSnapshot): readonly Finding[] {
 /** Returns a finding for each subscription whose handler fails. */
 export function checkDeliveries(snapshot: MeshSnapshot): readonly Finding[] {
   return counterGroupsOf(snapshot, "events").flatMap((nodeCounters): Finding | [] => {
-    const { name: topic, answer: { record } } = nodeCounters[0]!;
+    const { name: topic, nodeResponse: { record } } = nodeCounters[0]!;
     const failureFinding = failureFindingOf(nodeCounters, { survey: snapshot, noun: "deliveries" });
     return failureFinding === undefined ? [] : {
       ...failureFinding,
@@ -111,7 +111,7 @@ export function checkDeliveries(snapshot: MeshSnapshot): readonly Finding[] {
 
 /** Returns a finding for each service that has no node, and to which calls have failed. */
 export function checkMissingServices(
-  { registered: registeredRecords, answers: nodeResponses, watching: dashboardState }: MeshSnapshot,
+  { registeredRecords, answers: nodeResponses, watching: dashboardState }: MeshSnapshot,
 ): readonly Finding[] {
   const registeredNames = new Set(registeredRecords.map(({ name }) => name));
   // Use one response per process, because all services of a process report the same calls.
@@ -160,11 +160,11 @@ function counterGroupsOf(
         counters,
       ) => ({
         ...counters,
-        answer: nodeResponse,
+        nodeResponse,
       }))
   );
   return [
-    ...Map.groupBy(nodeCounters, ({ answer: nodeResponse, name }) => `${nodeResponse.record.name} ${name}`)
+    ...Map.groupBy(nodeCounters, ({ nodeResponse, name }) => `${nodeResponse.record.name} ${name}`)
       .values(),
   ]
     .map((counterGroup) => ({ group: counterGroup, errors: sumOfTotals(counterGroup).errors }))
@@ -186,7 +186,7 @@ function failureFindingOf(
   if (worstFailureRate < MIN_FAILURE_RATE) return undefined;
   // A node of an earlier release reports only totals since its start, and no counts for the last minute.
   const hasLastMinuteCounts = snapshot.watching !== undefined ||
-    nodeCounters.every(({ answer: nodeResponse }) => nodeResponse.value!.recent !== undefined);
+    nodeCounters.every(({ nodeResponse }) => nodeResponse.value!.recent !== undefined);
   const periodText = hasLastMinuteCounts ? " in the last minute" : "";
   const describeFailures = (
     { errors: errorCount, requests: requestCount, timeouts: timeoutCount }: RecentTotals,
@@ -215,7 +215,7 @@ function failureFindingOf(
       what: `${describeFailures(badNodeTotals)} ${
         describeBadNodes(badNodeCounters, { good: goodNodeCounters, survey: snapshot })
       }, and ${goodNodeTotals.errors} of ${goodNodeTotals.requests} elsewhere`,
-      next: `muon logs ${nodeCounters[0]!.answer.record.name} --level warn`,
+      next: `muon logs ${nodeCounters[0]!.nodeResponse.record.name} --level warn`,
     };
   }
   return failureRateOf(allTotals) < MIN_FAILURE_RATE
@@ -231,14 +231,18 @@ function describeBadNodes(
     readonly survey: MeshSnapshot;
   },
 ): string {
-  const versions = new Set(badNodeCounters.map(({ answer: nodeResponse }) => nodeResponse.record.version));
+  const versions = new Set(badNodeCounters.map(({ nodeResponse }) => nodeResponse.record.version));
   const nodeLabels = [
-    ...new Set(badNodeCounters.map(({ answer: { node } }) => `${snapshot.ids.get(node)} at ${node.address}`)),
+    ...new Set(
+      badNodeCounters.map(({ nodeResponse: { node } }) =>
+        `${snapshot.shortIdByNode.get(node)} at ${node.address}`
+      ),
+    ),
   ];
   const nodesPhrase = nodeLabels.length === 1
     ? `on the node ${nodeLabels[0]}`
     : `on ${nodeLabels.length} nodes`;
-  if (!goodNodeCounters.some(({ answer: nodeResponse }) => versions.has(nodeResponse.record.version))) {
+  if (!goodNodeCounters.some(({ nodeResponse }) => versions.has(nodeResponse.record.version))) {
     return `in version ${[...versions].join(" and ")}, ${nodesPhrase}`;
   }
   return nodeLabels.length === 1 ? nodesPhrase : `${nodesPhrase}, such as ${nodeLabels[0]}`;

@@ -22,7 +22,7 @@ import { readDeadLetters, type UnreadSources } from "../inspect/dead_letters.ts"
 import { failureOf } from "./errors.ts";
 import type { Finding, FindingSubject, MeshSnapshot } from "./findings.ts";
 import type { NodeResponse } from "./nodes.ts";
-import { eventCount } from "./view/backlog.ts";
+import { eventCountText } from "./view/backlog.ts";
 import { formatDuration } from "./view/duration.ts";
 
 /**
@@ -112,9 +112,9 @@ export function checkRelays(nodeResponses: readonly NodeResponse<Health>[]): rea
 
 /** Returns findings about dead letters, and about events that have waited too long in a queue or an outbox. */
 export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonly Finding[]> {
-  const { line: commandLine, records, signal, timeout, watching: dashboardState } = snapshot;
+  const { commandLine, records, signal, timeout, watching: dashboardState } = snapshot;
   try {
-    const deadLettersPromise: Promise<LetterList & Partial<UnreadSources>> = dashboardState?.letters ??
+    const deadLettersPromise: Promise<LetterList & Partial<UnreadSources>> = dashboardState?.deadLetters ??
       readDeadLetters(commandLine, { records, signal, timeout, most: 1, connectTimeout: timeout });
     const [deadLetterFindings, backlog] = await Promise.all([
       checkDeadLetters(deadLettersPromise),
@@ -181,14 +181,14 @@ function* queueFindings(
   const strandedAdvice = "run its subscriber without this external topic until they are handled";
   for (const { topic, count } of strandedBacklog?.scheduled ?? []) {
     yield {
-      what: `${topic} is external, and has ${eventCount(count)} for later on muon's own broker`,
+      what: `${topic} is external, and has ${eventCountText(count)} for later on muon's own broker`,
       next: strandedAdvice,
     };
   }
   for (const queueState of queues) {
     const { topic, queue, members: consumerCount, waiting: waitingCount, oldest: oldestEventAt = now } =
       queueState;
-    const problemText = `${topic} has ${eventCount(waitingCount)} in the queue ${queue}`;
+    const problemText = `${topic} has ${eventCountText(waitingCount)} in the queue ${queue}`;
     if (strandedBacklog?.queues.includes(queueState)) {
       yield {
         what: `${problemText} of muon's own broker, although the topic is external`,
@@ -219,7 +219,7 @@ function* queueFindings(
     0,
   );
   yield {
-    what: `${leftoverSqliteBacklog.path} still has ${eventCount(waitingCount)} for ${
+    what: `${leftoverSqliteBacklog.path} still has ${eventCountText(waitingCount)} for ${
       [...new Set(leftoverSqliteBacklog.queues.map(({ queue }) => queue))].join(", ")
     }`,
     next: "run their subscribers with --broker sqlite until they are handled",
@@ -247,13 +247,15 @@ function* outboxFindings(
     }
     for (const { table, events: strandedEventCount } of strandedTables) {
       yield {
-        what: `${table} has ${eventCount(strandedEventCount)} that the outbox ${outboxName} does not read`,
+        what: `${table} has ${
+          eventCountText(strandedEventCount)
+        } that the outbox ${outboxName} does not read`,
         next: "move its rows to the table of the outbox, unless another program publishes them",
       };
     }
     if (refusedCount > 0) {
       yield {
-        what: `the outbox ${outboxName} has ${eventCount(refusedCount)} that cannot be published`,
+        what: `the outbox ${outboxName} has ${eventCountText(refusedCount)} that cannot be published`,
         next: "the reasons are in the column refused of muon_outbox, or in the bucket muon.outbox.refused",
       };
     }
@@ -263,7 +265,7 @@ function* outboxFindings(
       const { broker: brokerName, waiting: waitingCount, scheduled: scheduledCount } = lane;
       yield {
         what: `the outbox ${outboxName} has ${
-          eventCount(waitingCount + scheduledCount)
+          eventCountText(waitingCount + scheduledCount)
         } for the broker ${brokerName}, the oldest due for ${formatDuration((now - stuckAt) / 1_000)}`,
         next: brokerName === ownBrokerName || brokerName === ANY_BROKER
           ? "start a service that uses the outbox, or look at its log"

@@ -18,7 +18,7 @@ const MAX_OVERDUE_TIME = 60_000;
  * runs of `muon job`, which are not stored.
  */
 export async function checkJobs(
-  { line: commandLine, answers: nodeResponses, records, signal }: MeshSnapshot,
+  { commandLine, answers: nodeResponses, records, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const reportedJobs = nodeResponses.flatMap(({ record, node, value: nodeStats }) =>
     (nodeStats?.recent?.jobs ?? []).map((job) => ({ ...job, service: record.name, node }))

@@ -18,7 +18,7 @@ const MAX_CLOCK_SKEW = 2;
 
 /** Returns findings about nodes that do not respond, have a wrong clock, or cannot reach their registry. */
 export function checkNodes(
-  { line: commandLine, answers: nodeResponses, ids: shortIdByNode, watching: dashboardState }: MeshSnapshot,
+  { commandLine, answers: nodeResponses, shortIdByNode, watching: dashboardState }: MeshSnapshot,
 ): readonly Finding[] {
   const now = commandLine.system.clock.wall();
   const findings = nodeResponses.flatMap((nodeResponse) =>
@@ -73,8 +73,7 @@ function diagnoseNode(
 
 /** Returns findings about nodes that are not ready, and about their subscriptions and outboxes that do not work. */
 export async function checkHealth(
-  { line: commandLine, answers: nodeResponses, ids: shortIdByNode, signal, watching: dashboardState }:
-    MeshSnapshot,
+  { commandLine, answers: nodeResponses, shortIdByNode, signal, watching: dashboardState }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const respondingRecords = nodeResponses.filter(isAlive).map(({ record, node }) => ({
     ...record,
@@ -86,7 +85,7 @@ export async function checkHealth(
     runsChecks: dashboardState === undefined,
   });
   const unreadyFindings = nodeHealthResults.flatMap((
-    { record, node, failing: failingChecks },
+    { record, node, failingChecks },
   ): Finding | [] =>
     failingChecks === undefined ? [] : {
       ok: false,
@@ -105,7 +104,7 @@ export async function checkHealth(
  * queried for the reason.
  */
 export function checkSettings(
-  { line: commandLine, answers: nodeResponses, records, signal, watching: dashboardState }: MeshSnapshot,
+  { commandLine, answers: nodeResponses, records, signal, watching: dashboardState }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const ignoredConfigsOfNodes = nodeResponses.flatMap((nodeResponse) =>
     Array.from(

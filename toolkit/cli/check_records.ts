@@ -6,13 +6,13 @@
 
 import { failureOf } from "./errors.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
-import { memberOf, methodsOf, registryLabelOf, unreadableRecordText } from "./services.ts";
+import { methodNameOf, methodsOf, registryLabelOf, unreadableRecordText } from "./services.ts";
 import { formatDuration } from "./view/duration.ts";
 
 const REGISTRY_ADVICE = "check --registry_address and that its server runs";
 
 /** Returns the finding that the registry cannot be read. */
-export function registryFailure(registry: MeshSnapshot["registry"], error: unknown): Finding {
+export function registryFailureFinding(registry: MeshSnapshot["registry"], error: unknown): Finding {
   return {
     ok: false,
     what: `the ${registryLabelOf(registry)} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
@@ -45,7 +45,7 @@ export function checkRegistry({ registry }: MeshSnapshot): readonly Finding[] {
 }
 
 /** Returns a finding for each HTTP route that two methods declare, because `muon api` serves only one of the two. */
-export async function checkRoutes({ registered: records }: MeshSnapshot): Promise<readonly Finding[]> {
+export async function checkRoutes({ registeredRecords: records }: MeshSnapshot): Promise<readonly Finding[]> {
   if (!records.some(({ endpoints }) => endpoints.some(({ metadata }) => metadata.http !== undefined))) {
     return [];
   }
@@ -64,7 +64,7 @@ export async function checkRoutes({ registered: records }: MeshSnapshot): Promis
 }
 
 /** Returns a finding for each method whose schemas differ between the running versions of its service. */
-export function checkVersions({ registered: registeredRecords }: MeshSnapshot): readonly Finding[] {
+export function checkVersions({ registeredRecords }: MeshSnapshot): readonly Finding[] {
   return [...Map.groupBy(registeredRecords, ({ name: serviceName }) => serviceName)].flatMap(
     ([serviceName, versionRecords]) => {
       if (versionRecords.length < 2) return [];
@@ -80,7 +80,7 @@ export function checkVersions({ registered: registeredRecords }: MeshSnapshot): 
         const versionsText = versionsWithMethod.map(({ version }) => version).join(" and ");
         return {
           ok: "warn",
-          what: `${serviceName} ${memberOf(method)} differs between versions ${versionsText}`,
+          what: `${serviceName} ${methodNameOf(method)} differs between versions ${versionsText}`,
           next: `muon check ${serviceName}`,
           about: { kind: "service", service: serviceName },
         };

@@ -18,7 +18,7 @@ import type { Finding, MeshSnapshot } from "./findings.ts";
 
 /** Compares the stored access rules with the running services, and returns a finding for each rule that has no effect. */
 export async function checkRules(
-  { line: commandLine, registered: records, records: respondingRecords, signal }: MeshSnapshot,
+  { commandLine, registeredRecords: records, records: respondingRecords, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   // Without services, no rule can match.
   if (records.length === 0) return [];

@@ -22,7 +22,7 @@ interface SigningKeyUser {
    * Where the process keeps its keys. `default`: in the default file on its own host. `chosen`: in a store that `--kv`
    * names.
    */
-  readonly store: "default" | "chosen" | undefined;
+  readonly storeKind: "default" | "chosen" | undefined;
   /** The node of the process. @default {none: the process is this command} */
   readonly node?: Node;
 }
@@ -32,7 +32,7 @@ interface SigningKeyUser {
  * Two stores that were chosen with `--kv` are not compared, because different URLs may lead to the same server.
  */
 export async function checkSigningKeys(
-  { line: commandLine, records, signal }: MeshSnapshot,
+  { commandLine, records, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const nodeKeyUsers = await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
     const { resources: resourceReports, error } = await readResourceUsage(
@@ -49,15 +49,15 @@ export async function checkSigningKeys(
     const storeKind = error === undefined
       ? storeKindOfNode(node, resourceReports)
       : storeKindFromMetadata(node);
-    return { name: record.name, node, store: storeKind };
+    return { name: record.name, node, storeKind };
   });
   // Include this command in place of `muon token` and `muon api`: they register no node, but usually have the same
   // settings.
   const keyUsers: readonly SigningKeyUser[] = [...nodeKeyUsers, {
     name: "this command",
-    store: storeKindOfCommand(commandLine),
+    storeKind: storeKindOfCommand(commandLine),
   }];
-  return nodeKeyUsers.filter(({ store: storeKind }) => storeKind === "default").flatMap(
+  return nodeKeyUsers.filter(({ storeKind }) => storeKind === "default").flatMap(
     ({ name, node }): Finding | [] => {
       const serviceNamesWithOtherKeys = new Set(
         keyUsers.filter((keyUser) => hasOtherKeys(keyUser, node)).map((keyUser) => keyUser.name),
@@ -78,13 +78,16 @@ export async function checkSigningKeys(
 
 /** Returns whether a process has different signing keys than a node that uses the default store. */
 function hasOtherKeys(keyUser: SigningKeyUser, node: Node): boolean {
-  if (keyUser.store !== "default") return keyUser.store === "chosen";
+  if (keyUser.storeKind !== "default") return keyUser.storeKind === "chosen";
   const nodeStoreId = node.metadata.muon_local_store;
   const keyUserStoreId = keyUser.node?.metadata.muon_local_store;
   return nodeStoreId !== undefined && keyUserStoreId !== undefined && nodeStoreId !== keyUserStoreId;
 }
 
-function storeKindOfNode(node: Node, resourceReports: readonly ResourceReport[]): SigningKeyUser["store"] {
+function storeKindOfNode(
+  node: Node,
+  resourceReports: readonly ResourceReport[],
+): SigningKeyUser["storeKind"] {
   const authResource = resourceReports.find(({ name }) =>
     name === authenticator.name || name === authenticatorWithRules.name
   );
@@ -100,11 +103,11 @@ function storeKindOfNode(node: Node, resourceReports: readonly ResourceReport[])
  * Guesses where a node keeps its signing keys. The node's metadata says only whether it uses the default store's file,
  * and not whether the keys are in that file.
  */
-function storeKindFromMetadata(node: Node): SigningKeyUser["store"] {
+function storeKindFromMetadata(node: Node): SigningKeyUser["storeKind"] {
   return node.metadata.muon_local_store === undefined ? "chosen" : "default";
 }
 
-function storeKindOfCommand(commandLine: CommandLine): SigningKeyUser["store"] {
+function storeKindOfCommand(commandLine: CommandLine): SigningKeyUser["storeKind"] {
   if (commandLine.setting("kv") === undefined) return undefined;
   try {
     const storeUrls = parseStoreUrls({ setting: (name: string) => commandLine.setting(name)! }, "kv");
@@ -116,7 +119,7 @@ function storeKindOfCommand(commandLine: CommandLine): SigningKeyUser["store"] {
   }
 }
 
-function storeKindOf(storeUrl: string): SigningKeyUser["store"] {
+function storeKindOf(storeUrl: string): SigningKeyUser["storeKind"] {
   const { name: urlScheme, address } = splitUrl(storeUrl);
   // Treat the store as unknown, because the service `muon.kv` may itself serve the default file.
   if (urlScheme === "muon") return undefined;

@@ -16,7 +16,7 @@ import {
 } from "../inspect/workflows.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
 import { formatDuration } from "./view/duration.ts";
-import { countText, orphanAdvice, retryCommand, showCommand } from "./view/workflows.ts";
+import { cappedRunCountText, orphanAdvice, retryCommandOf, showRunCommandOf } from "./view/workflows.ts";
 
 /**
  * A run is reported if it is overdue by more than this, in ms. A node with free capacity normally takes a due run
@@ -39,7 +39,7 @@ const MIN_FAILED_ATTEMPTS = 3;
  * or for their code.
  */
 export async function checkWorkflows(
-  { line: commandLine, records, signal }: MeshSnapshot,
+  { commandLine, records, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const nonEdgeRecords = records.filter(({ nodes }) => !nodes.every(isOnEdge));
   const operatorClient = new WorkflowOperatorClient(commandLine, signal);
@@ -91,7 +91,7 @@ function blockedReasonOf(
   operatorClient: WorkflowOperatorClient,
   deployedWorkflow: DeployedWorkflow,
 ): Promise<string | undefined> {
-  return operatorClient.ask(deployedWorkflow, { action: "list", state: "blocked", limit: 1 })
+  return operatorClient.sendRequest(deployedWorkflow, { action: "list", state: "blocked", limit: 1 })
     .then(({ runs }) => runs[0]?.reason, (): undefined => undefined);
 }
 
@@ -105,16 +105,22 @@ async function retryFindingsOf(
 ): Promise<readonly Finding[]> {
   const { service: serviceName, workflow: workflowName } = deployedWorkflow;
   // Ignore errors here: older nodes do not know this action, and the overview already reports a store that is down.
-  const { runs = [] } = await operatorClient.ask(deployedWorkflow, { action: "retried" }).catch((): Partial<
-    RunPage
-  > => ({}));
+  const { runs = [] } = await operatorClient.sendRequest(deployedWorkflow, { action: "retried" }).catch(
+    (): Partial<
+      RunPage
+    > => ({}),
+  );
   if (runs.length === 0) return [];
   const problemText = `${serviceName} ${workflowName} retries a step in ${
     runs.length === 1 ? "1 run" : `at least ${runs.length} runs`
   }`;
   for (const { id: runId, account: starterAccount, isOwned } of runs) {
     const account = isOwned ? starterAccount : undefined;
-    const runDetails = await operatorClient.ask(deployedWorkflow, { action: "show", id: runId, account })
+    const runDetails = await operatorClient.sendRequest(deployedWorkflow, {
+      action: "show",
+      id: runId,
+      account,
+    })
       .catch((error) => MuonError.from(error));
     if (runDetails instanceof MuonError) {
       if (isUnreachable(runDetails)) break;
@@ -129,7 +135,7 @@ async function retryFindingsOf(
       isUrgent: true,
       what: `${problemText}; ${taskLabelOf(retryingTask)} has failed ${retryingTask.failures} times`,
       cause: retryingTask.reason,
-      next: showCommand(serviceName, { workflow: workflowName, id: runId, account }),
+      next: showRunCommandOf(serviceName, { workflow: workflowName, id: runId, account }),
     }];
   }
   return [{ ok: true, what: problemText }];
@@ -163,7 +169,7 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
     yield {
       ok: "warn",
       what: `${workflowLabel} has ${runCountText(failureGroup.count, "failed")}${causeText(failureGroup)}`,
-      next: `after the fix: ${retryCommand(overview, failureGroup)}`,
+      next: `after the fix: ${retryCommandOf(overview, failureGroup)}`,
     };
   }
   const otherFailedCount = alarmingGroups.reduce(
@@ -217,14 +223,16 @@ function* stuckRunFindingsOf(
   }
   if (blockedCount > 0) {
     yield {
-      what: `${workflowLabel} has ${countText(blockedCount)} blocked ${blockedCount === 1 ? "run" : "runs"}`,
+      what: `${workflowLabel} has ${cappedRunCountText(blockedCount)} blocked ${
+        blockedCount === 1 ? "run" : "runs"
+      }`,
       cause: blockedReason,
       next: `muon workflows ${workflowLabel} --state blocked`,
     };
   }
   if (newerVersionRunCount > 0) {
     yield {
-      what: `${workflowLabel} has ${countText(newerVersionRunCount)} ${
+      what: `${workflowLabel} has ${cappedRunCountText(newerVersionRunCount)} ${
         newerVersionRunCount === 1 ? "run that waits" : "runs that wait"
       } for a version above ${version}`,
       next: "deploy the newer code again: a node leaves the runs of a higher version alone",

@@ -22,7 +22,7 @@ import type { Finding, MeshSnapshot } from "./findings.ts";
 /** A check, together with its cost, which decides how often the dashboard runs it. */
 export interface Check {
   /** Runs the check, and returns its findings. */
-  readonly find: (snapshot: MeshSnapshot) => readonly Finding[] | Promise<readonly Finding[]>;
+  readonly findProblems: (snapshot: MeshSnapshot) => readonly Finding[] | Promise<readonly Finding[]>;
   /**
    * What running the check costs. `free`: it needs only the mesh snapshot. `asks`: it calls nodes or reads a store.
    * `deployed`: it queries each node about its resources or compares all routes, and its result changes with a
@@ -33,22 +33,22 @@ export interface Check {
 
 /** All checks, in the order in which their findings are shown. */
 export const CHECKS: readonly Check[] = [
-  { find: checkRegistry, cost: "free" },
-  { find: checkNodes, cost: "free" },
-  { find: checkVersions, cost: "free" },
-  { find: checkRoutes, cost: "deployed" },
-  { find: checkMissingServices, cost: "free" },
-  { find: checkSites, cost: "free" },
-  { find: checkCalls, cost: "free" },
-  { find: checkDeliveries, cost: "free" },
-  { find: checkJobs, cost: "asks" },
-  { find: checkSettings, cost: "asks" },
-  { find: checkHealth, cost: "asks" },
-  { find: checkRules, cost: "deployed" },
-  { find: ({ registered }) => checkBrokers(registered), cost: "free" },
-  { find: ({ registered }) => checkSingleHostDefaults(registered), cost: "free" },
-  { find: checkUnsharedFiles, cost: "free" },
-  { find: checkSigningKeys, cost: "deployed" },
-  { find: checkWorkflows, cost: "asks" },
-  { find: checkStoredEvents, cost: "asks" },
+  { findProblems: checkRegistry, cost: "free" },
+  { findProblems: checkNodes, cost: "free" },
+  { findProblems: checkVersions, cost: "free" },
+  { findProblems: checkRoutes, cost: "deployed" },
+  { findProblems: checkMissingServices, cost: "free" },
+  { findProblems: checkSites, cost: "free" },
+  { findProblems: checkCalls, cost: "free" },
+  { findProblems: checkDeliveries, cost: "free" },
+  { findProblems: checkJobs, cost: "asks" },
+  { findProblems: checkSettings, cost: "asks" },
+  { findProblems: checkHealth, cost: "asks" },
+  { findProblems: checkRules, cost: "deployed" },
+  { findProblems: ({ registeredRecords }) => checkBrokers(registeredRecords), cost: "free" },
+  { findProblems: ({ registeredRecords }) => checkSingleHostDefaults(registeredRecords), cost: "free" },
+  { findProblems: checkUnsharedFiles, cost: "free" },
+  { findProblems: checkSigningKeys, cost: "deployed" },
+  { findProblems: checkWorkflows, cost: "asks" },
+  { findProblems: checkStoredEvents, cost: "asks" },
 ];

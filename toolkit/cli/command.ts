@@ -30,7 +30,7 @@ export interface Io {
    * Sets how long the command may take to end after Ctrl-C, in ms. Commands that run a server use it to get more time.
    * A second Ctrl-C still ends the command at once. @default {the command has 2 seconds}
    */
-  endWithin?(timeoutMs: number): void;
+  setExitTimeout?(timeoutMs: number): void;
   /** Reads stdin. */
   input(): AsyncIterable<Uint8Array>;
   /**
@@ -56,7 +56,7 @@ export interface EventPublisher {
   /** The account in the caller's verified token, in the format in which events carry it. */
   readonly account: string | undefined;
   /** @throws {MuonError} If the caller may not publish to the topic. */
-  check(topic: string): void;
+  checkMayPublish(topic: string): void;
 }
 
 /** Flags of every command. */

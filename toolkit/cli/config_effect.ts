@@ -25,10 +25,10 @@ type ConfigCommandLine = CommandLine<typeof COMMON_FLAGS>;
 type ResourceFacts = ResourceReport["facts"];
 
 /**
- * `most`: how long to wait for the nodes to read a change. `pause`: the interval at which each node is queried. Both
+ * `timeout`: how long to wait for the nodes to read a change. `interval`: the interval at which each node is queried. Both
  * are in ms. The wait is needed because nodes only poll some stores.
  */
-const CHANGE_POLL_TIMES = { most: 3_000, pause: 100 } as const;
+const CHANGE_POLL_TIMES = { timeout: 3_000, interval: 100 } as const;
 /** How long to wait for a node that does not report which config version it has read, in ms. */
 const UNCONFIRMED_READ_DELAY = 500;
 /** The timeout for responses of the registry and the nodes if `--timeout` is not set, in ms. */
@@ -37,15 +37,15 @@ const DEFAULT_TIMEOUT = 2_000;
 /** A change of a config that the store has accepted. */
 export interface ConfigChange {
   /** The name of the changed config layer, such as `shop` or `shop@staging`. */
-  readonly layer: string;
+  readonly layerName: string;
   /** The layer's version after the change. */
   readonly version: number;
   /** The settings that were set or removed. */
-  readonly paths: readonly string[];
+  readonly changedPaths: readonly string[];
   /** The paths of the settings that have a value in the store after the change. */
-  readonly stored: readonly string[];
+  readonly storedPaths: readonly string[];
   /** The services that read a different store. They are reported separately. */
-  readonly elsewhere: ReadonlySet<string>;
+  readonly servicesWithOtherStore: ReadonlySet<string>;
 }
 
 /** How one node reacts to a change. `what` is the text that is printed after the name of the node's service. */
@@ -63,15 +63,15 @@ export async function reportConfigEffect(
   commandLine: ConfigCommandLine,
   change: ConfigChange,
 ): Promise<void> {
-  const configName = change.layer.split("@")[0]!;
+  const configName = change.layerName.split("@")[0]!;
   using deadline = abortAfter(
     commandLine.system.clock,
-    CHANGE_POLL_TIMES.most + (commandLine.flags.timeout ?? DEFAULT_TIMEOUT),
+    CHANGE_POLL_TIMES.timeout + (commandLine.flags.timeout ?? DEFAULT_TIMEOUT),
   );
   const signal = AbortSignal.any([io.signal, deadline.signal]);
   const effectsPromise = commandLine.registry().then(async (registry) => {
     const records = (await allServices(registry, signal)).flatMap(({ records }) => records)
-      .filter((record) => hasMuonNodes(record) && !change.elsewhere.has(record.name));
+      .filter((record) => hasMuonNodes(record) && !change.servicesWithOtherStore.has(record.name));
     return await Promise.all(
       records.map((record) => queryEffects(commandLine, record, { config: configName, change, signal })),
     );
@@ -103,10 +103,10 @@ export async function reportConfigEffect(
       advice,
     );
   }
-  if (effects.length > 0 || change.elsewhere.size > 0) return;
+  if (effects.length > 0 || change.servicesWithOtherStore.size > 0) return;
   writeNote(
     io,
-    `No running service uses the config ${change.layer}`,
+    `No running service uses the config ${change.layerName}`,
     configName === "muon.calls"
       ? "a service reads it only with the option policy: livePolicy()"
       : "muon get SERVICE shows the configs of a service",
@@ -150,7 +150,7 @@ async function queryEffects(
   }
   if (!(description?.uses ?? resources.map(({ name }) => name)).includes(resourceName)) return [];
   const effects = await queryEachNode(registeredNodesOf([record]), async ({ node }) => {
-    for (;; await sleep(clock, CHANGE_POLL_TIMES.pause, { signal })) {
+    for (;; await sleep(clock, CHANGE_POLL_TIMES.interval, { signal })) {
       const { resources, error: errorMessage } = await readResourceUsage(
         commandLine,
         { ...record, nodes: [node] },
@@ -187,9 +187,9 @@ function effectsOf(
     readonly service: string;
   },
 ): readonly ChangeEffect[] | undefined {
-  const layerSourceLabel = `kv ${CONFIG_BUCKET}/${change.layer}`;
+  const layerSourceLabel = `kv ${CONFIG_BUCKET}/${change.layerName}`;
   const layerVersionTexts = resourceFacts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
-  const layerVersionPrefix = versionNote(change.layer, "");
+  const layerVersionPrefix = versionNote(change.layerName, "");
   const versionReadByNodeText = layerVersionTexts?.find((versionText) =>
     versionText.startsWith(layerVersionPrefix)
   )?.slice(
@@ -203,7 +203,7 @@ function effectsOf(
       ? waitedMs < UNCONFIRMED_READ_DELAY
       : Number(versionReadByNodeText) < change.version
   ) {
-    return waitedMs < CHANGE_POLL_TIMES.most
+    return waitedMs < CHANGE_POLL_TIMES.timeout
       ? undefined
       : [{ what: "has not read the change yet", next: advice }];
   }
@@ -214,16 +214,16 @@ function effectsOf(
   const isFromStore = ({ note: sourceNote }: ResourceFacts[number]): boolean =>
     sourceNote === layerSourceLabel || sourceNote?.startsWith(`${layerSourceLabel},`) === true;
   if (
-    layerVersionTexts === undefined && change.layer.includes("@") && ignoredChangeFact === undefined &&
+    layerVersionTexts === undefined && change.layerName.includes("@") && ignoredChangeFact === undefined &&
     !settingFacts.some(isFromStore)
   ) {
     return [{ what: "uses nothing of this environment, and does not tell its own", next: advice }];
   }
-  const effects = change.paths.flatMap((settingPath): ChangeEffect[] => {
+  const effects = change.changedPaths.flatMap((settingPath): ChangeEffect[] => {
     const affectedSettings = settingFacts.filter(({ name }) =>
       isWithin(name, settingPath) || isWithin(settingPath, name)
     );
-    const isStored = change.stored.includes(settingPath);
+    const isStored = change.storedPaths.includes(settingPath);
     if (affectedSettings.length > 0) {
       return affectedSettings.map((fact) => {
         const settingText = `${fact.name}=${fact.value}`;

@@ -13,7 +13,7 @@ import { writeNote } from "./errors.ts";
 import { formatDuration } from "./view/duration.ts";
 import { jsonLine } from "./view/json.ts";
 import { sanitize } from "./view/style.ts";
-import { table } from "./view/table.ts";
+import { formatTable } from "./view/table.ts";
 
 /** The nodes to query, and the flags that select delayed events. */
 interface DelayedEventQuery extends NodeQueryOptions {
@@ -63,7 +63,7 @@ export async function printDelayedEvents(
       delayedEvent.keptIn,
       delayedEvent.event,
     ]);
-    io.out(table(COLUMNS, tableRows, { io }));
+    io.out(formatTable(COLUMNS, tableRows, { io }));
     if (events.length === limit) {
       io.out(`These are the next ${limit}; --first, --topic and --id find others.\n`);
     }

@@ -10,7 +10,7 @@ import process from "node:process";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { CommandError } from "./command.ts";
 import { WORKER_PRELUDE, workerScript } from "./describe_worker.ts";
-import { firstRuntime, nextRuntime, nodeCanLoad } from "./dev/file_runtime.ts";
+import { fallbackRuntimeFor, initialRuntimeFor, nodeCanLoad } from "./dev/file_runtime.ts";
 import {
   evalArguments,
   type Runtime,
@@ -45,13 +45,13 @@ export interface DescribeOptions {
  */
 export async function describeFile<T>(file: string, options: DescribeOptions): Promise<readonly T[]> {
   const runtimeOptions = { signal: options.signal, prelude: options.isWorker ? WORKER_PRELUDE : undefined };
-  const initialRuntime = await firstRuntime(resolve(file), runtimeOptions);
+  const initialRuntime = await initialRuntimeFor(resolve(file), runtimeOptions);
   try {
     return await describeOnRuntime<T>(initialRuntime, file, options);
   } catch (error) {
     const hasCrashed = Object(error).status === "failed_precondition";
     const fallbackRuntime = hasCrashed
-      ? await nextRuntime(resolve(file), { ...runtimeOptions, failed: initialRuntime })
+      ? await fallbackRuntimeFor(resolve(file), { ...runtimeOptions, failed: initialRuntime })
       : undefined;
     if (fallbackRuntime === undefined) throw error;
     return await describeOnRuntime<T>(fallbackRuntime, file, options);

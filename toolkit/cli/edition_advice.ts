@@ -14,7 +14,7 @@ type EditionInfo = Pick<Description, "name" | "version" | "edition" | "editionRo
 
 /** A rule of the edition (a row of its table), with the parts of a service that the rule affects. */
 interface EditionAdvice extends EditionRow {
-  readonly parts: readonly string[];
+  readonly affectedServiceParts: readonly string[];
 }
 
 /** Returns the edition's rules that a service does not meet yet, in the order of the edition's table. */
@@ -27,7 +27,9 @@ export function editionAdviceFor({ editionRows: reportedEditionRules }: EditionI
         String(affectedPart)
       ),
     );
-    return affectedServiceParts.size === 0 ? [] : [{ ...editionRule, parts: [...affectedServiceParts] }];
+    return affectedServiceParts.size === 0
+      ? []
+      : [{ ...editionRule, affectedServiceParts: [...affectedServiceParts] }];
   });
 }
 
@@ -45,7 +47,7 @@ export function writeEditionAdvice(io: Io, service: EditionInfo): void {
     : `${name} ${version} does not start until it answers the questions of its edition`;
   if (io.json) writeNote(io, title);
   else io.err(`${styleOf(io).yellow("!")} ${sanitize(title)}\n`);
-  for (const { parts: affectedServiceParts, what: effectText, write: suggestedCodeText } of unmetRules) {
+  for (const { affectedServiceParts, what: effectText, write: suggestedCodeText } of unmetRules) {
     const findingText = `${affectedServiceParts.join(", ")}: ${effectText}`;
     if (io.json) writeNote(io, findingText, suggestedCodeText);
     else io.err(`    ${sanitize(findingText)}\n        → ${suggestedCodeText}\n`);

@@ -13,7 +13,7 @@ import type { Status } from "../../plugin.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { CommandError, type Io, WORKER_COMMANDS } from "./command.ts";
 import type { CommandFlags } from "./global_flags.ts";
-import { memberOfEndpoint } from "./services.ts";
+import { methodNameOfEndpoint } from "./services.ts";
 import { jsonLine, jsonText } from "./view/json.ts";
 import { sanitize, styleOf } from "./view/style.ts";
 
@@ -98,7 +98,9 @@ function adviceOf(error: MuonError, command: CommandFlags | undefined): string {
   if (serviceName === undefined) {
     return status === "unavailable" ? "muon doctor" : `muon help ${command?.name ?? ""}`.trim();
   }
-  const methodLabel = endpoint === undefined ? serviceName : `${serviceName} ${memberOfEndpoint(endpoint)}`;
+  const methodLabel = endpoint === undefined
+    ? serviceName
+    : `${serviceName} ${methodNameOfEndpoint(endpoint)}`;
   const isPlain404 = errorReason(error) === "plain_not_found" ||
     cause instanceof MuonError && cause.code === 404;
   if (errorSourceId === "muon.http" && isPlain404 && endpoint !== undefined) {

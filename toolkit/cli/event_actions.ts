@@ -20,7 +20,7 @@ import {
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { reportUnreadNodes } from "./recordings.ts";
-import { eventCount } from "./view/backlog.ts";
+import { eventCountText } from "./view/backlog.ts";
 import { jsonLine } from "./view/json.ts";
 import { sanitize } from "./view/style.ts";
 
@@ -47,15 +47,15 @@ export const redeliverAction: EventAction<DeadLetterSelection> = async (io, comm
   for (const { id, letterId: deadLetterId = id, topic, reason } of skippedDeadLetters) {
     writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${deadLetterId}`);
   }
-  for (const { id, letterId: deadLetterId = id, reason } of unremovedDeadLetters) {
-    writeNote(io, reason, `muon events --discard ${deadLetterId}`);
+  for (const { id, letterId = id, reason } of unremovedDeadLetters) {
+    writeNote(io, reason, `muon events --discard ${letterId}`);
   }
   const skippedText = skippedCount === 0 ? "" : `, and skipping ${skippedCount}`;
   printResult(io, {
     again: redeliveredCount,
     ...skippedCount > 0 && { skipped: skippedCount },
     ...unremovedDeadLetters.length > 0 && { notRemoved: unremovedDeadLetters.length },
-  }, `Delivering ${eventCount(redeliveredCount)} again${skippedText}`);
+  }, `Delivering ${eventCountText(redeliveredCount)} again${skippedText}`);
   return skippedCount > 0 || unremovedDeadLetters.length > 0 || (options.id === "all" && hasUnreachedSources)
     ? 1
     : 0;
@@ -114,7 +114,7 @@ export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: 
     printResult(
       io,
       { deleted: deletedQueue },
-      `Deleted the queue ${queue} of ${matchingQueue.topic}, with ${eventCount(matchingQueue.waiting)}`,
+      `Deleted the queue ${queue} of ${matchingQueue.topic}, with ${eventCountText(matchingQueue.waiting)}`,
     );
     return 0;
   };
@@ -143,7 +143,7 @@ export const reassignAction: EventAction<{ readonly from: string; readonly to: s
   printResult(
     io,
     { reassigned: movedCount, to: targetBrokerName },
-    `Reassigned ${eventCount(movedCount)} to ${targetBrokerName}`,
+    `Reassigned ${eventCountText(movedCount)} to ${targetBrokerName}`,
   );
   return unreadNodes.length > 0 ? 1 : 0;
 };

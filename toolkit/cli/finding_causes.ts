@@ -16,8 +16,8 @@ import { nodeAccessOf } from "./recordings.ts";
  */
 export async function withCauses(
   findings: readonly Finding[],
-  { line: commandLine, records, signal }: Pick<MeshSnapshot, "records" | "signal"> & {
-    readonly line: Parameters<typeof nodeAccessOf>[0];
+  { commandLine, records, signal }: Pick<MeshSnapshot, "records" | "signal"> & {
+    readonly commandLine: Parameters<typeof nodeAccessOf>[0];
   },
 ): Promise<readonly Finding[]> {
   const failingServiceNames = new Set(

@@ -48,14 +48,14 @@ export interface FindingSubject {
  * query further.
  */
 export interface MeshSnapshot extends NodeQueryOptions {
-  readonly line: CommandLineWithTimeout;
+  readonly commandLine: CommandLineWithTimeout;
   readonly registry: Pick<Registry, "name" | "namespace" | "away" | "unreadable">;
   /** All records in the registry. */
-  readonly registered: readonly ServiceRecord[];
+  readonly registeredRecords: readonly ServiceRecord[];
   /** The responses to `Debug.Stats`. */
   readonly answers: readonly NodeResponse<NodeStatistics>[];
   /** The short id of each node. */
-  readonly ids: ReadonlyMap<Node, string>;
+  readonly shortIdByNode: ReadonlyMap<Node, string>;
   /** Set by a tool that runs the checks repeatedly, such as the dashboard. @default {the tool runs the checks once} */
   readonly watching?: DashboardState;
 }
@@ -67,6 +67,6 @@ export interface MeshSnapshot extends NodeQueryOptions {
 export interface DashboardState {
   /** Each node's counters as they were up to a minute ago, by the node's id. */
   readonly earlier: ReadonlyMap<string, NodeStatistics>;
-  readonly letters: Promise<LetterList>;
+  readonly deadLetters: Promise<LetterList>;
   readonly backlog: Promise<Backlog>;
 }

@@ -47,7 +47,7 @@ const UNUSED_FLAG_REASONS: ReadonlyMap<string, string> = new Map(Object.entries(
  * Returns whether a global flag, written as `--api_handler`, takes a value. Returns `undefined` if the flag is not a
  * global flag.
  */
-export function globalTakesValue(flag: string): boolean | undefined {
+export function globalFlagTakesValue(flag: string): boolean | undefined {
   const flagName = flagNameOf(flag);
   return UNUSED_FLAG_REASONS.has(flagName) ? !flagName.startsWith("enable_") : undefined;
 }
@@ -72,7 +72,7 @@ export function withoutUnusedFlags(
       throw wrongUse(`muon ${command.name} cannot run at a sidecar`, "leave out --proxy_address");
     }
     notices.add(noEffectNotice(`--${flagName}`, { name: flagName, command }));
-    const hasSeparateValue = globalTakesValue(argument) && !argument.includes("=") &&
+    const hasSeparateValue = globalFlagTakesValue(argument) && !argument.includes("=") &&
       !remainingArgs[index + 1]?.startsWith("--");
     remainingArgs.splice(index--, hasSeparateValue ? 2 : 1);
   }
@@ -83,7 +83,10 @@ export function withoutUnusedFlags(
  * Returns a notice if an environment variable names a proxy that the command cannot use. Other unused variables are not
  * reported, because they are probably meant for another program.
  */
-export function unusedVariables(platform: Pick<Platform, "env">, command: CommandFlags): readonly string[] {
+export function unusedVariableNotices(
+  platform: Pick<Platform, "env">,
+  command: CommandFlags,
+): readonly string[] {
   const flagName = "proxy_address";
   return command.flags.includes(flagName) ? [] : ["MUON_PROXY_ADDRESS", "MICRO_PROXY_ADDRESS"]
     .filter((variableName) => platform.env(variableName))

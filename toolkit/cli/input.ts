@@ -65,7 +65,7 @@ export async function readInput(
  * Yields the input items for a method that takes a stream: one JSON value per line of stdin, or the items of a JSON
  * array, or a single value.
  */
-export async function* readItems(
+export async function* readStreamInputItems(
   inputArgs: readonly string[],
   options: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
 ): AsyncIterable<unknown> {
@@ -238,6 +238,6 @@ function tooLargeError(sourceLabel: string): CommandError {
  *
  * @throws {CommandError} Always.
  */
-export function noStdin(): never {
+export function throwNoStdinError(): never {
   throw wrongUse("There is no stdin here", "write the input after the method");
 }

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { createService, SILENT } from "../../mod.ts";
 import { ECHO, SAMPLES } from "../../tests/fixtures/schemas.ts";
 import { runMuon } from "../../tests/support/run_muon.ts";
-import { readInput, readItems } from "./input.ts";
+import { readInput, readStreamInputItems } from "./input.ts";
 
 const stdin = (chunks) => ({
   io: {
@@ -18,7 +18,7 @@ test("lines of stdin may have any line ends and be UTF-16, however they are spli
   const text = '\ufeff"Café"\r\n2\r3\n\n4';
   for (const bytes of [Buffer.from(text), Buffer.from(text, "utf16le")]) {
     for (let at = 2; at < bytes.length; at++) {
-      const items = readItems(["-"], stdin([bytes.subarray(0, at), bytes.subarray(at)]));
+      const items = readStreamInputItems(["-"], stdin([bytes.subarray(0, at), bytes.subarray(at)]));
       assert.deepEqual(await Array.fromAsync(items), ["Café", 2, 3, 4]);
     }
   }
@@ -29,7 +29,9 @@ test("stdin in another encoding, or without an end, is an error", async () => {
   function* endless() {
     while (true) yield spaces;
   }
-  for (const read of [(how) => readInput(["-"], how), (how) => Array.fromAsync(readItems(["-"], how))]) {
+  for (
+    const read of [(how) => readInput(["-"], how), (how) => Array.fromAsync(readStreamInputItems(["-"], how))]
+  ) {
     await assert.rejects(read(stdin([Buffer.from('"Café"', "latin1")])), /Cannot read stdin: .* not UTF-8/);
     await assert.rejects(read(stdin(endless())), /stdin is larger than 16 MiB/);
   }

@@ -8,8 +8,8 @@ import { asksForHelp, takesValue } from "../../runtime/config/command_line.ts";
 import { nearest } from "../../runtime/util/suggest.ts";
 import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
-import { globalTakesValue } from "./global_flags.ts";
-import { hasFlag, type MainOptions, reportFailure, run, withCommandLine } from "./run_command.ts";
+import { globalFlagTakesValue } from "./global_flags.ts";
+import { hasFlag, type MainOptions, reportFailure, runCommandEntry, withCommandLine } from "./run_command.ts";
 
 export type { MainOptions };
 
@@ -40,9 +40,9 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
   if (commandEntry === undefined) {
     if (unknownCommandName !== undefined) throw unknownCommandError(unknownCommandName);
     if (hasFlag(args, "--version") || hasFlag(args, "-v")) {
-      return await run(findCommand("version")!, [], io, options);
+      return await runCommandEntry(findCommand("version")!, [], io, options);
     }
-    if (asksForHelp(args)) return await run(findCommand("help")!, [], io, options);
+    if (asksForHelp(args)) return await runCommandEntry(findCommand("help")!, [], io, options);
     const { printOverview } = await import("./overview.ts");
     const flags = { ...COMMON_FLAGS, ...PROXY_FLAGS };
     return await withCommandLine(
@@ -51,11 +51,13 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
       (commandLine) =>
         commandLine.flags.proxy_address === undefined
           ? printOverview(io, commandLine)
-          : run(findCommand("list")!, remainingArgs, io, options),
+          : runCommandEntry(findCommand("list")!, remainingArgs, io, options),
     );
   }
-  if (asksForHelp(remainingArgs)) return await run(findCommand("help")!, [commandEntry.name], io, options);
-  return await run(commandEntry, remainingArgs, io, options);
+  if (asksForHelp(remainingArgs)) {
+    return await runCommandEntry(findCommand("help")!, [commandEntry.name], io, options);
+  }
+  return await runCommandEntry(commandEntry, remainingArgs, io, options);
 }
 
 /**
@@ -93,7 +95,7 @@ function isFollowedByValue(flag: string, followingArgs: readonly string[]): bool
   const isCommand = (argument = "") => argument === "registry" || findCommand(argument) !== undefined;
   // Guess for a command-specific flag, whose type is not known yet: the next word is its value if that word is not a
   // command or a flag, and a command follows later.
-  return takesValue(flag) ?? globalTakesValue(flag) ??
+  return takesValue(flag) ?? globalFlagTakesValue(flag) ??
     (!isCommand(followingArgs[0]) && !followingArgs[0]?.startsWith("-") &&
       followingArgs.some((argument) => isCommand(argument)));
 }

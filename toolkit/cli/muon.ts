@@ -22,11 +22,11 @@ if (
   );
   process.exit(2);
 }
-const [{ main }, { terminal }, { commandSystem }] = await Promise.all([
+const [{ main }, { createTerminalIo }, { commandSystem }] = await Promise.all([
   import("./main.ts"),
   import("./terminal.ts"),
   import("./command_system.ts"),
 ]);
 // Keep the process alive with a timer. Watching a registry does not do that, so Node would exit while a command waits.
 setInterval(() => {}, 2 ** 30);
-process.exit(await main(process.argv.slice(2), terminal(), { system: await commandSystem() }));
+process.exit(await main(process.argv.slice(2), createTerminalIo(), { system: await commandSystem() }));

@@ -12,7 +12,7 @@ import { callEachNode, type NodeResponse } from "./nodes.ts";
 /** A node's response to `Debug.Health`, together with its failing checks. */
 export interface HealthResponse extends NodeResponse<Health> {
   /** The reason for each failing check, by the check's name. It is `undefined` if no check fails. */
-  readonly failing: Readonly<Record<string, unknown>> | undefined;
+  readonly failingChecks: Readonly<Record<string, unknown>> | undefined;
 }
 
 /**
@@ -55,7 +55,7 @@ export async function healthOfNodes(
       );
     return {
       ...response,
-      failing: failingChecks.length === 0 ? undefined : Object.fromEntries(failingChecks),
+      failingChecks: failingChecks.length === 0 ? undefined : Object.fromEntries(failingChecks),
     };
   });
 }

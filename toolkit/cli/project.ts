@@ -33,14 +33,14 @@ export async function currentProjectNamespace(): Promise<string | undefined> {
  * Returns the namespace from the nearest `muon.json`, in a folder or above it. The file's other settings apply only if
  * `--config_file` names the file.
  *
- * @throws {UsageError} In the same cases as {@link projectEntry}, and if the namespace is invalid.
+ * @throws {UsageError} In the same cases as {@link readProjectFileValue}, and if the namespace is invalid.
  */
 export async function projectNamespace(folder: string): Promise<string | undefined> {
   const path = join(folder, PROJECT_FILE);
   if (!await isFile(path)) {
     return dirname(folder) === folder ? undefined : await projectNamespace(dirname(folder));
   }
-  const namespace = await projectEntry(path, "namespace");
+  const namespace = await readProjectFileValue(path, "namespace");
   if (typeof namespace !== "string") return undefined;
   return parseValue("namespace", [namespace], `"namespace" in ${path}`) as string | undefined;
 }
@@ -51,7 +51,7 @@ export async function projectNamespace(folder: string): Promise<string | undefin
  *
  * @throws {UsageError} If the file cannot be read, or has a syntax error that may affect this key.
  */
-export async function projectEntry(path: string, key: string): Promise<unknown> {
+export async function readProjectFileValue(path: string, key: string): Promise<unknown> {
   if (!await isFile(path)) return undefined;
   const bytes = await readFile(path).catch((error) => {
     throw new UsageError(`Cannot read ${path}: ${describeFileError(error)}`);

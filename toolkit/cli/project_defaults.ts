@@ -12,7 +12,7 @@ import { isObject } from "../../runtime/model/record/record.ts";
 import { didYouMean } from "../../runtime/util/suggest.ts";
 import { FLAGS } from "../../runtime/config/flag_table.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
-import { PROJECT_FILE, projectEntry } from "./project.ts";
+import { PROJECT_FILE, readProjectFileValue } from "./project.ts";
 
 /** The key in a command's section that holds its positional arguments. Every other key is a flag. */
 const FILES_KEY = "files";
@@ -83,6 +83,6 @@ export async function projectFiles(commandName: string): Promise<readonly string
 }
 
 async function projectSectionOf(commandName: string): Promise<Readonly<Record<string, unknown>>> {
-  const commandSection = await projectEntry(PROJECT_FILE, commandName);
+  const commandSection = await readProjectFileValue(PROJECT_FILE, commandName);
   return isObject(commandSection) ? commandSection as Record<string, unknown> : {};
 }

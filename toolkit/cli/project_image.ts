@@ -8,25 +8,25 @@ import { type OwnPackage, VENDOR_FOLDER } from "./own_package.ts";
 
 /** The base image for a runtime, and the commands that install and start a project in it. */
 interface DockerImage {
-  readonly from: string;
+  readonly baseImage: string;
   /** The command that installs the packages. */
-  readonly install: string;
+  readonly installCommand: string;
   /** The command that starts the project, without the name of the entry file. */
   readonly entrypoint: readonly string[];
 }
 
 const IMAGES_BY_RUNTIME: Readonly<Record<string, DockerImage>> = {
   node: {
-    from: "node:24-slim",
+    baseImage: "node:24-slim",
     // Pass `--install-links` explicitly, because the image lacks the project's `.npmrc`, which sets it.
-    install: "npm install --install-links --omit=dev --no-audit --no-fund",
+    installCommand: "npm install --install-links --omit=dev --no-audit --no-fund",
     // Start Node directly, because npm and npx would not forward SIGTERM.
     entrypoint: ["node", "--import", "tsx"],
   },
-  bun: { from: "oven/bun:1.4", install: "bun install --production", entrypoint: ["bun"] },
+  bun: { baseImage: "oven/bun:1.4", installCommand: "bun install --production", entrypoint: ["bun"] },
   deno: {
-    from: "denoland/deno:2.9.6",
-    install: "deno install && deno cache *.ts",
+    baseImage: "denoland/deno:2.9.6",
+    installCommand: "deno install && deno cache *.ts",
     entrypoint: ["deno", "run", "-A"],
   },
 };
@@ -54,11 +54,11 @@ const DOCKERIGNORE = `# The image installs its own packages, and must contain no
 `;
 
 /** Returns the `Dockerfile` and `.dockerignore` of a server project, by file name. */
-export function imageFilesOf(
+export function dockerFilesOf(
   runtimeName: string,
   { path: muonPackagePath }: OwnPackage,
 ): Readonly<Record<string, string>> {
-  const { from: baseImage, install: installCommand, entrypoint } = IMAGES_BY_RUNTIME[runtimeName]!;
+  const { baseImage, installCommand, entrypoint } = IMAGES_BY_RUNTIME[runtimeName]!;
   const outsideBuildContextWarning = muonPackagePath === VENDOR_FOLDER
     ? ""
     : `# Docker copies only this folder, and muon is in ${muonPackagePath}. First move muon to ${VENDOR_FOLDER}, and change its path in the manifest.\n`;

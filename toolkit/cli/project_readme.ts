@@ -17,15 +17,15 @@ export interface NewProject {
    * README sections about the database, for a project that is created with `--drizzle`.
    * @default {the project has no database}
    */
-  readonly sections?: string;
+  readonly databaseReadmeSections?: string;
 }
 
 /** Returns the text of a project's README. */
 export function readmeOf(serviceName: string, project: NewProject): string {
   const {
-    template: { install: installCommand, muon: muonCommand, test: testCommand, dev: edgeDevCommand },
+    template: { installCommand, muonCommand, testCommand, devCommand: edgeDevCommand },
     runtime: runtimeName,
-    sections: databaseSections,
+    databaseReadmeSections: databaseSections,
   } = project;
   const entryFileArgument = edgeDevCommand === undefined
     ? ""
@@ -64,7 +64,7 @@ ${updateInstructionsOf(project)}
 
 function updateInstructionsOf(
   {
-    template: { install: installCommand, dev: edgeDevCommand, muon: muonCommand },
+    template: { installCommand, devCommand: edgeDevCommand, muonCommand },
     runtime: runtimeName,
     muon: muonPackage,
   }: NewProject,

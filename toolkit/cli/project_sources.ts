@@ -19,7 +19,11 @@ export function jsonFileText(value: object): string {
 }
 
 /** Formats a statement that has a list in braces: on one line if that fits, and otherwise with one line for each member. */
-export function withBraces(leadingText: string, listItems: readonly string[], trailingText: string): string {
+export function formatBracedList(
+  leadingText: string,
+  listItems: readonly string[],
+  trailingText: string,
+): string {
   const singleLineText = `${leadingText}{ ${listItems.join(", ")} }${trailingText}`;
   if (singleLineText.length <= LINE_WIDTH) return singleLineText;
   const indent = /^ */.exec(leadingText)![0];
@@ -29,7 +33,7 @@ export function withBraces(leadingText: string, listItems: readonly string[], tr
 }
 
 /** Formats a statement that ends in a call with one argument: on one line if that fits, and otherwise on three lines. */
-export function withParentheses(calleeText: string, argument: string): string {
+export function formatOneArgumentCall(calleeText: string, argument: string): string {
   const singleLineText = `${calleeText}(${argument});`;
   return singleLineText.length <= LINE_WIDTH ? singleLineText : `${calleeText}(\n    ${argument},\n  );`;
 }
@@ -82,7 +86,7 @@ const HelloReply = z.object({ greeting: z.string() });
 
 // The edition turns on safe defaults. Give it to each service that you add.
 ${
-      withBraces(`@Service("${serviceName}", `, [
+      formatBracedList(`@Service("${serviceName}", `, [
         "edition: 2027",
         'version: "0.1.0"',
         ...handlerOptionSources,
@@ -102,7 +106,7 @@ ${constructorSource}  @Method({
 
 // With --public_address 127.0.0.1:8080, this process serves the site itself.
 if (import.meta.main) {
-${withBraces(`  await run(${className}, `, ["namespace: project.namespace", "web"], ");")}
+${formatBracedList(`  await run(${className}, `, ["namespace: project.namespace", "web"], ");")}
 }
 `,
     "main_test.ts": `import assert from "node:assert/strict";
@@ -116,7 +120,7 @@ test("hello greets by name", async () => {
   await using service = createService(memory);
   await service.handle(${className}).start();
   await using mesh = await connect(memory);
-${withParentheses(`  const client = mesh.client<${className}>`, `"${serviceName}"`)}
+${formatOneArgumentCall(`  const client = mesh.client<${className}>`, `"${serviceName}"`)}
   const reply = await client.hello({ name: "John" });
   assert.deepEqual(reply, { greeting: "Hello John" });
 });
@@ -132,7 +136,7 @@ export function siteSourceOf(
   { isForEdge, method: methodName }: { readonly isForEdge: boolean; readonly method: string },
 ): string {
   const sourceLines = [
-    withBraces(
+    formatBracedList(
       "import ",
       ["defineWeb", ...isForEdge ? [] : ["docsPage"], "openApiDocument", "typedCalls"],
       ' from "@muon/muon/web";',

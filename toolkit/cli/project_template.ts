@@ -6,7 +6,7 @@
 
 import type { OwnPackage } from "./own_package.ts";
 import { PROJECT_FILE } from "./project.ts";
-import { classNamesOf, jsonFileText, type ProjectFiles, withBraces } from "./project_sources.ts";
+import { classNamesOf, formatBracedList, jsonFileText, type ProjectFiles } from "./project_sources.ts";
 import { VERSION } from "./version.ts";
 
 /**
@@ -14,9 +14,9 @@ import { VERSION } from "./version.ts";
  * project's manifests.
  */
 export interface ProjectTemplate {
-  readonly install: string;
-  readonly muon: string;
-  readonly test: string;
+  readonly installCommand: string;
+  readonly muonCommand: string;
+  readonly testCommand: string;
   /** Returns the files that list the project's dependencies and scripts. */
   manifests(serviceName: string, muonPackage: OwnPackage): ProjectFiles;
 }
@@ -45,9 +45,9 @@ const TSCONFIG = jsonFileText({
 /** The templates, by runtime. */
 export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
   node: {
-    install: "npm install",
-    muon: "npx muon",
-    test: "npm test",
+    installCommand: "npm install",
+    muonCommand: "npx muon",
+    testCommand: "npm test",
     manifests: (serviceName, muonPackage) => ({
       "package.json": jsonFileText({
         // Add tsx, because Node runs TypeScript, but not decorators.
@@ -62,9 +62,9 @@ export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
     }),
   },
   bun: {
-    install: "bun install",
-    muon: "bunx --bun muon",
-    test: "bun run test",
+    installCommand: "bun install",
+    muonCommand: "bunx --bun muon",
+    testCommand: "bun run test",
     manifests: (serviceName, muonPackage) => ({
       "package.json": jsonFileText({
         ...packageJsonOf(serviceName, muonPackage),
@@ -86,9 +86,9 @@ export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
     }),
   },
   deno: {
-    install: "deno install",
-    muon: "deno task muon",
-    test: "deno task test",
+    installCommand: "deno install",
+    muonCommand: "deno task muon",
+    testCommand: "deno task test",
     manifests: (_, muonPackage) => ({
       "deno.json": jsonFileText(denoConfigOf(muonPackage)),
       ".gitignore": GITIGNORE,
@@ -129,14 +129,14 @@ function denoConfigOf({ path: muonPackagePath, isClone }: OwnPackage): DenoConfi
 /** A project template for `muon new --edge`. */
 export interface EdgeTemplate extends ProjectTemplate {
   /** The command that serves the site on this machine. */
-  readonly dev: string;
-  /** The port on which `dev` serves the site. */
+  readonly devCommand: string;
+  /** The port on which `devCommand` serves the site. */
   readonly port: number;
 }
 
 const DENO_DEPLOY_TEMPLATE: EdgeTemplate = {
   ...TEMPLATES.deno!,
-  dev: "deno task start",
+  devCommand: "deno task start",
   port: 8000,
   manifests(serviceName, muonPackage) {
     const denoConfig = denoConfigOf(muonPackage);
@@ -148,7 +148,7 @@ import web from "./web.ts";
 
 // Strangers reach only what \`web\` serves. On Deno Deploy, assign a PostgreSQL database to the app.
 ${
-        withBraces(
+        formatBracedList(
           `await denoDeploy([${classNamesOf(serviceName).type}], `,
           ["namespace: project.namespace", "web"],
           ");",
@@ -188,7 +188,7 @@ ${
 
 const CLOUDFLARE_TEMPLATE: EdgeTemplate = {
   ...TEMPLATES.node!,
-  dev: "npm run dev",
+  devCommand: "npm run dev",
   port: 8787,
   manifests: (serviceName, muonPackage) => ({
     "worker.ts": `import { cloudflare } from "@muon/muon/cloudflare";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { parseConfig } from "../../runtime/config/config_formats.ts";
 import { savedForms } from "../../tests/support/saved_forms.ts";
-import { projectEntry, projectNamespace } from "./project.ts";
+import { projectNamespace, readProjectFileValue } from "./project.ts";
 
 async function project(content) {
   const folder = await mkdtemp(join(tmpdir(), "muon-project-"));
@@ -19,7 +19,7 @@ test("muon.json may have each encoding of a config file", async () => {
   for (const [form, bytes] of savedForms('{\n"namespace": "shop",\n"dev": { "files": ["café.ts"] }\n}\n')) {
     await using saved = await project(bytes);
     assert.equal(await projectNamespace(saved.folder), "shop", form);
-    assert.deepEqual(await projectEntry(saved.path, "dev"), { files: ["café.ts"] }, form);
+    assert.deepEqual(await readProjectFileValue(saved.path, "dev"), { files: ["café.ts"] }, form);
   }
 });
 

@@ -8,7 +8,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import process from "node:process";
-import { nextRuntime, nodeCanLoad } from "./dev/file_runtime.ts";
+import { fallbackRuntimeFor, nodeCanLoad } from "./dev/file_runtime.ts";
 import { muonRuntimeArguments, muonScriptFor } from "./dev/own_command.ts";
 import { OWN_RUNTIME, runtimeArgumentsFor } from "./dev/program.ts";
 
@@ -30,7 +30,7 @@ export async function relaunchFor(
 ): Promise<void> {
   const file = resolve(specifier);
   if (process.env[RELAUNCHED_VARIABLE] !== undefined || !existsSync(file)) return;
-  const runtime = await nextRuntime(file, { failed: OWN_RUNTIME }) ?? OWN_RUNTIME;
+  const runtime = await fallbackRuntimeFor(file, { failed: OWN_RUNTIME }) ?? OWN_RUNTIME;
   const runtimeArgs = runtimeArgumentsFor(file, runtime);
   if (runtime === OWN_RUNTIME) {
     const wouldAddTsx = runtime.name === "node" && !hasTsx && runtimeArgs.length > 0;

@@ -23,26 +23,26 @@ import {
 } from "./command.ts";
 import { findCommand } from "./commands.ts";
 import { type Failure, failureOf, writeFailure } from "./errors.ts";
-import { findMethod, memberOf } from "./services.ts";
+import { findMethod, methodNameOf } from "./services.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 
 /** The permissions of a remote user, and the mesh in which the user's commands run. */
 export interface RemoteUser {
   /** The command line of the sidecar or the bot. */
-  readonly line: CommandLine;
+  readonly commandLine: CommandLine;
   /** The methods that the remote user may call. */
   readonly exposure: Exposure;
   /** Whether the remote user may make changes: publish, register and redeliver dead letters. */
-  readonly changes: boolean;
+  readonly mayMakeChanges: boolean;
   /**
-   * Called for a change if `changes` is false. Asks the remote user to confirm the change, and to send the command
-   * again.
+   * Called for a change if `mayMakeChanges` is false. Asks the remote user to confirm the change, and to send the
+   * command again.
    */
-  confirm?(changeDescription: string): void;
+  askForConfirmation?(changeDescription: string): void;
   /** Called with each method that the remote user calls. @default {nothing} */
-  calls?(calledMethod: { readonly record: ServiceRecord; readonly method: EndpointRecord }): void;
+  onCall?(calledMethod: { readonly record: ServiceRecord; readonly method: EndpointRecord }): void;
   /**
-   * Whether calling a method counts as a change, and so needs `changes`, unless the method declares `readOnly`.
+   * Whether calling a method counts as a change, and so needs `mayMakeChanges`, unless the method declares `readOnly`.
    * @default {false}
    */
   readonly callsAreChanges?: boolean;
@@ -50,7 +50,7 @@ export interface RemoteUser {
    * Whether the remote user is treated as an outside caller, who does not get the text of internal errors.
    * @default {false}
    */
-  readonly outside?: boolean;
+  readonly isOutsideCaller?: boolean;
   /** Metadata that is added to the remote user's calls, to identify the user. @default {none} */
   readonly metadata?: Readonly<Record<string, string>>;
   /** The identity under which the remote user publishes events. @default {the user is not identified} */
@@ -58,7 +58,7 @@ export interface RemoteUser {
   /** Options of the service with which `subscribe` receives events. @default {{}} */
   readonly service?: ServiceOverrides;
   /** Receives errors that are bugs of muon. Remote users do not get the text of these errors. */
-  report(error: unknown): void;
+  reportBug(error: unknown): void;
 }
 
 /** Matches the metadata keys that only muon and Go Micro may set, such as `muon-account`. */
@@ -78,7 +78,7 @@ export async function runAsRemoteUser(
   const [commandName = "", ...commandArgs] = args;
   // Create a trace id for an outside user. The user does not see the text of internal errors, but can give this id to
   // an operator.
-  const traceId = remoteUser.outside ? toHex(randomBytes(16)) : undefined;
+  const traceId = remoteUser.isOutsideCaller ? toHex(randomBytes(16)) : undefined;
   const metadata = {
     ...remoteUser.metadata,
     ...traceId && { traceparent: `00-${traceId}-${toHex(randomBytes(8))}-01` },
@@ -98,7 +98,7 @@ export async function runAsRemoteUser(
       throw wrongUse(`The command ${commandName} cannot run here`, "run it without --proxy_address");
     }
     const { default: command } = await commandEntry.load();
-    await using commandLine = remoteUser.line.nested(commandArgs, {
+    await using commandLine = remoteUser.commandLine.nested(commandArgs, {
       flags: { ...COMMON_FLAGS, ...command.flags },
       service: remoteUser.service ?? {},
     });
@@ -139,7 +139,7 @@ export function writeRemoteUserFailure(
 ): number {
   if (io.signal.aborted) return 130;
   const failure = failureOf(error);
-  if (failure === undefined) remoteUser.report(error);
+  if (failure === undefined) remoteUser.reportBug(error);
   writeFailure(
     io,
     failure === undefined
@@ -151,7 +151,7 @@ export function writeRemoteUserFailure(
 
 function redactFailure(
   failure: Failure,
-  { outside: isOutsideCaller, trace: traceId }: Pick<RemoteUser, "outside"> & {
+  { isOutsideCaller, trace: traceId }: Pick<RemoteUser, "isOutsideCaller"> & {
     readonly trace?: string | undefined;
   },
 ): Failure {
@@ -182,9 +182,9 @@ export function exposedMethod(
     });
   }
   if (remoteUser.callsAreChanges && endpoint.metadata.readOnly !== "true") {
-    checkChangeAllowed(remoteUser, `${serviceRecord.name} ${memberOf(endpoint)}`);
+    checkChangeAllowed(remoteUser, `${serviceRecord.name} ${methodNameOf(endpoint)}`);
   }
-  remoteUser.calls?.({ record: serviceRecord, method: endpoint });
+  remoteUser.onCall?.({ record: serviceRecord, method: endpoint });
   return endpoint;
 }
 
@@ -195,7 +195,7 @@ export function exposedMethod(
  * @throws {CommandError} If the user may not make changes.
  */
 export function checkChangeAllowed(
-  { changes: mayMakeChanges, confirm: askForConfirmation }: RemoteUser,
+  { mayMakeChanges, askForConfirmation }: RemoteUser,
   changeDescription: string,
 ): void {
   if (mayMakeChanges) return;

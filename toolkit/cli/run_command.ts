@@ -22,7 +22,7 @@ import {
 } from "./command.ts";
 import type { CommandEntry } from "./commands.ts";
 import { bugFailureOf, failureOf, writeFailure, writeNote } from "./errors.ts";
-import { type CommandFlags, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
+import { type CommandFlags, unusedVariableNotices, withoutUnusedFlags } from "./global_flags.ts";
 import { currentProjectNamespace } from "./project.ts";
 import { COMMAND_VARIABLES } from "../../runtime/config/unknown_variables.ts";
 
@@ -49,7 +49,7 @@ export function reportFailure(io: Io, error: unknown, command?: CommandFlags): n
 }
 
 /** Runs a command with the arguments that follow its name, and returns the exit code. */
-export async function run(
+export async function runCommandEntry(
   commandEntry: CommandEntry,
   args: readonly string[],
   io: Io,
@@ -102,7 +102,7 @@ export async function run(
       checkCommonFlags(commandLine.flags);
       const variableNotices = command.needs === "nothing"
         ? []
-        : [...unusedVariables(commandLine.system.platform, acceptedFlags), ...commandLine.misspelt];
+        : [...unusedVariableNotices(commandLine.system.platform, acceptedFlags), ...commandLine.misspelt];
       for (const noticeText of [...projectDefaults?.notes ?? [], ...unusedFlagNotices, ...variableNotices]) {
         writeNote(io, noticeText);
       }

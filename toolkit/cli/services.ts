@@ -107,7 +107,7 @@ export function unreadableRecordText(
  * Returns the records that a command acts on: those of the service in its arguments, or else those of all services that
  * can be called.
  */
-export async function servicesOf(
+export async function selectedServiceRecordsOf(
   commandLine: CommandLine,
   signal: AbortSignal,
 ): Promise<readonly ServiceRecord[]> {
@@ -162,7 +162,7 @@ export function methodsOf(records: readonly ServiceRecord[]): readonly EndpointR
 }
 
 /** Returns the name that commands use for a method, such as `hello`. */
-export function memberOf({ name, metadata }: EndpointRecord): string {
+export function methodNameOf({ name, metadata }: EndpointRecord): string {
   return metadata.member ?? name;
 }
 
@@ -185,7 +185,7 @@ export function findMethod(
   // Accept a match by the last part only if it is unique, because two handlers of a service may have methods of the
   // same name.
   const matchedEndpoint =
-    methods.find((method) => memberOf(method) === typedMethodName || method.name === typedMethodName) ??
+    methods.find((method) => methodNameOf(method) === typedMethodName || method.name === typedMethodName) ??
       (methodsMatchingLastPart.length === 1 ? methodsMatchingLastPart[0] : undefined);
   if (matchedEndpoint !== undefined) return matchedEndpoint;
   const unlistedEndpoint = methods.length === 0
@@ -193,14 +193,14 @@ export function findMethod(
     : undefined;
   if (unlistedEndpoint !== undefined) return unlistedEndpoint;
   if (/^[^.\s]+\.[^.\s]+$/.test(typedMethodName)) return undefined;
-  throw noSuchMethod(records, typedMethodName);
+  throw noSuchMethodError(records, typedMethodName);
 }
 
 /** Returns the error for a method that no record lists. The error suggests the most similar method. */
-export function noSuchMethod(records: readonly ServiceRecord[], typedMethodName: string): CommandError {
+export function noSuchMethodError(records: readonly ServiceRecord[], typedMethodName: string): CommandError {
   const { name: serviceName } = records[0]!;
-  const methodNames = methodsOf(records).map(memberOf);
-  const suggestedName = nearest(memberOfEndpoint(typedMethodName), methodNames);
+  const methodNames = methodsOf(records).map(methodNameOf);
+  const suggestedName = nearest(methodNameOfEndpoint(typedMethodName), methodNames);
   return new CommandError(
     `${serviceName} has no method ${typedMethodName}; ${
       methodNames.length === 0 ? "its record names none" : `it has ${methodNames.join(", ")}`
@@ -226,12 +226,12 @@ function unlistedEndpointOf(
     name: endpointName,
     request: null,
     response: null,
-    metadata: { member: memberOfEndpoint(endpointName) },
+    metadata: { member: methodNameOfEndpoint(endpointName) },
   };
 }
 
 /** Returns the usual name of an endpoint on a typed client: `hello` for `Greeter.Hello`. */
-export function memberOfEndpoint(endpoint: string): string {
+export function methodNameOfEndpoint(endpoint: string): string {
   return endpoint.slice(endpoint.indexOf(".") + 1).replace(
     /^[A-Z](?![A-Z])/,
     (letter) => letter.toLowerCase(),
@@ -245,7 +245,7 @@ const MIN_SHORT_ID_LENGTH = 8;
  * Returns the short id under which tables show each node: its id without the service's name, truncated as far as the
  * ids stay unique.
  */
-export function shortIds(records: readonly ServiceRecord[]): ReadonlyMap<Node, string> {
+export function shortNodeIdsOf(records: readonly ServiceRecord[]): ReadonlyMap<Node, string> {
   const unprefixedIdByNode = new Map<Node, string>();
   // Keep the full ids of other programs' nodes: they are names and addresses, which truncation would garble.
   const nodesWithFullId = new Set(
@@ -281,7 +281,7 @@ export function findNode(records: readonly ServiceRecord[], nodeIdOrAddress: str
     idWithoutService(serviceName, node).startsWith(nodeIdOrAddress)
   );
   if (matchingNodes.length === 1) return matchingNodes[0]!;
-  const shortIdByNode = shortIds(records);
+  const shortIdByNode = shortNodeIdsOf(records);
   const shortIdListTextOf = (listedNodes: readonly Node[]) =>
     listedNodes.map((node) => shortIdByNode.get(node)).join(", ");
   throw matchingNodes.length === 0

@@ -20,7 +20,7 @@ import { writeNote } from "./errors.ts";
 import { readInput } from "./input.ts";
 import { jsonLine, jsonText } from "./view/json.ts";
 import { sanitize } from "./view/style.ts";
-import { table } from "./view/table.ts";
+import { formatTable } from "./view/table.ts";
 
 /** Number of rows that `find` prints if the query has no limit. */
 const DEFAULT_ROW_LIMIT = 20;
@@ -33,7 +33,7 @@ const PASS_THROUGH_SCHEMA: StandardSchemaV1 = {
 /** The stores that the command's flags have chosen. */
 export interface ChosenStores {
   readonly mesh: Mesh;
-  readonly opened: OpenedStores;
+  readonly openedStores: OpenedStores;
   readonly namespace: string;
 }
 
@@ -58,7 +58,7 @@ export async function printBuckets(
   ) => [bucket, String(entryCount), storeUrl]);
   if (io.json) io.out(`${jsonLine(bucketCounts)}\n`);
   else if (tableRows.length > 0) {
-    io.out(table(["BUCKET", { title: "ENTRIES", right: true }, "STORE"], tableRows, { io }));
+    io.out(formatTable(["BUCKET", { title: "ENTRIES", right: true }, "STORE"], tableRows, { io }));
   }
   return 0;
 }
@@ -154,7 +154,7 @@ async function withDateFields(
  */
 async function openTable(
   tableOrBucketName: string,
-  { mesh, opened: openedStores, namespace }: ChosenStores,
+  { mesh, openedStores, namespace }: ChosenStores,
 ): Promise<TableCore> {
   await checked(() => checkName("bucket", tableOrBucketName), BUCKETS_COMMAND);
   if (/^muon\./i.test(tableOrBucketName)) {

@@ -20,7 +20,7 @@ const RETRY_DELAY = 5;
  * The first Ctrl-C aborts `signal`; the second ends the process. Aborting `replacedSignal` also aborts `signal`, and removes
  * the signal handlers, so that other code can handle Ctrl-C.
  */
-export function terminal(replacedSignal?: AbortSignal): Io {
+export function createTerminalIo(replacedSignal?: AbortSignal): Io {
   const { env } = process;
   const isTerminal = isatty(1);
   const interruptController = new AbortController();
@@ -45,7 +45,7 @@ export function terminal(replacedSignal?: AbortSignal): Io {
     width: isTerminal ? Number(env.COLUMNS) || process.stdout.columns || 80 : Infinity,
     colour: isTerminal && !env.NO_COLOR && env.TERM !== "dumb",
     signal: interruptController.signal,
-    endWithin: (timeoutMs) => void (exitTimeout = timeoutMs),
+    setExitTimeout: (timeoutMs) => void (exitTimeout = timeoutMs),
     input: () => process.stdin,
   };
 }

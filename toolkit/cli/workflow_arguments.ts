@@ -58,7 +58,7 @@ export const WORKFLOW_FLAGS = {
 export type WorkflowFlags = OwnFlagValues<typeof WORKFLOW_FLAGS>;
 
 /** Returns whether an action can change many runs at once. */
-export function isBulk(action: RunAction | undefined): action is BulkAction {
+export function isBulkAction(action: RunAction | undefined): action is BulkAction {
   return BULK_ACTIONS.includes(action as BulkAction);
 }
 
@@ -77,7 +77,8 @@ export function readWorkflowArguments(
   // Do not count an empty value as a filter: it may come from an unset variable in a script, and must not select all
   // runs.
   const hasFilter = CRITERIA_FLAGS.some((name) => flags[name]) || flags.older_than === 0;
-  const hasRunIdOrFilter = runId !== undefined || (isBulk(action) && workflowName !== undefined && hasFilter);
+  const hasRunIdOrFilter = runId !== undefined ||
+    (isBulkAction(action) && workflowName !== undefined && hasFilter);
   if (unexpectedArgument !== undefined || (action !== undefined && !hasRunIdOrFilter)) {
     throw wrongUse(
       "Write an action, and then SERVICE WORKFLOW ID. For retry, resume, cancel and delete, a filter such as --state can replace ID",
@@ -109,7 +110,7 @@ export function checkFlags(
   if (flags.account !== undefined && workflowName === undefined) {
     throw wrongUse("--account needs a service and a workflow", HELP_COMMAND);
   }
-  const changesManyRuns = isBulk(action) && runId === undefined;
+  const changesManyRuns = isBulkAction(action) && runId === undefined;
   const emptyFlag = (["step", "group", "account", ...changesManyRuns ? CRITERIA_FLAGS : []] as const)
     .find((name) => flags[name] === "");
   if (emptyFlag !== undefined) throw wrongUse(`--${emptyFlag} is empty`, "give it a value, or leave it out");

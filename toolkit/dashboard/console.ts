@@ -9,7 +9,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import { MuonError } from "../../mod.ts";
 import { Bot } from "../bot/bot.ts";
 import { streamCommand } from "../cli/command_stream.ts";
-import { noStdin } from "../cli/input.ts";
+import { throwNoStdinError } from "../cli/input.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
 import { objectOrEmpty } from "./stats.ts";
 
@@ -30,16 +30,16 @@ export function runInConsole(line: CommandLine, request: Request, input: unknown
     json: false,
     terminal: true,
     colour: false,
-    input: noStdin,
+    input: throwNoStdinError,
   };
   const { body, headers } = streamCommand(request, clientOptions, (io, send) =>
     new Bot({
-      line,
+      commandLine: line,
       exposure: exposureOf("*", { areInMesh: true }),
-      changes: confirmed === true,
+      mayMakeChanges: confirmed === true,
       callsAreChanges: true,
-      confirm: (action) => send({ confirm: action, code: 1 }),
-      report: (error) => line.log.error("a command on the page failed", { error }),
+      askForConfirmation: (action) => send({ confirm: action, code: 1 }),
+      reportBug: (error) => line.log.error("a command on the page failed", { error }),
     }).run(text, io));
   return new Response(body as BodyInit, { headers });
 }

@@ -7,7 +7,7 @@
 
 import type { CommandLine } from "../process/command_line.ts";
 import { type Description, type EndpointRecord, MuonError, type ServiceRecord } from "../../plugin.ts";
-import { memberOf, methodsOf } from "../cli/services.ts";
+import { methodNameOf, methodsOf } from "../cli/services.ts";
 import { typeText } from "../cli/view/type.ts";
 import { describeNodes } from "../../web/gateway/describe_nodes.ts";
 import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
@@ -133,7 +133,7 @@ function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefin
     : objectOrEmpty(endpointDescription.input);
   return {
     endpoint,
-    member: memberOf(method),
+    member: methodNameOf(method),
     kind: kind ?? (stream === "true" ? "server" : "unary"),
     description: typeof endpointDescription?.description === "string" ? endpointDescription.description : "",
     reads: isReadOnlyMethod(method),

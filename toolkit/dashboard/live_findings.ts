@@ -25,7 +25,7 @@ const COUNTER_SNAPSHOT_INTERVAL = 30_000;
 interface CheckState {
   findings: readonly Finding[];
   /** When the check may run again, in ms on the monotonic clock. */
-  due: number;
+  nextRunAt: number;
   /** The ids of the nodes that were registered when the check last ran. */
   deployment?: string;
 }
@@ -37,7 +37,7 @@ interface CheckState {
 export class LiveFindings {
   readonly #clock: Clock;
   readonly #checkStates = new Map<Check, CheckState>(
-    CHECKS.map((check) => [check, { findings: [], due: 0 }]),
+    CHECKS.map((check) => [check, { findings: [], nextRunAt: 0 }]),
   );
   #counterSnapshots = {
     older: new Map<string, NodeStatistics>(),
@@ -50,7 +50,7 @@ export class LiveFindings {
   }
 
   /** The counters of each node as they were up to a minute ago, by node id. */
-  get earlier(): ReadonlyMap<string, NodeStatistics> {
+  get earlierStatsByNode(): ReadonlyMap<string, NodeStatistics> {
     return this.#counterSnapshots.older;
   }
 
@@ -60,8 +60,13 @@ export class LiveFindings {
     eventReadings: Omit<DashboardState, "earlier">,
   ): readonly Finding[] {
     this.#snapshotCounters(polled);
-    const snapshot: MeshSnapshot = { ...polled, watching: { ...eventReadings, earlier: this.earlier } };
-    const deploymentKey = snapshot.registered.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(" ");
+    const snapshot: MeshSnapshot = {
+      ...polled,
+      watching: { ...eventReadings, earlier: this.earlierStatsByNode },
+    };
+    const deploymentKey = snapshot.registeredRecords.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(
+      " ",
+    );
     // Run the checks of cost `deployed` only on nodes of a recent muon release. When queried about one resource, a node
     // of an earlier release would run the checks of all its resources.
     const recentReleaseNodes = new Set(
@@ -73,7 +78,8 @@ export class LiveFindings {
     };
     for (const [check, result] of this.#checkStates) {
       if (
-        result.due > this.#clock.now() || (check.cost === "deployed" && result.deployment === deploymentKey)
+        result.nextRunAt > this.#clock.now() ||
+        (check.cost === "deployed" && result.deployment === deploymentKey)
       ) {
         continue;
       }
@@ -86,13 +92,13 @@ export class LiveFindings {
   }
 
   async #run(
-    { find, cost }: Check,
+    { findProblems, cost }: Check,
     { result, survey: snapshot }: { readonly result: CheckState; readonly survey: MeshSnapshot },
   ): Promise<void> {
     const startedAt = this.#clock.now();
-    result.due = Infinity;
+    result.nextRunAt = Infinity;
     try {
-      const findings = find(snapshot);
+      const findings = findProblems(snapshot);
       // Do not await a synchronous result, so that the findings of a `free` check are included in the current poll.
       result.findings = findings instanceof Promise ? await findings : findings;
     } catch (error) {
@@ -104,7 +110,7 @@ export class LiveFindings {
       delete result.deployment;
     }
     const now = this.#clock.now();
-    result.due = cost === "free"
+    result.nextRunAt = cost === "free"
       ? 0
       : now + Math.max(QUERY_CHECK_LIMITS.every, (now - startedAt) / QUERY_CHECK_LIMITS.share);
   }

@@ -13,7 +13,7 @@ import { type ServiceRecord, sleep, type Timer } from "../../plugin.ts";
 import type { LetterList } from "../../runtime/model/event.ts";
 import { hasProtocol, isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
 import { type Backlog, readBacklog } from "../inspect/backlog.ts";
-import { registryFailure } from "../cli/check_records.ts";
+import { registryFailureFinding } from "../cli/check_records.ts";
 import { isAlive, type NodeResponse } from "../cli/nodes.ts";
 import { allBrokersOf } from "../../runtime/broker/routes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
@@ -85,8 +85,8 @@ export class MeshMonitor implements AsyncDisposable {
     stale: 0,
   };
   /** The latest reads of the dead letters and of the backlog. A read may still be in progress, or may have failed. */
-  #latestReads: { letters: Promise<LetterList>; backlog: Promise<Backlog> } = {
-    letters: Promise.resolve({ latest: [], topics: [] }),
+  #latestReads: { deadLetters: Promise<LetterList>; backlog: Promise<Backlog> } = {
+    deadLetters: Promise.resolve({ latest: [], topics: [] }),
     backlog: Promise.resolve({ ...NO_BACKLOG, unread: [] }),
   };
   #liveFindings: LiveFindings;
@@ -187,7 +187,7 @@ export class MeshMonitor implements AsyncDisposable {
         this.#sendUpdate({
           time: clock.wall(),
           registry: { name: registry.name, away: 0, error: failure.detail },
-          findings: [registryFailure(registry, failure)],
+          findings: [registryFailureFinding(registry, failure)],
         });
       }
       const remainingTime = POLL_INTERVAL - (clock.now() - startedAt);
@@ -241,7 +241,7 @@ export class MeshMonitor implements AsyncDisposable {
       this.#records = records;
       this.#services = serviceViewsOf(records);
     }
-    const nodes = nodeViewsOf(registeredNodes, responses, this.#liveFindings.earlier);
+    const nodes = nodeViewsOf(registeredNodes, responses, this.#liveFindings.earlierStatsByNode);
     const ids = new Map(nodes.map(({ short }, at) => [registeredNodes[at]!.node, short]));
     recordingStreams.followOnly(responses.filter(({ value }) => value !== undefined), ids);
     const topics = this.#trafficAggregator.topics(records, this.descriptions);
@@ -255,15 +255,15 @@ export class MeshMonitor implements AsyncDisposable {
     if (this.#backlog.stale <= clock.now()) void this.#readBacklog(polledNodes, signal);
     const muonResponses = responses.filter(({ record }) => hasProtocol(record));
     const findings = this.#liveFindings.refresh({
-      line: this.#line,
+      commandLine: this.#line,
       registry,
-      registered: records.filter(hasProtocol),
+      registeredRecords: records.filter(hasProtocol),
       records: muonResponses.filter((response) =>
         isAlive(response) && !this.#nodesDenyingBacklog.has(response.node.id)
       )
         .map(({ record, node }) => ({ ...record, nodes: [node] })),
       answers: muonResponses,
-      ids,
+      shortIdByNode: ids,
       signal,
     }, this.#latestReads);
     const points = this.#pointAggregator.take();
@@ -310,7 +310,7 @@ export class MeshMonitor implements AsyncDisposable {
       }
       const records = polledNodes.map(({ record, node }) => ({ ...record, nodes: [node] }));
       const pendingRead = readDeadLetters(this.#line, { records, signal, timeout: NODE_TIMEOUT, most: 100 });
-      this.#latestReads.letters = pendingRead;
+      this.#latestReads.deadLetters = pendingRead;
       const { latest, unread, unreadBrokers } = await pendingRead;
       const isUnknown = latest.length === 0 && unread.length + unreadBrokers.length > 0;
       // If a broker could not be read, store `NaN` to force another read. Once it is reachable, it may have dead

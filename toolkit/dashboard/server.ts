@@ -200,14 +200,14 @@ function streamUpdates(monitor: MeshMonitor, disconnectSignal: AbortSignal): Res
 async function forwardRunsRequest(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
   const { service, workflow, ...request } = objectOrEmpty(body);
   const nodes = new WorkflowOperatorClient(line, signal);
-  const foundWorkflow = await nodes.named(
+  const foundWorkflow = await nodes.findWorkflow(
     await findService(await line.registry(), String(service), signal),
     String(workflow),
   );
   if (request.action !== "values") {
-    return jsonResponse(await nodes.ask(foundWorkflow, request as unknown as OperatorRequest));
+    return jsonResponse(await nodes.sendRequest(foundWorkflow, request as unknown as OperatorRequest));
   }
-  const values = recordedValuesOf(await nodes.ask(foundWorkflow, { ...request, action: "export" }));
+  const values = recordedValuesOf(await nodes.sendRequest(foundWorkflow, { ...request, action: "export" }));
   // Send the values as text, because a browser would round large integers when it parses JSON.
   return jsonResponse(
     values.map(({ value, ...rest }) => ({

@@ -8,7 +8,7 @@ import type { ServiceRecord } from "../../plugin.ts";
 import { UNREADY } from "../../runtime/model/record/readiness.ts";
 import { sumOfTotals } from "../../runtime/model/recent_counts.ts";
 import { isAlive, type NodeResponse, shortReasonOf } from "../cli/nodes.ts";
-import { memberOf, methodsOf, shortIds } from "../cli/services.ts";
+import { methodNameOf, methodsOf, shortNodeIdsOf } from "../cli/services.ts";
 import { isReadOnlyMethod } from "./descriptions.ts";
 import { roundToThreeDigits } from "./rates.ts";
 import type { NodeView, ServiceView } from "./model.ts";
@@ -41,7 +41,7 @@ export function serviceViewsOf(records: readonly ServiceRecord[]): readonly Serv
     metadata: versions.at(-1)!.metadata,
     methods: methodsOf(versions).map((method) => ({
       endpoint: method.name,
-      member: memberOf(method),
+      member: methodNameOf(method),
       reads: isReadOnlyMethod(method),
       ...method.metadata.http && { route: method.metadata.http },
     })),
@@ -66,7 +66,7 @@ export function nodeViewsOf(
   const responsesByNode = new Map(responses.map((response) => [response.node, response]));
   const shortIdsByNode = new Map(
     [...Map.groupBy(registeredNodes, ({ record }) => record.name).values()].flatMap((nodes) => [
-      ...shortIds([...new Set(nodes.map(({ record }) => record))]),
+      ...shortNodeIdsOf([...new Set(nodes.map(({ record }) => record))]),
     ]),
   );
   return registeredNodes.map(({ record, node }) => {

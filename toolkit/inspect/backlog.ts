@@ -109,7 +109,7 @@ export async function readBacklog(
     await Promise
       .all([
         queryBrokers(line, brokersForTopic(broker, topic), {
-          ask: countOnBroker,
+          queryBroker: countOnBroker,
           signal: options.signal,
           timeout: patience,
         }),

@@ -24,7 +24,7 @@ export interface UnreadBroker {
 /** Options of {@link queryBrokers}. */
 export interface BrokerQueryOptions<T> {
   /** Runs the query on one broker. */
-  readonly ask: (broker: Broker) => Promise<T>;
+  readonly queryBroker: (broker: Broker) => Promise<T>;
   /** Cancels the wait. */
   readonly signal: AbortSignal;
   /** How long a broker may take, in ms. @default {as long as its driver waits} */
@@ -40,7 +40,7 @@ export interface BrokerQueryOptions<T> {
 export async function queryBrokers<T>(
   line: Pick<CommandLine, "broker" | "system">,
   brokers: readonly Broker[],
-  { ask, signal, timeout }: BrokerQueryOptions<T>,
+  { queryBroker, signal, timeout }: BrokerQueryOptions<T>,
 ): Promise<{ readonly results: readonly T[]; readonly unreadBrokers: readonly UnreadBroker[] }> {
   const isOnlyBroker = routesOf(await line.broker()) === undefined;
   using deadline = timeout === undefined ? undefined : deadlineIn(line.system.clock, timeout);
@@ -48,7 +48,9 @@ export async function queryBrokers<T>(
   const results = await Promise.all(brokers.map(async (broker) => {
     try {
       return [
-        await (deadline ? until(AbortSignal.any([deadline.signal, signal]), ask(broker)) : ask(broker)),
+        await (deadline
+          ? until(AbortSignal.any([deadline.signal, signal]), queryBroker(broker))
+          : queryBroker(broker)),
       ];
     } catch (thrown) {
       const error = deadline?.signal.aborted

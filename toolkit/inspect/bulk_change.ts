@@ -25,7 +25,7 @@ const RETRY_DELAYS = [0, 500, 1_000, 2_000, 4_000, 8_000];
 
 /** Options of {@link BulkChange}: the workflow, the action, and the filter for its runs. */
 export interface BulkChangeOptions {
-  readonly known: DeployedWorkflow;
+  readonly deployedWorkflow: DeployedWorkflow;
   readonly action: BulkAction;
   readonly criteria: RunCriteria;
   /** With `resume`: declares that the step which waits for an operator has not taken effect. Sent in each request. */
@@ -43,7 +43,10 @@ export class BulkChange {
   readonly #signal: AbortSignal;
   #workflow: DeployedWorkflow;
 
-  constructor(line: CommandLine, { known, action, criteria, noEffect, signal }: BulkChangeOptions) {
+  constructor(
+    line: CommandLine,
+    { deployedWorkflow, action, criteria, noEffect, signal }: BulkChangeOptions,
+  ) {
     this.action = action;
     this.noEffect = noEffect;
     this.#line = line;
@@ -52,7 +55,7 @@ export class BulkChange {
     // request as too new, so another node gets it.
     this.#criteria = action === "delete" ? { ...criteria, olderThan: criteria.olderThan ?? 0 } : criteria;
     this.#signal = signal;
-    this.#workflow = known;
+    this.#workflow = deployedWorkflow;
   }
 
   /**
@@ -101,7 +104,7 @@ export class BulkChange {
     const signal = this.#signal;
     for (let attempt = 0;; attempt++) {
       try {
-        return await this.#nodes.ask(this.#workflow, request);
+        return await this.#nodes.sendRequest(this.#workflow, request);
       } catch (error) {
         if (attempt === RETRY_DELAYS.length || !isUnreachable(MuonError.from(error))) throw error;
       }
@@ -109,7 +112,7 @@ export class BulkChange {
       const { service, workflow } = this.#workflow;
       // Keep the old nodes if the lookup fails, because the service may briefly have no node during a deployment.
       this.#workflow = await (await this.#line.registry()).getService(service, { signal })
-        .then((records) => this.#nodes.named(records, workflow)).catch(() => this.#workflow);
+        .then((records) => this.#nodes.findWorkflow(records, workflow)).catch(() => this.#workflow);
     }
   }
 }

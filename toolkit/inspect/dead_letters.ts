@@ -208,9 +208,13 @@ async function applyToDeadLetterStores<R, T>(
   );
   // Connect all brokers first. Only then can two brokers know for sure whether they are the same server, and so have
   // the same dead letters.
-  const connectResults = await queryBrokers(line, brokersToQuery, { ask: connectBroker, signal, timeout });
+  const connectResults = await queryBrokers(line, brokersToQuery, {
+    queryBroker: connectBroker,
+    signal,
+    timeout,
+  });
   const { results: brokerResults, unreadBrokers: failed } = await queryBrokers(line, connectResults.results, {
-    ask: (candidate) => stored(deadLettersOfBrokers(broker, [candidate]), candidate),
+    queryBroker: (candidate) => stored(deadLettersOfBrokers(broker, [candidate]), candidate),
     signal,
   });
   const unreadBrokers = [...alreadyFailed, ...connectResults.unreadBrokers, ...failed];

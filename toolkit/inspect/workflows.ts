@@ -81,7 +81,7 @@ export class WorkflowOperatorClient {
    *
    * @throws {CommandError} If the service has no workflow with that name.
    */
-  async named(records: readonly ServiceRecord[], workflow: string): Promise<DeployedWorkflow> {
+  async findWorkflow(records: readonly ServiceRecord[], workflow: string): Promise<DeployedWorkflow> {
     const target = (await this.#findWorkflows(records)).find((candidate) => candidate.workflow === workflow);
     if (target !== undefined) return target;
     throw new CommandError(`${records[0]!.name} has no workflow ${workflow}`, { next: "muon workflows" });
@@ -111,7 +111,7 @@ export class WorkflowOperatorClient {
    *
    * @throws {MuonError} The error of the last node, or `unimplemented` if all nodes are too old for the request.
    */
-  async ask<A extends OperatorAction>(
+  async sendRequest<A extends OperatorAction>(
     target: DeployedWorkflow,
     request: OperatorRequest<A>,
   ): Promise<OperatorResponses[A]> {
@@ -183,7 +183,7 @@ export class WorkflowOperatorClient {
       [...Map.groupBy(knownWorkflows, ({ service }) => service).values()].map(async (ofService) => {
         for (const candidate of ofService) {
           try {
-            return (await this.ask(candidate, { action: "orphans", served: servedNames })).orphans;
+            return (await this.sendRequest(candidate, { action: "orphans", served: servedNames })).orphans;
           } catch (error) {
             this.#signal.throwIfAborted();
             // If the nodes were too old, try the service's next workflow, which may run on newer nodes.
@@ -200,7 +200,7 @@ export class WorkflowOperatorClient {
     target: DeployedWorkflow,
   ): Promise<FailureCount | Pick<WorkflowOverview, "uncounted">> {
     try {
-      return await countFailures((request) => this.ask(target, request), COUNT_LIMITS);
+      return await countFailures((request) => this.sendRequest(target, request), COUNT_LIMITS);
     } catch (error) {
       this.#signal.throwIfAborted();
       return { uncounted: MuonError.from(error).detail };
@@ -216,7 +216,10 @@ export class WorkflowOperatorClient {
       [...Map.groupBy(records, ({ version }) => version).values()].map(
         async (ofVersion): Promise<WorkflowOverview> => {
           try {
-            return { ...names, ...await this.ask({ ...names, records: ofVersion }, { action: "summary" }) };
+            return {
+              ...names,
+              ...await this.sendRequest({ ...names, records: ofVersion }, { action: "summary" }),
+            };
           } catch (error) {
             this.#signal.throwIfAborted();
             return { ...names, error: MuonError.from(error).detail };

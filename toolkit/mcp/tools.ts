@@ -116,7 +116,7 @@ export class MeshTools {
   }
 
   /** The number of exposed methods that are not offered as tools, because they may change something. */
-  get leftOut(): number {
+  get omittedMethodCount(): number {
     return this.#options.allowChanges
       ? 0
       : this.#exposedMethods().filter(({ endpoint }) => !isReadOnly(endpoint)).length;

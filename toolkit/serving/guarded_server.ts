@@ -167,7 +167,9 @@ export async function serveGuarded(
     guardedProtocol(new Guard(guardOptions), { ...serverOptions, matches: () => true }),
   ];
   for (const protocol of protocols) {
-    for (const mountedProtocol of ops?.around(protocol, tls === undefined ? "http" : "https") ?? [protocol]) {
+    for (
+      const mountedProtocol of ops?.wrapProtocol(protocol, tls === undefined ? "http" : "https") ?? [protocol]
+    ) {
       host.mount(mountedProtocol);
     }
   }

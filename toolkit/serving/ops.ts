@@ -46,7 +46,7 @@ export interface ServerMonitoring extends AsyncDisposable {
    * Returns the protocols to mount instead of the server's own: those of the monitoring paths, and the server's
    * protocol with its requests observed.
    */
-  around(protocol: Protocol, scheme: "http" | "https"): readonly Protocol[];
+  wrapProtocol(protocol: Protocol, scheme: "http" | "https"): readonly Protocol[];
 }
 
 const STATS_PATHS: readonly string[] = ["/metrics", "/stats"];
@@ -99,7 +99,7 @@ export async function openOps(
     fetch: (request, peer) => isLocal(request, peer) ? respond(request) : new Response(null, { status: 404 }),
   };
   return {
-    around(protocol, scheme) {
+    wrapProtocol(protocol, scheme) {
       if (telemetry !== undefined) {
         protocol = withRequestObserver(protocol, requestSpans(telemetry, scheme), routeOf);
       }

@@ -27,7 +27,7 @@ export async function serveCommand(
     throw new TypeError("args must be a list of strings");
   }
   return streamCommand(request, {
-    clock: remoteUser.line.system.clock,
+    clock: remoteUser.commandLine.system.clock,
     width,
     recheck,
     json: args.includes("--json"),

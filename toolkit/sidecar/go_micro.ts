@@ -102,7 +102,7 @@ export async function publishRaw(
   },
 ): Promise<BareAnswer> {
   const topic = topicOf(query);
-  publisher?.check(topic);
+  publisher?.checkMayPublish(topic);
   const requestMetadata = Metadata.from(
     forwardableHeadersOf(request, without).filter(([name]) => name === "content-type" || !isTransport(name)),
   );
@@ -159,7 +159,7 @@ export function serveBrokerSocket(
     void subscription.closed.then((error) => inbox.end(error));
     const account = publisher?.account;
     for await (const body of inbox) {
-      publisher?.check(topic);
+      publisher?.checkMayPublish(topic);
       const messageHeaders = {
         "Content-Type": contentType,
         ...account !== undefined && { [ACCOUNT_HEADER]: account },

@@ -10,7 +10,7 @@ import { pathOf, routeOf } from "../../runtime/transport/http/paths.ts";
 import type { ServiceDefinition } from "../../mod.ts";
 import type { AnySchema } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
-import { memberOfEndpoint } from "../cli/services.ts";
+import { methodNameOfEndpoint } from "../cli/services.ts";
 import { mapSchema } from "../../web/openapi/json_schema.ts";
 import { objectOrEmpty } from "../dashboard/stats.ts";
 
@@ -33,7 +33,7 @@ export function endpointsFromOpenApi(document: unknown, service: string): Servic
     const isReadOnly = extensions["x-muon-read-only"] === true;
     return [{
       name: route.endpoint,
-      member: memberOfEndpoint(route.endpoint),
+      member: methodNameOfEndpoint(route.endpoint),
       kind: "unary" as const,
       readOnly: isReadOnly,
       idempotent: isReadOnly || extensions["x-muon-idempotent"] === true,

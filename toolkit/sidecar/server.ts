@@ -81,7 +81,7 @@ interface EventTarget extends RestTarget {
 
 /** One client of the sidecar, and its permissions. */
 interface SidecarClient {
-  readonly guest: RemoteUser;
+  readonly remoteUser: RemoteUser;
   /** The request headers that are not copied into the call's metadata. */
   readonly without: readonly string[];
   /**
@@ -100,11 +100,11 @@ export interface SidecarServerOptions {
   /** The services of the mesh. */
   readonly catalog: Catalog;
   /** The permissions that clients have as remote users. */
-  readonly guest: RemoteUser;
+  readonly remoteUser: RemoteUser;
   /** Origins whose pages may call. */
   readonly origins: readonly string[];
   /** The request headers that are not copied into metadata, because they hold the sidecar's token. */
-  readonly secrets: readonly string[];
+  readonly secretHeaders: readonly string[];
   /** Identifies the caller from the credentials of a request. @default {clients are not told apart} */
   readonly identify?: Identify | undefined;
   /** Whether publishing to an audit topic requires a key that names that topic. @default {false} */
@@ -130,7 +130,7 @@ export class SidecarServer {
   readonly #events: RestServer<EventTarget>;
 
   constructor(options: SidecarServerOptions) {
-    const { service: mesh, origins, guest: { line: { system: { clock } } } } = options;
+    const { service: mesh, origins, remoteUser: { commandLine: { system: { clock } } } } = options;
     this.#options = options;
     this.#schemaLoader = new SchemaLoader(options.catalog, clock);
     // Accept any host name here, because the guard in front of this server already refuses foreign names.
@@ -166,9 +166,9 @@ export class SidecarServer {
   /** Whether a WebSocket can be opened at a path. */
   takesSocket(path: string): boolean {
     const [pathWithoutQuery] = path.split("?", 1);
-    const { guest, identify } = this.#options;
+    const { remoteUser, identify } = this.#options;
     return pathWithoutQuery === "/registry" ||
-      pathWithoutQuery === "/broker" && (guest.changes || identify !== undefined);
+      pathWithoutQuery === "/broker" && (remoteUser.mayMakeChanges || identify !== undefined);
   }
 
   /** Serves a WebSocket. */
@@ -178,8 +178,12 @@ export class SidecarServer {
     }
     this.#clientOf((name) => head.header(name)).then((client) => {
       client.check(SIDECAR_ACCESS_NAME);
-      const { guest, recheck } = client;
-      this.#serveSocket(checkedSocket(socket, guest.line.system.clock, recheck!), head, guest);
+      const { remoteUser, recheck } = client;
+      this.#serveSocket(
+        checkedSocket(socket, remoteUser.commandLine.system.clock, recheck!),
+        head,
+        remoteUser,
+      );
     }).catch((error) => {
       socket.listen({ message() {}, drain() {}, close() {} });
       socket.send(utf8(`{"error":${restErrorJson(errorForClient(error))}}`));
@@ -210,28 +214,33 @@ export class SidecarServer {
   }
 
   #remoteUserOf(caller: Caller | undefined): RemoteUser {
-    const { guest, guardsAudit } = this.#options;
-    if (caller === undefined && !guardsAudit) return guest;
+    const { remoteUser, guardsAudit } = this.#options;
+    if (caller === undefined && !guardsAudit) return remoteUser;
     const account = caller?.account;
     return {
-      ...guest,
-      publisher: { account: encodeEventAccount(account), check: (topic) => checkAuditTopic(topic, account) },
+      ...remoteUser,
+      publisher: {
+        account: encodeEventAccount(account),
+        checkMayPublish: (topic) => checkAuditTopic(topic, account),
+      },
     };
   }
 
   async #clientOf(header: (name: string) => string | null): Promise<SidecarClient> {
-    const { identify, secrets } = this.#options;
-    if (identify === undefined) return { guest: this.#remoteUserOf(undefined), without: secrets, check() {} };
+    const { identify, secretHeaders } = this.#options;
+    if (identify === undefined) {
+      return { remoteUser: this.#remoteUserOf(undefined), without: secretHeaders, check() {} };
+    }
     const { caller, current } = await identifyAndRemember(identify, header);
     const remoteUser = this.#remoteUserOf(caller);
     const metadata = metadataOf(caller, header("authorization"));
     const checkedCalls: Called[] = [];
     return {
-      guest: {
+      remoteUser: {
         ...remoteUser,
         exposure: exposureFor(caller, remoteUser.exposure),
         metadata,
-        calls: (calledMethod) => checkedCalls.push(calledMethod),
+        onCall: (calledMethod) => checkedCalls.push(calledMethod),
       },
       without: caller.account.secrets ?? [],
       check(name, method = { name: "", request: null, response: null, metadata: {} }) {
@@ -251,7 +260,7 @@ export class SidecarServer {
     const { method } = request;
     const { pathname: path, searchParams: query } = new URL(request.url);
     const client = await this.#clientOf((name) => request.headers.get(name));
-    const { guest, without } = client;
+    const { remoteUser, without } = client;
     switch (`${method} ${path}`) {
       case "GET /health": {
         const problem = await check?.();
@@ -260,19 +269,22 @@ export class SidecarServer {
       }
       case `POST ${COMMAND_PATH}`:
         client.check(SIDECAR_ACCESS_NAME);
-        return await serveCommand(request, guest, client.recheck);
+        return await serveCommand(request, remoteUser, client.recheck);
       case "POST /rpc":
         return await this.#callMethod(request, { peer, client, ...await readRpc(request) });
       case "POST /broker":
-        checkChangeAllowed(guest, "Publishing");
+        checkChangeAllowed(remoteUser, "Publishing");
         client.check(query.get("topic") ?? "");
-        return await publishRaw(request, { service, query, without, publisher: guest.publisher });
+        return await publishRaw(request, { service, query, without, publisher: remoteUser.publisher });
       case "GET /registry":
       case "POST /registry":
       case "DELETE /registry":
         client.check(SIDECAR_ACCESS_NAME);
-        if (method !== "GET") checkChangeAllowed(guest, "Changing the registry");
-        return await serveRegistryRequest(request, { registry: await guest.line.registry(), query });
+        if (method !== "GET") checkChangeAllowed(remoteUser, "Changing the registry");
+        return await serveRegistryRequest(request, {
+          registry: await remoteUser.commandLine.registry(),
+          query,
+        });
     }
     const [, firstSegment, secondSegment] = /^\/([^/]+)\/([^/]+)$/.exec(path)?.map(decodeURIComponent) ?? [];
     if (method !== "POST" || firstSegment === undefined || secondSegment === undefined) {
@@ -289,16 +301,16 @@ export class SidecarServer {
         endpoint: secondSegment,
       });
     }
-    checkChangeAllowed(guest, "Publishing");
+    checkChangeAllowed(remoteUser, "Publishing");
     client.check(secondSegment);
-    const { publisher } = guest;
-    publisher?.check(secondSegment);
+    const { publisher } = remoteUser;
+    publisher?.checkMayPublish(secondSegment);
     const target = { service: "", endpoint: secondSegment, input: {}, publisher };
     return await this.#events.respond(request, {
       peer,
       match: { target, parameters: {} },
       without,
-      metadata: guest.metadata,
+      metadata: remoteUser.metadata,
     });
   }
 
@@ -309,8 +321,8 @@ export class SidecarServer {
       readonly client: SidecarClient;
     },
   ): Promise<BareAnswer> {
-    const { catalog, guest, service: { registry } } = this.#options;
-    const { without, guest: { metadata } } = client;
+    const { catalog, remoteUser, service: { registry } } = this.#options;
+    const { without, remoteUser: { metadata } } = client;
     const catalogRecords = catalog.recordsOf(service);
     // Query the registry if the catalog lacks the service, because the service may have started a moment ago.
     const records = catalogRecords.length > 0
@@ -320,7 +332,7 @@ export class SidecarServer {
           ? new MuonError("unavailable", error.message, ERROR_OPTIONS)
           : error;
       });
-    const record = exposedMethod(guest, { records, method: endpoint });
+    const record = exposedMethod(remoteUser, { records, method: endpoint });
     client.check(records.at(-1)!.name, record);
     const method = this.#withSchemas(record, records);
     // Accept only the address of a registered node, because clients must not reach other hosts through the sidecar.

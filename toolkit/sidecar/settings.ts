@@ -34,9 +34,9 @@ export const PROGRAM_FLAGS = {
 /** The program's settings, as read from the flags. */
 export interface ProgramSettings extends ProgramDescription {
   /** The host and port on which the program listens. */
-  readonly listens: { readonly hostname: string; readonly port: number };
+  readonly listenAddress: { readonly hostname: string; readonly port: number };
   /** Whether only this machine can call the program. */
-  readonly local: boolean;
+  readonly isLocalOnly: boolean;
   /** Checks the program's health. */
   readonly check: HealthCheck;
 }
@@ -110,11 +110,11 @@ export async function readProgramSettings(
   return {
     name,
     url,
-    local: isLocal,
+    isLocalOnly: isLocal,
     subscriptions,
     concurrency,
     workload,
-    listens: { hostname, port },
+    listenAddress: { hostname, port },
     address: advertise ?? advertisedAddress(withPort(hostname), { platform, log: SILENT }),
     endpoints: file === undefined ? [] : endpointsFromOpenApi(await readDocument(file), name),
     check: (signal) => workload.check(healthCheck, signal),

@@ -66,8 +66,10 @@ async function restoreLive(
   const coversKey = (key: string): boolean => source.covers?.(key) ?? true;
   const unfinishedId = await live.restoring(options);
   const record = await readRestoreRecord(target, options);
-  const { found } = record;
-  const earlierRecord = unfinishedId !== undefined && found?.ids.includes(unfinishedId) ? found : undefined;
+  const { initialRecord } = record;
+  const earlierRecord = unfinishedId !== undefined && initialRecord?.ids.includes(unfinishedId)
+    ? initialRecord
+    : undefined;
   const mayContinue = [undefined, id, `refuse ${keysHash}`].includes(unfinishedId) ||
     (existing === "replace" && !source.isPartial?.()) ||
     (earlierRecord?.origin === originHash && mayContinueWithOtherKeys(earlierRecord, source, options));
@@ -86,7 +88,8 @@ async function restoreLive(
   } catch (error) {
     // Perhaps the target has entries because this restore has already finished. If the command was interrupted just after
     // it had reopened the store to the services, the restore's record is still there.
-    const hasEnded = found?.since !== undefined && found.origin === originHash && found.ids.includes(id);
+    const hasEnded = initialRecord?.since !== undefined && initialRecord.origin === originHash &&
+      initialRecord.ids.includes(id);
     if (!hasEnded || Object(error).status !== "failed_precondition") throw error;
     await record.remove();
     note("The interrupted command had written all entries, and had opened the store");

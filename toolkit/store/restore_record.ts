@@ -36,7 +36,7 @@ export interface RestoreRecord {
 /** Access to the restore record in a store. */
 export interface StoredRestoreRecord {
   /** The record that the store had when it was first read. */
-  readonly found: RestoreRecord | undefined;
+  readonly initialRecord: RestoreRecord | undefined;
   /**
    * Replaces the record, and returns its revision. From then on, the writes of earlier attempts fail, including those
    * that are still in flight.
@@ -58,7 +58,7 @@ export async function readRestoreRecord(
   checkFormat("the record of a restore", foundRecord?.format);
   let revision = entry?.revision ?? 0;
   return {
-    found: foundRecord,
+    initialRecord: foundRecord,
     async save(record) {
       const value = utf8(JSON.stringify({ format: 1, ...record }));
       const savedRevision = await kv.commit([{ key: RESTORE_RECORD_KEY, value, revision }], { signal });

@@ -60,7 +60,7 @@ export function parseTypedCallHeader(request: BareRequest, prefix: string): Pars
     body,
     fields,
     tags,
-    lists: routeParts.slice(2).join("&"),
+    longListTypes: routeParts.slice(2).join("&"),
   };
   return isGetOrHead(request) && hasOtherQuery(request, callHeader) ? undefined : callHeader;
 }

@@ -21,10 +21,10 @@ import { jsonForInputs } from "../../runtime/rest/json.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { untagInput } from "./typed_client.ts";
 
-/** A parsed `muon-call` header. Its `http` holds only the route, and the long lists are moved to `lists`. */
+/** A parsed `muon-call` header. Its `http` holds only the route, and the long lists are moved to `longListTypes`. */
 export interface ParsedCallHeader extends TypedCallHeader {
   /** The names of the long lists and the types of their items, in the format of a query: `ids=string`. */
-  readonly lists: string;
+  readonly longListTypes: string;
 }
 
 type Field = readonly [name: string, value: unknown];
@@ -46,7 +46,7 @@ export function typedInput(
     Map.groupBy(queryFields, ([name]) => name),
     ([name, pairsOfName]) => [name, pairsOfName.map(([, value]) => fieldTextOf(value, name))],
   ));
-  for (const [name, kind] of new Map(new URLSearchParams(callHeader.lists))) {
+  for (const [name, kind] of new Map(new URLSearchParams(callHeader.longListTypes))) {
     declaredFields.set(name, queryTexts.get(name)?.map((text) => itemOf(text, kind, decoding)));
   }
   let fields = [

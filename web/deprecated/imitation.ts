@@ -42,7 +42,7 @@ export function imitateRouteRequest(
   if (request.method !== "OPTIONS") return undefined;
   // Show a preflight at the route's path too, because the CORS middleware may be registered for that path.
   return {
-    shown: copyRequestWith(request, {
+    middlewareRequest: copyRequestWith(request, {
       url: url.origin + withPrefix(options.router.prefix, namedMethod.route.path),
     }),
     toEntryPoint: () => request,
@@ -90,7 +90,7 @@ async function imitateTypedCall(
     return copyRequestWith(request, { url: origin + prefix + namePathOf(target), headers, body: bytes });
   };
   return {
-    shown: shownRequest,
+    middlewareRequest: shownRequest,
     toEntryPoint: forEntryPoint,
     // Add `Vary` unless the response is for everyone. The entry point has responded to a POST, which no cache stores,
     // but a cache in the middleware has seen a GET.

@@ -65,7 +65,7 @@ import { serveUnrouted } from "./unrouted.ts";
 
 /** The method that a handler has chosen for a request without a route. */
 interface HandlerChoice extends RouteMatch<ExposedMethod> {
-  readonly visit: AdmittedRequest<DispatchContext>;
+  readonly admittedRequest: AdmittedRequest<DispatchContext>;
   /** The input. If it is `undefined`, the input is read from the query and the body of the request. */
   readonly input: unknown;
 }
@@ -133,7 +133,7 @@ export class Dispatcher {
 
     // Find the method, and check where the request comes from.
     const match = choice ?? router.match(original, context.routeAt);
-    const admittedRequest = choice?.visit ??
+    const admittedRequest = choice?.admittedRequest ??
       checkHostAndOrigin(original, settings, { arrival: context, target: match?.target });
     if ("status" in admittedRequest) return admittedRequest;
     if (match === undefined) {
@@ -178,13 +178,15 @@ export class Dispatcher {
   }
 
   #refusalOfSite(
-    { request, page, arrival: context }: AdmittedRequest<DispatchContext>,
+    { request, page, requestContext: context }: AdmittedRequest<DispatchContext>,
     method: ExposedMethod,
   ): MuonError | undefined {
     if (page === "embedding" && !method.crossSite) {
       return this.settings.cors.refusal(pageHeaders(request), ERROR_ID);
     }
-    if (context.hasPassed?.(method) !== false && request.headers.get(ROUTES_ONLY_HEADER) === null) {
+    if (
+      context.hasPassedMiddlewareOf?.(method) !== false && request.headers.get(ROUTES_ONLY_HEADER) === null
+    ) {
       return undefined;
     }
     const detail = "this method is served only at its own path, behind the guards of that path";
@@ -228,7 +230,7 @@ export class Dispatcher {
     admittedRequest: AdmittedRequest<DispatchContext>,
     match: RouteMatch<ExposedMethod>,
   ): ResponseOrPromise {
-    if (!admittedRequest.arrival.isUpgrade) {
+    if (!admittedRequest.requestContext.isUpgrade) {
       throw new MuonError("unimplemented", "this server accepts no WebSockets", { id: ERROR_ID });
     }
     const head = headOf(admittedRequest.request);
@@ -243,7 +245,7 @@ export class Dispatcher {
   socket(
     original: RequestHead,
     { target, parameters }: RouteMatch<ExposedMethod>,
-    { arrival: context, page }: Pick<AdmittedRequest<DispatchContext>, "arrival" | "page">,
+    { requestContext: context, page }: Pick<AdmittedRequest<DispatchContext>, "requestContext" | "page">,
   ): { readonly admitted: Promise<unknown>; serve(socket: MessageSocket): void } {
     const { backend, clock, limits, readsQueryToken } = this.settings;
     const head = readsQueryToken ? headWithQueryToken(original, target) : original;
@@ -297,7 +299,7 @@ export class Dispatcher {
 
   #unroutedOf(admittedRequest: AdmittedRequest<DispatchContext>): Unrouted {
     const { backend: { routes, catalog, absences }, clock, limits, errorAnswer, isWeb, cors } = this.settings;
-    const { path, page, arrival: context } = admittedRequest;
+    const { path, page, requestContext: context } = admittedRequest;
     const isUpgrade = context.isUpgrade === true;
     const request = this.#withToken(admittedRequest, isUpgrade || isEventSource(admittedRequest.request));
     return {
@@ -323,7 +325,7 @@ export class Dispatcher {
         this.#dispatch(admittedRequest.request, context, {
           target,
           parameters: {},
-          visit: admittedRequest,
+          admittedRequest,
           input,
         }),
       admit: async (name) => {

@@ -46,7 +46,7 @@ export interface DispatchContext extends Arrival, Pick<Unrouted, "environment" |
   /** Whether the request asks for a WebSocket, and its host can open one. @default {false} */
   readonly isUpgrade?: boolean;
   /** Returns whether the request has passed through the middleware of a method. @default {there is no middleware} */
-  readonly hasPassed?: (method: ExposedMethod) => boolean;
+  readonly hasPassedMiddlewareOf?: (method: ExposedMethod) => boolean;
   /**
    * The caching route lookup from {@link MethodRouter.routeFinder}, if the request's route was already looked up.
    * @default {it was not}

@@ -48,13 +48,13 @@ export async function serveUnrouted(
 }
 
 async function tryHandlers(
-  { request, path, headers, arrival: context }: AdmittedRequest<DispatchContext>,
+  { request, path, headers, requestContext: context }: AdmittedRequest<DispatchContext>,
   unrouted: Unrouted,
   { handlers, router }: DispatchSettings,
 ): Promise<ProxyAnswer | undefined> {
   // Serve no path with `//` behind middleware. Files and proxies ignore an empty segment, but `//admin/a` has not
   // passed through a middleware for `/admin/*`.
-  if (context.hasPassed !== undefined && path.includes("//")) return undefined;
+  if (context.hasPassedMiddlewareOf !== undefined && path.includes("//")) return undefined;
   // If a browser requests a page, try the handler that calls methods by name last. The path of a page may look like the
   // name of a method, and a reload must still show the page.
   const wantsPage = request.method === "GET" &&
@@ -96,7 +96,7 @@ function respondToUnserved(
   }
   const allowedHttpMethods = isTagged || relativePath === undefined ? [] : routes.methodsOf(relativePath);
   if (allowedHttpMethods.length > 0) return methodNotAllowedResponse(admitted, allowedHttpMethods, id);
-  if (!isTagged) admitted.arrival.unserved?.();
+  if (!isTagged) admitted.requestContext.unserved?.();
   const typedClientHint = isFromTypedClient(request) ? `; ${hintForTypedClient(admitted, settings)}` : "";
   const hint = isWeb ? typedClientHint : "; /openapi.json has what is";
   const detail = `nothing is served at ${request.method} ${path.slice(0, 200)}${hint}`;

@@ -52,9 +52,9 @@ export class Catalog implements AsyncDisposable {
   private constructor(options: CatalogOptions) {
     this.#options = options;
     this.#methodPoller = new MethodPoller({
-      ask: (record) => this.#fetchDescription(record, record.nodes),
-      changed: () => options.changed?.(this),
-      failed: (reason) => options.undescribed?.(reason),
+      fetchDescription: (record) => this.#fetchDescription(record, record.nodes),
+      onChange: () => options.changed?.(this),
+      onFailure: (reason) => options.undescribed?.(reason),
       clock: options.clock,
     });
   }

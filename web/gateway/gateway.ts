@@ -233,7 +233,7 @@ export async function openGateway(
     timeout: web?.timeout,
     exposure,
     expect,
-    changed: onRoutesChanged,
+    onRoutesChanged,
   });
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
   const sharedOptions = { backend, admission, clock, limits, reconnectStreams, apiAuth: auth, requests };
@@ -308,7 +308,9 @@ export async function openGateway(
     takesSocket: (path) => streamAt(path) !== undefined,
     socket(socket, peer, head) {
       const pageVerdict = cors.pageOf(head.method, { get: (name) => head.header(name) });
-      dispatcher.socket(head, streamAt(head.path)!, { arrival: { peer }, page: pageVerdict }).serve(socket);
+      dispatcher.socket(head, streamAt(head.path)!, { requestContext: { peer }, page: pageVerdict }).serve(
+        socket,
+      );
     },
     async drain(signal) {
       stopController.abort();

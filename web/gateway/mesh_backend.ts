@@ -29,7 +29,7 @@ export interface MeshBackendOptions extends ForwardOptions {
   /** The names of services that are expected to start. */
   readonly expect: readonly string[];
   /** Called when the exposed methods have changed, and once at the start. */
-  readonly changed: ((routes: Routes) => void) | undefined;
+  readonly onRoutesChanged: ((routes: Routes) => void) | undefined;
 }
 
 /** The backend of a gateway. It watches the registry from {@link MeshBackend.open} until it is disposed. */
@@ -107,6 +107,6 @@ export class MeshBackend implements Backend, AsyncDisposable {
       });
     }
     (this.#schemaLoader ??= new SchemaLoader(catalog, this.#options.clock)).load(routes.methods);
-    this.#options.changed?.(routes);
+    this.#options.onRoutesChanged?.(routes);
   }
 }

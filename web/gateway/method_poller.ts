@@ -20,11 +20,11 @@ const REFRESH_INTERVAL = 30_000;
 /** Options of {@link MethodPoller}. */
 export interface MethodPollerOptions {
   /** Calls `Debug.Describe` on a node of the record. Returns `undefined` if that fails. */
-  ask(record: ServiceRecord): Promise<Description | undefined>;
+  fetchDescription(record: ServiceRecord): Promise<Description | undefined>;
   /** Called when the methods of a service have changed. */
-  changed(): void;
+  onChange(): void;
   /** Called once for a service whose methods could not be fetched. */
-  failed(reason: string): void;
+  onFailure(reason: string): void;
   /** The clock for retries and refreshes. */
   readonly clock: Clock;
 }
@@ -32,11 +32,11 @@ export interface MethodPollerOptions {
 /** The polling state of one version of a service. */
 interface PolledVersion {
   readonly record: ServiceRecord;
-  readonly ending: AbortController;
+  readonly abortController: AbortController;
   /** Resolves when the first query has finished. */
-  readonly first: PromiseWithResolvers<void>;
+  readonly firstQuery: PromiseWithResolvers<void>;
   /** The record, completed with the methods from the latest description. */
-  complete: ServiceRecord;
+  completedRecord: ServiceRecord;
   description: Description | undefined;
   hasFailed: boolean;
 }
@@ -66,39 +66,39 @@ export class MethodPoller {
       }),
     );
     for (const [key, existingVersion] of previousVersions) {
-      if (this.#polledVersions.get(key) !== existingVersion) existingVersion.ending.abort();
+      if (this.#polledVersions.get(key) !== existingVersion) existingVersion.abortController.abort();
     }
   }
 
   /** Returns the records, completed with the methods that have been fetched. */
   complete(records: readonly ServiceRecord[]): readonly ServiceRecord[] {
     if (this.#polledVersions.size === 0) return records;
-    return records.map((record) => this.#polledVersions.get(keyOf(record))?.complete ?? record);
+    return records.map((record) => this.#polledVersions.get(keyOf(record))?.completedRecord ?? record);
   }
 
   /** Resolves when each service has been queried once. */
   async settled(): Promise<void> {
-    await Promise.all([...this.#polledVersions.values()].map(({ first }) => first.promise));
+    await Promise.all([...this.#polledVersions.values()].map(({ firstQuery }) => firstQuery.promise));
   }
 
   #startPolling(record: ServiceRecord, previousVersion: PolledVersion | undefined): PolledVersion {
     const polledVersion: PolledVersion = {
       record,
-      ending: new AbortController(),
-      first: Promise.withResolvers(),
-      complete: withDescribedMethods(record, previousVersion?.description),
+      abortController: new AbortController(),
+      firstQuery: Promise.withResolvers(),
+      completedRecord: withDescribedMethods(record, previousVersion?.description),
       description: previousVersion?.description,
       hasFailed: previousVersion?.hasFailed ?? false,
     };
-    void this.#poll(polledVersion).finally(polledVersion.first.resolve);
+    void this.#poll(polledVersion).finally(polledVersion.firstQuery.resolve);
     return polledVersion;
   }
 
   async #poll(polledVersion: PolledVersion): Promise<void> {
-    const { ask, changed, failed, clock } = this.#options;
-    const { record, ending: { signal } } = polledVersion;
+    const { fetchDescription, onChange, onFailure, clock } = this.#options;
+    const { record, abortController: { signal } } = polledVersion;
     for (let delay = FIRST_RETRY_DELAY; !signal.aborted; delay = Math.min(2 * delay, REFRESH_INTERVAL)) {
-      const description = hasProtocol(record) ? await ask(record) : undefined;
+      const description = hasProtocol(record) ? await fetchDescription(record) : undefined;
       if (signal.aborted) return;
       if (description !== undefined) {
         delay = REFRESH_INTERVAL;
@@ -106,14 +106,14 @@ export class MethodPoller {
           JSON.stringify(description.endpoints) !== JSON.stringify(polledVersion.description?.endpoints);
         polledVersion.description = description;
         if (isNew) {
-          polledVersion.complete = withDescribedMethods(record, description);
-          changed();
+          polledVersion.completedRecord = withDescribedMethods(record, description);
+          onChange();
         }
       } else if (polledVersion.description === undefined && !polledVersion.hasFailed) {
         polledVersion.hasFailed = true;
-        failed(unlistedReasonOf(record));
+        onFailure(unlistedReasonOf(record));
       }
-      polledVersion.first.resolve();
+      polledVersion.firstQuery.resolve();
       await sleep(clock, delay, { signal, background: true }).catch(() => {});
     }
   }

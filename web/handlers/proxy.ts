@@ -91,7 +91,7 @@ export function proxy(
           body,
           ca,
           signal: upstreamAbort.signal,
-          ended: repeatedCheck?.cancel,
+          onEnd: repeatedCheck?.cancel,
         });
       } catch (error) {
         cause = error;

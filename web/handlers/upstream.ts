@@ -26,7 +26,7 @@ export interface UpstreamRequest {
   /** The certificate authorities to trust instead of the system's, in PEM. */
   readonly ca: string | undefined;
   /** Called when the response or the tunnel has ended. @default {nothing} */
-  readonly ended?: (() => void) | undefined;
+  readonly onEnd?: (() => void) | undefined;
 }
 
 /** How long a server has to accept or refuse a WebSocket, in ms. */
@@ -38,7 +38,7 @@ const BODILESS_STATUSES = new Set([204, 205, 304]);
 
 /** Sends a request. If the server refuses an upgrade, nothing else that the client sends reaches the server. */
 export function sendUpstream(url: URL, options: UpstreamRequest): Promise<ProxyAnswer> {
-  const { method, headers, body, signal, ca, ended = () => {} } = options;
+  const { method, headers, body, signal, ca, onEnd = () => {} } = options;
   return new Promise((resolve, reject) => {
     const isUpgrade = headers.has("upgrade");
     const request = (url.protocol === "https:" ? requestHttps : requestHttp)(url, {
@@ -65,7 +65,7 @@ export function sendUpstream(url: URL, options: UpstreamRequest): Promise<ProxyA
     request.on("close", () => reject(new Error("the connection closed without a response")));
     request.on("response", (response) => {
       hasResponded = true;
-      response.once("close", ended);
+      response.once("close", onEnd);
       const isEmpty = method === "HEAD" || BODILESS_STATUSES.has(response.statusCode!);
       if (isEmpty) response.resume();
       resolve({ ...headOf(response), body: isEmpty ? null : bodyOf(response) });
@@ -74,7 +74,7 @@ export function sendUpstream(url: URL, options: UpstreamRequest): Promise<ProxyA
       request.on("timeout", () => request.destroy(new Error("the server does not respond")));
       request.on("upgrade", (response, socket, initialBytes) => {
         socket.pause();
-        socket.once("close", ended);
+        socket.once("close", onEnd);
         if (initialBytes.length > 0) socket.unshift(initialBytes);
         resolve({ ...headOf(response), body: null, tunnel: tunnelTo(socket, signal) });
       });

@@ -105,7 +105,7 @@ export async function buildOpenApiDocument(
     return errorResponses(hasOwnErrors && !listsAll ? undefined : described?.errors, {
       refusals: listsAll ? refusalStatuses : [],
       statuses: siteErrors?.statuses,
-      ownBody: customErrorBody,
+      customErrorSchema: customErrorBody,
       add: (data, type) => components.add(data, { service, member: `${member}.${type}`, side: "output" }),
     });
   });
@@ -151,7 +151,7 @@ export async function buildOpenApiDocument(
   return {
     openapi: "3.1.1",
     info: { title, version, ...description !== undefined && { description } },
-    ...security.ofGateway && { security: security.ofGateway },
+    ...security.gatewayRequirements && { security: security.gatewayRequirements },
     paths: paths.all,
     ...document,
   };

@@ -33,7 +33,7 @@ export interface ErrorResponsesOptions extends Pick<OpenApiErrors, "statuses"> {
   /** The statuses with which a call may be refused before its handler runs. */
   readonly refusals: readonly Status[];
   /** The schema of all error bodies, if the site does not use muon's format. */
-  readonly ownBody: Schema | undefined;
+  readonly customErrorSchema: Schema | undefined;
   /** Adds the schema of an error's data to the document, and returns the schema that refers to it. */
   readonly add: (data: Schema, type: string) => Schema;
 }
@@ -61,7 +61,7 @@ interface ErrorCause {
  */
 export function errorResponses(
   errors: EndpointDescription["errors"],
-  { refusals, statuses = {}, ownBody: customErrorBody, add }: ErrorResponsesOptions,
+  { refusals, statuses = {}, customErrorSchema: customErrorBody, add }: ErrorResponsesOptions,
 ): Schema {
   const customCodes = new Map(Object.entries(statuses));
   const codeOf = (status: Status): number => customCodes.get(status) ?? httpStatus(new MuonError(status, ""));

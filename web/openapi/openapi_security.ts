@@ -26,7 +26,7 @@ export class OpenApiSecurity {
   /** The schemes that the document has named so far. */
   readonly schemes: Record<string, Schema> = {};
   /** The gateway's alternative requirements, of which every caller must meet one; `undefined` if everyone may call. */
-  readonly ofGateway: readonly Requirement[] | undefined;
+  readonly gatewayRequirements: readonly Requirement[] | undefined;
   /**
    * The name of the scheme for access tokens. It is `token` if the scheme `bearer` already describes the gateway's API
    * keys.
@@ -55,7 +55,9 @@ export class OpenApiSecurity {
       };
     if (hasKeys && !hasTokens) this.#tokenSchemeName = "token";
     const singleRequirements = Object.keys(this.schemes).map((name): Requirement => ({ [name]: [] }));
-    this.ofGateway = isService || has("none(?:,|$)") ? [...singleRequirements, {}] : singleRequirements;
+    this.gatewayRequirements = isService || has("none(?:,|$)")
+      ? [...singleRequirements, {}]
+      : singleRequirements;
   }
 
   /**
@@ -64,7 +66,7 @@ export class OpenApiSecurity {
    */
   of(guards: readonly GuardDescription[]): readonly Requirement[] | undefined {
     if (guards.length === 0) return undefined;
-    let requirements = this.ofGateway ?? [{}];
+    let requirements = this.gatewayRequirements ?? [{}];
     for (const { accepts, optional, scopes = [] } of guards) {
       const alternatives = accepts.map((credential): Requirement => ({
         [this.#schemeOf(credential)]: scopes,
@@ -98,7 +100,7 @@ export class OpenApiSecurity {
   /** Returns the statuses with which the gateway and these guards refuse callers. */
   refusalsOf(guards: readonly GuardDescription[]): readonly Status[] {
     const denies = guards.some(({ scopes = [], denies = scopes.length > 0 }) => denies);
-    if (this.ofGateway !== undefined || denies) return ["unauthenticated", "permission_denied"];
+    if (this.gatewayRequirements !== undefined || denies) return ["unauthenticated", "permission_denied"];
     return guards.length > 0 ? ["unauthenticated"] : [];
   }
 

@@ -9,7 +9,7 @@ import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 /** A middleware view: the request that the middleware sees, with the conversions to and from the entry point. */
 export interface MiddlewareView {
   /** The request that the middleware gets. */
-  readonly shown: Request;
+  readonly middlewareRequest: Request;
   /** Converts the request that the middleware passes on into the request for the entry point. */
   toEntryPoint(passed: Request): BareRequest | Promise<BareRequest>;
   /** Converts the entry point's response into the response for the middleware. @default {it is the same} */
@@ -32,7 +32,9 @@ export function socketMiddlewareView(
 ): MiddlewareView {
   const isUnchanged = method === request.method && shownHeaders === request.headers;
   return {
-    shown: isUnchanged ? request : copyRequestWith(request, { method, headers: shownHeaders, body: null }),
+    middlewareRequest: isUnchanged
+      ? request
+      : copyRequestWith(request, { method, headers: shownHeaders, body: null }),
     toEntryPoint: ({ url, headers }) => copyRequestWith(request, { url, method: "GET", headers, body: null }),
   };
 }

@@ -55,8 +55,8 @@ export interface AppRequest {
   /** The request that the first middleware gets. */
   readonly request: Request;
   /** The middleware view, if `request` differs from what the client has sent, as for a WebSocket. */
-  readonly passage: MiddlewareView | undefined;
-  readonly arrival: SiteRequestContext;
+  readonly middlewareView: MiddlewareView | undefined;
+  readonly requestContext: SiteRequestContext;
   readonly routeAt: RouteFinder;
   /** The progress of the typed client's call, if this request is such a call. */
   readonly call: CallProgress | undefined;
@@ -100,7 +100,7 @@ export class LastHandler implements HonoDispatch {
     const request = req.raw;
     const route = this.routeOf(request);
     if (
-      !isGetOrHead(request) && this.appRequest.passage === undefined &&
+      !isGetOrHead(request) && this.appRequest.middlewareView === undefined &&
       (route ?? router.namedAt(pathOf(request)))
     ) {
       const bodyLimits = {
@@ -114,7 +114,7 @@ export class LastHandler implements HonoDispatch {
   }
 
   readonly respond = async (context: Context): Promise<Response> => {
-    const { passage: view, arrival: requestContext, routeAt, call } = this.appRequest;
+    const { middlewareView: view, requestContext, routeAt, call } = this.appRequest;
     // Do not run a call that was already refused. A slow middleware may pass a call on after another middleware has
     // responded that the method will not run.
     if (call?.stage === "refused") return context.body(null, 408);
@@ -133,7 +133,7 @@ export class LastHandler implements HonoDispatch {
         routeAt,
         cors: middlewareCorsOf(context, passedRequest.headers.get("origin")),
         metadata: this.metadataOf(context),
-        hasPassed: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
+        hasPassedMiddlewareOf: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
         unserved() {
           isUnserved = true;
           requestContext.unserved?.();

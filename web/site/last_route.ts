@@ -101,21 +101,21 @@ export interface RunAppOptions {
    */
   readonly pattern: string | undefined;
   /** Returns the callbacks for a request that the application itself makes with `c.env`. */
-  readonly inner: DispatchFactory;
+  readonly createInnerDispatch: DispatchFactory;
 }
 
 /** Runs a Hono application for a request, and returns its response. */
 export function runApp(
   app: HonoApp,
   request: Request,
-  { bindings, context, log, dispatch, pattern, inner }: RunAppOptions,
+  { bindings, context, log, dispatch, pattern, createInnerDispatch }: RunAppOptions,
 ): Response | Promise<Response> {
   checkLastRoute(app);
   // The first context is always the client's request, because no code can make a request with `c.env` before that
   // context exists.
   let contextCount = 0;
   const dispatchFor: DispatchFactory = (enteringRequest) =>
-    contextCount++ === 0 ? dispatch : inner(enteringRequest);
+    contextCount++ === 0 ? dispatch : createInnerDispatch(enteringRequest);
   const env = bindings as Record<symbol, unknown>;
   env[DISPATCH_FACTORY_KEY] = dispatchFor;
   env[LOG] = log;

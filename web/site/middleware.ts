@@ -67,7 +67,7 @@ export interface SiteResponse {
    * The body of the response, if the entry point has created it as bytes or a string, and no middleware has read or
    * replaced it.
    */
-  readonly whole?: Uint8Array | string | undefined;
+  readonly bufferedBody?: Uint8Array | string | undefined;
 }
 
 /**
@@ -139,12 +139,12 @@ export class MiddlewareRunner {
     } catch (error) {
       return { response: responseOf(refuseRestRequest(original, error)) };
     }
-    request = view?.shown ?? request;
+    request = view?.middlewareRequest ?? request;
     const callProgress: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
     const handler = new LastHandler(this.#options, {
       request,
-      passage: view,
-      arrival: requestContext,
+      middlewareView: view,
+      requestContext,
       routeAt,
       call: callProgress,
     });
@@ -168,7 +168,7 @@ export class MiddlewareRunner {
           log,
           dispatch: handler,
           pattern: handler.routeOf(request)?.path,
-          inner: (inner) => this.#innerDispatch(inner, handler),
+          createInnerDispatch: (inner) => this.#innerDispatch(inner, handler),
         }),
       );
     } catch (error) {
@@ -191,7 +191,7 @@ export class MiddlewareRunner {
       return { response: await toTypedClientError(response, pathOf(request), callProgress) };
     }
     const upgrade = muonResponse?.status === 101 && response.status === 204 ? muonResponse : undefined;
-    return { response, upgrade, whole: handler.wholeBodyOf(response) };
+    return { response, upgrade, bufferedBody: handler.wholeBodyOf(response) };
   }
 
   #bindingsOf(
@@ -269,15 +269,15 @@ export class MiddlewareRunner {
    */
   async #innerDispatch(request: Request, outer: LastHandler): Promise<HonoDispatch> {
     const { router } = this.#options;
-    const { arrival: requestContext, call, passage: view } = outer.appRequest;
+    const { requestContext, call, middlewareView: view } = outer.appRequest;
     if (request === outer.appRequest.request || await view?.isCopy?.(request)) return outer;
     const isSocket = requestContext.isUpgrade === true && request.headers.has("upgrade") &&
       router.streamAt(pathOf(request)) !== undefined;
     const isClientCall = isSocket || call !== undefined && this.#isTypedCall(request);
     const handler = new LastHandler(this.#options, {
       request,
-      passage: isSocket ? socketMiddlewareView(request, request.method) : undefined,
-      arrival: { ...requestContext, anySpelling: this.#hasSameGuards(pathOf(request)) },
+      middlewareView: isSocket ? socketMiddlewareView(request, request.method) : undefined,
+      requestContext: { ...requestContext, anySpelling: this.#hasSameGuards(pathOf(request)) },
       routeAt: router.routeFinder(),
       call: isClientCall ? call : undefined,
     });

@@ -88,7 +88,7 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
     input: undefined,
     metadata: all.with({ [TRACEPARENT]: trace.traceparent }),
     carrier: {
-      peer: handler.appRequest.arrival.peer,
+      peer: handler.appRequest.requestContext.peer,
       deadline: undefined,
       get signal(): AbortSignal {
         return handler.appRequest.request.signal;
@@ -153,7 +153,7 @@ function beginTrace(
     readonly hono: HonoContext;
   },
 ): RequestTrace {
-  const { peer } = request.handler.appRequest.arrival;
+  const { peer } = request.handler.appRequest.requestContext;
   const sentTraceparent = validTraceparent(
     request.handler.appRequest.request.headers.get(TRACEPARENT) ?? undefined,
   );

@@ -192,8 +192,8 @@ export class Site {
   /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
   answer(request: BareRequest, requestContext: SiteRequestContext): ResponseOrPromise {
     if (this.#middleware === undefined) return this.#respondWithoutApp(request, requestContext);
-    return this.respond(request, requestContext).then(({ response, upgrade, whole }) => {
-      const bareResponse = answerOf(response, whole);
+    return this.respond(request, requestContext).then(({ response, upgrade, bufferedBody }) => {
+      const bareResponse = answerOf(response, bufferedBody);
       return upgrade === undefined
         ? bareResponse
         : { ...upgrade, headers: bareResponse.headers, cookies: bareResponse.cookies! };

@@ -214,7 +214,7 @@ class CassandraDb implements Db {
 
   index(table: string, field: string): Promise<void> {
     return this.#indexCreations.run(`${table}/${field}`, async () => {
-      const { fields } = await this.#schema.extend(table, field);
+      const { fields } = await this.#schema.addField(table, field);
       await this.#waitForIndex(table, field);
       await this.#repairIndexCells(table, fields).catch((error) => {
         // Ignore a missing permission, so that a read-only account works. Queries are correct without the repair.
@@ -305,7 +305,7 @@ class CassandraDb implements Db {
     const bytes = bufferOf(value);
     for (let attemptCount = 0; attemptCount < SCHEMA_PROPAGATION_RETRY.tries; attemptCount++) {
       if (attemptCount > 1) await sleep(this.#system.clock, SCHEMA_PROPAGATION_RETRY.pause);
-      const cachedLayout = attemptCount === 0 ? this.#schema.recent(table) : undefined;
+      const cachedLayout = attemptCount === 0 ? this.#schema.cachedLayoutOf(table) : undefined;
       const [cells, values] = indexAssignments(
         value,
         (cachedLayout ?? await this.#schema.prepare(table)).fields,
@@ -350,7 +350,7 @@ class CassandraDb implements Db {
       await forEachInGroups(searchesOf(where), run);
     };
     // If the cached layout is outdated, retry with a fresh layout: the table may have been dropped and created again.
-    await trySearch(this.#schema.recent(table)).catch((error) =>
+    await trySearch(this.#schema.cachedLayoutOf(table)).catch((error) =>
       isOutdatedSchemaError(error) ? trySearch(undefined) : Promise.reject(error)
     );
   }
@@ -388,7 +388,7 @@ class CassandraDb implements Db {
     const pagingOptions = { fetchSize: () => this.#pageSizes.next(table, fetchSize), signal };
     try {
       for await (const page of this.#client.pages<Row>(statement, pagingOptions)) {
-        this.#pageSizes.note(table, page);
+        this.#pageSizes.recordPage(table, page);
         progressed?.();
         for (const row of page) {
           if (

@@ -279,7 +279,7 @@ export class CassandraClient implements AsyncDisposable {
    * Runs a statement that changes the schema. If a permission is missing, the error contains the statement, so that an
    * operator can run it.
    */
-  async define(cql: string): Promise<void> {
+  async changeSchema(cql: string): Promise<void> {
     await this.#driver.execute(cql, undefined, this.#options.schema).catch((cause) => {
       const error = this.#toEngineError(cause, "unreachable");
       throw error.failure === "denied"

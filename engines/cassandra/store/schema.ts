@@ -74,7 +74,7 @@ export class CassandraSchema {
   }
 
   /** Returns the cached layout of a table, or `undefined` if it was not read recently. */
-  recent(table: string): TableLayout | undefined {
+  cachedLayoutOf(table: string): TableLayout | undefined {
     const cachedLayout = this.#cachedLayouts.get(table);
     return cachedLayout !== undefined && this.#clock.now() - cachedLayout.at < LAYOUT_CACHE_TTL
       ? cachedLayout.layout
@@ -105,7 +105,7 @@ export class CassandraSchema {
     return this.#tableCreations.run(table, async () => {
       const layout = await this.read(table);
       if (layout !== undefined) return layout;
-      await this.#client.define(
+      await this.#client.changeSchema(
         createTableStatement(this.#client.keyspace, { namespace: this.#namespace, table }),
       );
       return await this.read(table) ?? { fields: [], indexes: [] };
@@ -113,7 +113,7 @@ export class CassandraSchema {
   }
 
   /** Adds the columns and the indexes of a field, unless they exist. */
-  async extend(table: string, field: string): Promise<TableLayout> {
+  async addField(table: string, field: string): Promise<TableLayout> {
     const layout = await this.prepare(table);
     if (hasIndex(layout, field)) return layout;
     const [tableName, [textColumn, numberColumn]] = [this.nameOf(table), indexColumnsOf(field)];
@@ -139,7 +139,7 @@ export class CassandraSchema {
   async #alterSchema(cql: string): Promise<void> {
     for (let attemptCount = 1;; attemptCount++) {
       try {
-        return await this.#client.define(cql);
+        return await this.#client.changeSchema(cql);
       } catch (error) {
         if (!isOutdatedSchemaError(error) || attemptCount === SCHEMA_PROPAGATION_RETRY.tries) throw error;
         await sleep(this.#clock, SCHEMA_PROPAGATION_RETRY.pause);

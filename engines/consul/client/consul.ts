@@ -188,7 +188,7 @@ export class ConsulClient {
   }
 
   /** Returns a client that closes its connection after each request, so that a load balancer chooses an agent again. */
-  reconnecting(): ConsulClient {
+  withoutKeepAlive(): ConsulClient {
     return new ConsulClient({ ...this.#config, headers: { ...this.#config.headers, connection: "close" } });
   }
 
@@ -206,7 +206,7 @@ export class ConsulClient {
    * Sends a blocking query, which returns as soon as the result's index has passed `index`, or after a few seconds. The
    * path must contain a `?`.
    */
-  async block<T>(
+  async blockingQuery<T>(
     path: string,
     { index, signal }: { readonly index: number; readonly signal: AbortSignal },
   ): Promise<ConsulResponse<T>> {

@@ -101,7 +101,7 @@ export class ConsulWatches {
     for (;;) {
       const startedAt = this.#clock.now();
       const { index } = response;
-      response = await this.#client.block<T>(path, { index, signal });
+      response = await this.#client.blockingQuery<T>(path, { index, signal });
       if (response.index !== index) yield response;
       const remainingDelay = startedAt + getQueryInterval() - this.#clock.now();
       if (remainingDelay > 0) await sleep(this.#clock, remainingDelay, { signal });

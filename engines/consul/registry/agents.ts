@@ -199,7 +199,7 @@ export class ConsulAgents implements RecordWriter {
    * @returns The copies that remain.
    */
   async #removeCopies(agent: ConsulClient, record: ServiceRecord, exceptId?: string): Promise<ConsulEntry[]> {
-    const reconnectingClient = agent.reconnecting();
+    const reconnectingClient = agent.withoutKeepAlive();
     const skippedIds = new Set<string>();
     for (let attemptCount = 1;; attemptCount *= 2) {
       const copies = (await this.#catalogEntriesOf(record)).filter(({ Service }) => Service.ID !== exceptId);
@@ -319,7 +319,7 @@ async function retryUntilFound<T>(
 ): Promise<T> {
   let result = await request(address);
   for (let attempt = 1; !result && attempt < MAX_ATTEMPTS; attempt++) {
-    result = await request(address.reconnecting());
+    result = await request(address.withoutKeepAlive());
   }
   return result;
 }

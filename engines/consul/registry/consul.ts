@@ -190,7 +190,7 @@ class ConsulBackend implements FollowedBackend {
       try {
         records.push(await this.#format.decode(entry));
       } catch (error) {
-        this.#skippedRecords.note(`service ${entry.Service.ID} at the agent ${entry.Node.Node}`, error);
+        this.#skippedRecords.logOnce(`service ${entry.Service.ID} at the agent ${entry.Node.Node}`, error);
       }
     }
     return records;

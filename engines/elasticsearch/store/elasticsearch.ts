@@ -28,7 +28,7 @@ import { type DocumentHit, Documents, type DocumentWrite, SEARCH_ACTION } from "
 import { Indexes, type IndexesOptions } from "./indexes.ts";
 import { Sweeper } from "./sweeper.ts";
 
-interface ElasticDbOptions extends Pick<IndexesOptions, "prefix" | "refreshes"> {
+interface ElasticDbOptions extends Pick<IndexesOptions, "prefix" | "refreshesBeforeSearch"> {
   readonly system: System;
   readonly log: Logger;
 }
@@ -200,7 +200,7 @@ class ElasticDb implements Db {
       const page = (await this.#documents.search(table, searchBody, options)).map((hit) =>
         this.#documents.entryOf(table, hit)
       );
-      this.#pageSizes.note(table, page);
+      this.#pageSizes.recordPage(table, page);
       foundEntries.push(...page);
       if (page.length < size || foundEntries.length >= limit || valueBytesOf(foundEntries) >= bytes) {
         return foundEntries;
@@ -249,7 +249,7 @@ class ElasticDb implements Db {
         ...this.#documents.entryOf(table, hit),
         expires: hit._source.muon?.expires,
       }));
-      this.#pageSizes.note(table, page);
+      this.#pageSizes.recordPage(table, page);
       for (const { expires, ...entry } of page) {
         yield { ...entry, ttl: expires && Math.max(1, expires - this.#now()) };
       }
@@ -267,7 +267,7 @@ export default definePlugin({
     const parsedAddress = parseElasticAddress(address ?? "");
     return new ElasticDb(await ElasticClient.open(parsedAddress, { system, tls }), {
       prefix: nameIn(namespace, parsedAddress.path || "muon"),
-      refreshes: parsedAddress.options.get("refresh") !== "false",
+      refreshesBeforeSearch: parsedAddress.options.get("refresh") !== "false",
       system,
       log,
     });

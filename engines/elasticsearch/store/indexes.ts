@@ -40,7 +40,7 @@ export interface IndexesOptions {
   /** The prefix of the names of all aliases. */
   readonly prefix: string;
   /** Whether each search first refreshes the index, so that it sees all writes. */
-  readonly refreshes: boolean;
+  readonly refreshesBeforeSearch: boolean;
   /** Provides the clock that times the checks of tables. */
   readonly system: Pick<System, "clock">;
   /** Aborted when the store closes. */
@@ -118,7 +118,9 @@ export class Indexes {
       query,
       (field) => (fields ?? this.#declaredIndexes.of(table)).includes(field),
     );
-    if (fields !== undefined && this.#options.refreshes) await this.#documents.refresh(table, signal);
+    if (fields !== undefined && this.#options.refreshesBeforeSearch) {
+      await this.#documents.refresh(table, signal);
+    }
     return fields !== undefined;
   }
 
@@ -171,7 +173,7 @@ export class Indexes {
         const unmappedFields = this.#declaredIndexes.of(table).filter((field) => !fields.includes(field));
         if (unmappedFields.length > 0) await this.#addToMapping(table, unmappedFields);
         fields.push(...unmappedFields);
-        if (this.#tablesToReindex.has(table) || this.#options.refreshes) {
+        if (this.#tablesToReindex.has(table) || this.#options.refreshesBeforeSearch) {
           await this.#documents.refresh(table, signal);
         }
         const hits = await this.#documents.search(table, { query: unindexedDocumentsQuery(fields), size }, {

@@ -223,7 +223,7 @@ export class EtcdKv implements Kv {
         signal,
         progressed,
       });
-      this.#pageSizes.note(bucketOf(prefix), kvs);
+      this.#pageSizes.recordPage(bucketOf(prefix), kvs);
       remainingCount -= kvs.length;
       yield kvs;
       if (more !== true) return;

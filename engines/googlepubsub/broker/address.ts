@@ -30,7 +30,7 @@ export interface PubSubAddress {
   /** The API endpoint, as `host:port`. If `undefined`, Google's default endpoint or `PUBSUB_EMULATOR_HOST` is used. */
   readonly endpoint: string | undefined;
   /** Whether a subscription's id is only the queue name, instead of `queue.topic`. */
-  readonly plain: boolean;
+  readonly usesPlainQueueNames: boolean;
   /** Whether events with the same key are delivered in order. */
   readonly ordered: boolean;
   /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
@@ -43,7 +43,9 @@ export interface PubSubAddress {
  * @throws {TypeError} If the address is invalid.
  */
 export function parsePubSubAddress(address: string | undefined): PubSubAddress {
-  if (address === undefined) return { project: undefined, endpoint: undefined, plain: false, ordered: true };
+  if (address === undefined) {
+    return { project: undefined, endpoint: undefined, usesPlainQueueNames: false, ordered: true };
+  }
   const { servers, text, user, password, path, options } = parseAddress(address, ADDRESS_FORMAT);
   const { host, port } = servers[0]!;
   if (host === "projects") {
@@ -58,7 +60,7 @@ export function parsePubSubAddress(address: string | undefined): PubSubAddress {
   return {
     project: isProjectId ? host : path || undefined,
     endpoint: isProjectId ? undefined : text,
-    plain: options.get("subscriptions") === "plain",
+    usesPlainQueueNames: options.get("subscriptions") === "plain",
     ordered: options.get("ordered") !== "false",
     envelope: envelopeRuleOf(options),
   };
@@ -67,20 +69,20 @@ export function parsePubSubAddress(address: string | undefined): PubSubAddress {
 /** Builds the Pub/Sub topic ids and subscription ids for one muon namespace. */
 export class PubSubNames {
   /** The id of the dead-letter topic. The subscription that retains the dead letters has the same id. */
-  readonly letters: string;
+  readonly deadLetterTopic: string;
   /**
    * The id of the format marker. If a subscription with this id exists, a later release of muon has changed the storage
    * format.
    */
-  readonly marker: string;
+  readonly formatMarker: string;
   readonly #prefix: string;
   readonly #usesPlainQueueNames: boolean;
 
   constructor(namespace: string | undefined, plain: boolean) {
     this.#prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
     this.#usesPlainQueueNames = plain;
-    this.letters = `${this.#prefix}muon.dead-letters`;
-    this.marker = `${this.#prefix}muon.format.2`;
+    this.deadLetterTopic = `${this.#prefix}muon.dead-letters`;
+    this.formatMarker = `${this.#prefix}muon.format.2`;
   }
 
   /**
@@ -106,7 +108,7 @@ export class PubSubNames {
   }
 
   /** Returns the id of the temporary Pub/Sub subscription for a subscriber that has no queue. */
-  listener(id: string): string {
+  temporarySubscription(id: string): string {
     return `${this.#prefix}muon.listener.${id}`;
   }
 

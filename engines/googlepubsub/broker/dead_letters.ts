@@ -102,7 +102,7 @@ export class PubSubDeadLetters implements LetterStore {
    * `"unknown"` if the account is not allowed to read the settings.
    */
   async inspect(): Promise<Subscription | "missing" | "unknown"> {
-    const id = this.#names.letters;
+    const id = this.#names.deadLetterTopic;
     const foundSubscription = await this.#client.find(id).then(
       (foundSubscription) => foundSubscription ?? "missing" as const,
       ignoreGrpcCodes(GRPC_CODES.denied),
@@ -120,7 +120,7 @@ export class PubSubDeadLetters implements LetterStore {
    * the dead letters.
    */
   async prepare(): Promise<void> {
-    const id = this.#names.letters;
+    const id = this.#names.deadLetterTopic;
     const foundSubscription = await this.inspect();
     if (typeof foundSubscription !== "string") return;
     // If the account may neither read nor create the subscription, assume that an operator has created it.
@@ -141,7 +141,7 @@ export class PubSubDeadLetters implements LetterStore {
       ...queue !== undefined && { "Muon-Letter-Queue": queue },
     };
     await this.prepare();
-    await this.#publisher.publish(this.#names.letters, { data: body, attributes, orderingKey: "" });
+    await this.#publisher.publish(this.#names.deadLetterTopic, { data: body, attributes, orderingKey: "" });
     this.#addedSinceListing++;
   }
 
@@ -200,12 +200,12 @@ export class PubSubDeadLetters implements LetterStore {
     wanted?: { readonly id: string; readonly use: () => Promise<void> },
   ): Promise<PulledMessage[]> {
     const client = this.#client;
-    const { letters } = this.#names;
+    const { deadLetterTopic } = this.#names;
     const pendingScan = this.#lastScan.then(async () => {
       const subscription = await this.inspect();
       if (typeof subscription !== "string" && subscription.deadLetterPolicy) {
         const reason =
-          `listing dead letters would use up their deliveries: remove the dead letter policy of the subscription "${letters}"`;
+          `listing dead letters would use up their deliveries: remove the dead letter policy of the subscription "${deadLetterTopic}"`;
         throw new EngineError("refused", reason, { engine: "PubSub", servers: client.text });
       }
       const pulledById = new Map<string, PulledMessage>();
@@ -218,8 +218,9 @@ export class PubSubDeadLetters implements LetterStore {
         ) {
           previousSize = pulledById.size;
           for (
-            const pulledMessage
-              of await client.pullPresent(letters, 1_000).catch(ignoreGrpcCodes(GRPC_CODES.missing)) ?? []
+            const pulledMessage of await client.pullPresent(deadLetterTopic, 1_000).catch(
+              ignoreGrpcCodes(GRPC_CODES.missing),
+            ) ?? []
           ) {
             pulledById.set(pulledMessage.message.messageId, pulledMessage);
             bytes += pulledMessage.message.data.length;
@@ -227,14 +228,14 @@ export class PubSubDeadLetters implements LetterStore {
           const wantedMessage = wanted && pulledById.get(wanted.id);
           if (wantedMessage === undefined) continue;
           await wanted!.use();
-          await client.settle(letters, [wantedMessage.ackId]);
+          await client.settle(deadLetterTopic, [wantedMessage.ackId]);
           removedMessage = wantedMessage;
           this.#sourceSubscriptions.delete(wanted!.id);
           break;
         }
       } finally {
         await client.settle(
-          letters,
+          deadLetterTopic,
           [...pulledById.values()].filter((pulledMessage) => pulledMessage !== removedMessage).map((
             { ackId },
           ) => ackId),

@@ -94,7 +94,9 @@ export async function createGooglePubSubBroker(
   const environment = { env: (name: string) => platform.env?.(name), files: platform.files };
   const client = await PubSubApi.open(address, { clock, platform: environment });
   try {
-    const formatMarker = await client.find(new PubSubNames(options.namespace, address.plain).marker).catch(
+    const formatMarker = await client.find(
+      new PubSubNames(options.namespace, address.usesPlainQueueNames).formatMarker,
+    ).catch(
       ignoreGrpcCodes(GRPC_CODES.denied),
     );
     checkFormat(`the events in Pub/Sub at ${client.text}`, formatMarker && 2);
@@ -108,10 +110,10 @@ export async function createGooglePubSubBroker(
 
 function createPubSubDriver(
   client: PubSubApi,
-  { plain, ordered, envelope }: PubSubAddress,
+  { usesPlainQueueNames, ordered, envelope }: PubSubAddress,
   { namespace, system, log = SILENT, lease = DEFAULT_LEASE }: GooglePubSubBrokerOptions,
 ): QueueDriver {
-  const names = new PubSubNames(namespace, plain);
+  const names = new PubSubNames(namespace, usesPlainQueueNames);
   const publisher = new PubSubPublisher(client, system);
   const deadLetters = new PubSubDeadLetters(client, { names, publisher, log, envelope });
 
@@ -125,7 +127,12 @@ function createPubSubDriver(
       ackDeadlineSeconds: Math.min(600, Math.ceil(Math.max(DEFAULT_LEASE, lease) / 1_000)),
       enableMessageOrdering: ordered,
       ...isDurable
-        ? { deadLetterPolicy: { deadLetterTopic: client.topic(names.letters), maxDeliveryAttempts: 100 } }
+        ? {
+          deadLetterPolicy: {
+            deadLetterTopic: client.topic(names.deadLetterTopic),
+            maxDeliveryAttempts: 100,
+          },
+        }
         : { expirationPolicy: { ttl: ONE_DAY }, messageRetentionDuration: ONE_DAY },
     });
   }
@@ -180,7 +187,7 @@ function createPubSubDriver(
     async join(topic, { queue }) {
       const topicId = names.topic(topic);
       const id = queue === undefined
-        ? names.listener(uuid(system.entropy))
+        ? names.temporarySubscription(uuid(system.entropy))
         : names.subscription(topic, queue);
       const ensureSubscription = (): Promise<void> => createSubscription(id, topicId, queue !== undefined);
       let ackDeadline = Math.max(DEFAULT_LEASE, lease);
@@ -201,7 +208,7 @@ function createPubSubDriver(
         id,
         redrive: redriveId,
         lease: effectiveLease,
-        restore: ensureSubscription,
+        recreateSubscription: ensureSubscription,
         envelope,
         letters: deadLetters,
         system,

@@ -19,7 +19,7 @@ export type SendPull = (options: { readonly wait: number; readonly signal: Abort
 /** Keeps at most one pull open. The caller waits for the pull only briefly, and the pull stays open between these waits. */
 export class LongPull {
   readonly #clock: Clock;
-  #openPull: { readonly done: Promise<unknown>; readonly ending: AbortController } | undefined;
+  #openPull: { readonly done: Promise<unknown>; readonly controller: AbortController } | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -33,7 +33,7 @@ export class LongPull {
   async wait(timeout: number, send: SendPull): Promise<void> {
     if (this.#openPull === undefined) {
       const controller = new AbortController();
-      this.#openPull = { ending: controller, done: send({ wait: PULL_DEADLINE, signal: controller.signal }) };
+      this.#openPull = { controller, done: send({ wait: PULL_DEADLINE, signal: controller.signal }) };
     }
     const timedOut = Promise.withResolvers<"late">();
     const timer = this.#clock.after(timeout, () => timedOut.resolve("late"));
@@ -48,7 +48,7 @@ export class LongPull {
 
   /** Cancels the open pull, and resolves when the pull has ended. */
   async cancel(): Promise<void> {
-    this.#openPull?.ending.abort();
+    this.#openPull?.controller.abort();
     await this.#openPull?.done.catch(() => {});
     this.#openPull = undefined;
   }

@@ -48,7 +48,7 @@ export interface PubSubConsumerOptions {
   /** How long a message stays reserved, in ms. */
   readonly lease: number;
   /** Creates the subscription again after it was deleted. */
-  readonly restore: () => Promise<unknown>;
+  readonly recreateSubscription: () => Promise<unknown>;
   /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
   readonly envelope?: EnvelopeRule | undefined;
   /** The dead-letter store. */
@@ -221,10 +221,10 @@ export class PubSubConsumer implements Member {
    * had to be created again.
    */
   async #receivePulledMessages(pull: Promise<readonly PulledMessage[]>): Promise<number | undefined> {
-    const { id, topic, queue, restore, log } = this.#options;
+    const { id, topic, queue, recreateSubscription, log } = this.#options;
     const pulledMessages = await pull.catch(ignoreGrpcCodes(GRPC_CODES.missing));
     if (pulledMessages !== undefined) return this.#holdMessages(id, pulledMessages);
-    await restore();
+    await recreateSubscription();
     log.error("the subscription was deleted with its events, and is created again", { topic, queue });
     return undefined;
   }

@@ -55,17 +55,17 @@ export class KafkaCluster {
   /** The logger for warnings and errors. */
   readonly log: Logger;
   /** The connections for small requests to which the server responds immediately. */
-  readonly shared: KafkaConnections;
+  readonly sharedConnections: KafkaConnections;
   /**
    * The connections that write records. They carry no other requests, because an exceeded quota pauses a whole
    * connection.
    */
-  readonly writing: KafkaConnections;
+  readonly writeConnections: KafkaConnections;
   /**
    * The connections that read stored records and list groups. They are separate so that these requests do not delay
    * publishing.
    */
-  readonly reading: KafkaConnections;
+  readonly readConnections: KafkaConnections;
   /** The id of the cluster. It is empty until the first topic has been looked up. */
   id = "";
   readonly #options: KafkaConnectionsOptions;
@@ -82,9 +82,9 @@ export class KafkaCluster {
     this.clock = options.clock;
     this.log = log;
     this.#options = { ...options, throttled: (ms) => this.#warnOfQuota(ms) };
-    this.shared = this.connect();
-    this.writing = this.connect();
-    this.reading = this.connect();
+    this.sharedConnections = this.connect();
+    this.writeConnections = this.connect();
+    this.readConnections = this.connect();
   }
 
   /**
@@ -119,13 +119,13 @@ export class KafkaCluster {
   }
 
   /** Sends a request to any node. If a node is unreachable, the next node is tried. */
-  async any<T>(request: (connection: Connection) => Promise<T>): Promise<T> {
+  async sendToAnyNode<T>(request: (connection: Connection) => Promise<T>): Promise<T> {
     const nodes = [...this.address.servers, ...this.#nodes];
     const deadline = this.clock.now() + KAFKA_REQUEST_TIMEOUT;
     for (let nodesLeft = nodes.length;; nodesLeft--) {
       const nodeCursor = this.#nodeCursor;
       try {
-        return await this.shared.send(nodes[nodeCursor % nodes.length]!, request);
+        return await this.sharedConnections.send(nodes[nodeCursor % nodes.length]!, request);
       } catch (error) {
         this.#nodeCursor = nodeCursor + 1;
         if (nodesLeft === 1 || !isTransientKafkaError(error) || this.clock.now() > deadline) throw error;
@@ -135,7 +135,9 @@ export class KafkaCluster {
 
   /** Returns the nodes that are alive. */
   async nodes(): Promise<readonly KafkaNode[]> {
-    return (await this.any((connection) => this.kafka.metadataV12.api.async(connection, [], false, false)))
+    return (await this.sendToAnyNode((connection) =>
+      this.kafka.metadataV12.api.async(connection, [], false, false)
+    ))
       .brokers;
   }
 
@@ -148,7 +150,7 @@ export class KafkaCluster {
     if (!fresh && cachedTopic !== undefined && this.clock.now() - cachedTopic.at < METADATA_CACHE_TTL) {
       return cachedTopic.topic;
     }
-    const { brokers, topics, clusterId } = await this.any((connection) =>
+    const { brokers, topics, clusterId } = await this.sendToAnyNode((connection) =>
       this.kafka.metadataV12.api.async(connection, [name], false, false)
     );
     const { errorCode, topicId, partitions } = topics[0]!;
@@ -156,7 +158,7 @@ export class KafkaCluster {
     this.id = clusterId ?? "";
     this.forget(name);
     try {
-      this.shared.check(errorCode, `use the topic "${name}"`, {
+      this.sharedConnections.check(errorCode, `use the topic "${name}"`, {
         right: "Read (to read) or Write (to write)",
       });
     } catch (error) {
@@ -178,14 +180,16 @@ export class KafkaCluster {
   async ensure(name: string, shape: TopicSpec | undefined): Promise<KafkaTopic> {
     let topic = await this.find(name);
     if (topic === undefined && shape === undefined) {
-      throw this.shared.error(
+      throw this.sharedConnections.error(
         "refused",
         `the external topic "${name}" does not exist: ask its owner to create it`,
       );
     }
     if (topic === undefined) await this.#createTopic(name, shape!);
     topic ??= await this.find(name);
-    if (topic === undefined) throw this.shared.error("unreachable", `the topic "${name}" is not ready yet`);
+    if (topic === undefined) {
+      throw this.sharedConnections.error("unreachable", `the topic "${name}" is not ready yet`);
+    }
     return topic;
   }
 
@@ -198,7 +202,7 @@ export class KafkaCluster {
   leaderOf(topic: KafkaTopic, index: number): KafkaNode {
     const leader = topic.leaders[index];
     if (leader !== undefined) return leader;
-    throw this.shared.error("unreachable", `partition ${index} of "${topic.name}" has no leader`);
+    throw this.sharedConnections.error("unreachable", `partition ${index} of "${topic.name}" has no leader`);
   }
 
   /**
@@ -219,13 +223,13 @@ export class KafkaCluster {
           currentLeaderEpoch: -1,
           timestamp,
         }));
-        const { topics } = await this.shared.send(
+        const { topics } = await this.sharedConnections.send(
           leader,
           (connection) =>
             this.kafka.listOffsetsV7.api.async(connection, -1, READ_COMMITTED, [{ name, partitions }]),
         );
         for (const { partitionIndex, errorCode, offset } of topics[0]!.partitions) {
-          this.shared.check(errorCode, `read the offsets of "${name}"`);
+          this.sharedConnections.check(errorCode, `read the offsets of "${name}"`);
           offsets[partitionIndex] = Number(offset);
         }
       }));
@@ -238,10 +242,10 @@ export class KafkaCluster {
 
   /** Returns the node that coordinates a consumer group. */
   async coordinator(group: string): Promise<KafkaNode> {
-    const { coordinators } = await this.any((connection) =>
+    const { coordinators } = await this.sendToAnyNode((connection) =>
       this.kafka.findCoordinatorV4.api.async(connection, 0, [group])
     );
-    this.shared.check(coordinators[0]!.errorCode, `use the group "${group}"`);
+    this.sharedConnections.check(coordinators[0]!.errorCode, `use the group "${group}"`);
     return coordinators[0]!;
   }
 
@@ -254,7 +258,9 @@ export class KafkaCluster {
   /** Closes the cluster's own connections, and stops all retries. */
   close(): void {
     this.#closeController.abort();
-    for (const connections of [this.shared, this.writing, this.reading]) connections.close();
+    for (const connections of [this.sharedConnections, this.writeConnections, this.readConnections]) {
+      connections.close();
+    }
   }
 
   #warnOfQuota(ms: number): void {
@@ -270,8 +276,10 @@ export class KafkaCluster {
     const { createsTopics, replicas } = this.address;
     const nodeCount = this.#nodes.length;
     if (!createsTopics) {
-      const settings = Object.entries({ ...shape.wanted, ...shape.required }).map((pair) => pair.join("="));
-      throw this.shared.error(
+      const settings = Object.entries({ ...shape.preferredConfigs, ...shape.requiredConfigs }).map((pair) =>
+        pair.join("=")
+      );
+      throw this.sharedConnections.error(
         "refused",
         `the topic "${name}" does not exist, and the address has create_topics=false: create it with ${
           settings.join(", ")
@@ -318,11 +326,11 @@ export class KafkaCluster {
       assignments: [] as never[],
       configs: Object.entries(plan.configs).map(([name, value]) => ({ name, value })),
     };
-    const { topics } = await this.any((connection) =>
+    const { topics } = await this.sendToAnyNode((connection) =>
       this.kafka.createTopicsV7.api.async(connection, [topic], KAFKA_REQUEST_TIMEOUT / 2, validateOnly)
     );
     const { errorCode, errorMessage, replicationFactor, configs } = topics[0]!;
-    this.shared.check(errorCode, `create the missing topic "${name}"`, {
+    this.sharedConnections.check(errorCode, `create the missing topic "${name}"`, {
       detail: errorMessage,
       right: "Create",
     });

@@ -43,8 +43,8 @@ export interface Committer {
 
 /** Returns the commits of a group, for all its topics. */
 export async function readCommits(cluster: KafkaCluster, group: string): Promise<OffsetCommit[]> {
-  const { kafka, shared } = cluster;
-  const response = await shared.send(
+  const { kafka, sharedConnections } = cluster;
+  const response = await sharedConnections.send(
     await cluster.coordinator(group),
     (connection) => kafka.offsetFetchV7.api.async(connection, [{ groupId: group, topics: null }], true),
   );
@@ -66,7 +66,7 @@ export async function* readCommitsAtCoordinator(
       memberEpoch: -1,
       topics: null as null,
     }));
-    const response = await cluster.reading.send(
+    const response = await cluster.readConnections.send(
       node,
       (connection) => cluster.kafka.offsetFetchV8.api.async(connection, requestedGroups, false),
     );
@@ -93,14 +93,14 @@ export function withoutStaleCommits(
 }
 
 function commitsOfResponse(
-  { shared }: KafkaCluster,
+  { sharedConnections }: KafkaCluster,
   { groupId, errorCode, topics }: offsetFetchV8.OffsetFetchResponseGroup,
 ): OffsetCommit[] {
   const actionDescription = `read the offsets of the group "${groupId}"`;
-  shared.check(errorCode, actionDescription);
+  sharedConnections.check(errorCode, actionDescription);
   return topics.flatMap(({ name: topic, partitions }) =>
     partitions.map(({ partitionIndex: index, committedOffset, metadata, errorCode }) => {
-      shared.check(errorCode, actionDescription);
+      sharedConnections.check(errorCode, actionDescription);
       return { topic, index, offset: Number(committedOffset), metadata: metadata ?? "" };
     })
   ).filter(({ offset }) => offset >= 0);

@@ -134,7 +134,7 @@ export class PartitionFetcher {
     let usedMemory = partitions.reduce((sum, partition) => sum + partition.memory, 0);
     let hasAdded = false;
     for (const partition of partitions) {
-      partition.share = usedMemory < MEMORY_BUDGET ? Infinity : MEMORY_BUDGET / partitions.length;
+      partition.memoryLimit = usedMemory < MEMORY_BUDGET ? Infinity : MEMORY_BUDGET / partitions.length;
       const { more, memory: memoryBefore } = partition;
       if (more === undefined || !partition.hungry) continue;
       // Clear `more` first. If decoding fails, the next fetch then begins at the damaged batch and reports the error.

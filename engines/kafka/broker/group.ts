@@ -55,7 +55,7 @@ export interface GroupMemberOptions {
   /** The ids of deleted topics that had the name of the first topic. */
   readonly deletedIds: readonly string[];
   /** Called after each commit. */
-  readonly committed: () => void;
+  readonly onCommitted: () => void;
   /** The session timeout, in ms. */
   readonly lease: number;
   /** Called when `partitions`, `paused` or `problem` has changed. */
@@ -109,7 +109,7 @@ export class GroupMember implements PartitionOwner {
     cluster.closed.addEventListener("abort", this.close);
   }
 
-  get certain(): boolean {
+  get isOwnershipCertain(): boolean {
     return !this.#mustJoin && this.#cluster.clock.now() - this.#lastHeartbeatAt < this.#membership.lease / 2;
   }
 
@@ -278,7 +278,7 @@ export class GroupMember implements PartitionOwner {
       const committer = { ...this.#membership, node, generation: this.#generation };
       if (commits.length > 0) {
         await writeCommits(this.#cluster, commits, committer);
-        this.#options.committed();
+        this.#options.onCommitted();
       }
       for (const { resolve } of waiters) resolve();
     } catch (error) {
@@ -330,7 +330,7 @@ export class GroupMember implements PartitionOwner {
     const retainedPartitions = this.partitions.filter((partition) =>
       generation === this.#generation + 1 || busyPartitions.has(partition)
     );
-    const partitions = await this.#loadPartitions(shares, { topics, kept: retainedPartitions });
+    const partitions = await this.#loadPartitions(shares, { topics, retainedPartitions });
     for (const partition of this.partitions) partition.lost = !partitions.includes(partition);
     for (const [id, index, offset] of late) {
       partitions.find((partition) => partition.topic.id === id && partition.index === index)?.settle(offset);
@@ -347,9 +347,9 @@ export class GroupMember implements PartitionOwner {
 
   async #loadPartitions(
     shares: readonly AssignedPartition[],
-    { topics, kept: retainedPartitions }: {
+    { topics, retainedPartitions }: {
       readonly topics: readonly KafkaTopic[];
-      readonly kept: readonly Partition[];
+      readonly retainedPartitions: readonly Partition[];
     },
   ): Promise<Partition[]> {
     const cluster = this.#cluster;

@@ -154,7 +154,7 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
   const driver = createKafkaDriver(cluster, names, options);
   try {
     const formatMarker = await cluster.withRetries(
-      () => cluster.find(names.marker),
+      () => cluster.find(names.formatMarker),
       system.clock.now() + STARTUP_TIMEOUT,
     )
       .catch(ignoreAccessDenied);
@@ -195,7 +195,7 @@ function createKafkaDriver(
     : Math.min(2 ** 53, Math.ceil(checkRetention(retention)));
   const eventTopicShape = names.isExternal ? undefined : eventTopicSpecOf(cluster.address, retentionMs);
   const writers = new Map<string, TopicWriter>();
-  const queueOrigins = new QueueOrigins(cluster, tableOf(names.queues, QUEUE_ORIGINS_TOPIC_SPEC));
+  const queueOrigins = new QueueOrigins(cluster, tableOf(names.queueOriginsTopic, QUEUE_ORIGINS_TOPIC_SPEC));
   const queues = new KafkaQueues(cluster, names, queueOrigins);
   const deadLetters = new KafkaDeadLetters(
     tableOf(names.letters, DEAD_LETTER_TOPIC_SPEC),
@@ -214,7 +214,13 @@ function createKafkaDriver(
     // partition of a key.
     const hashesWithCrc = shape === eventTopicShape && cluster.address.hashesWithCrc;
     const firstPartition = Math.floor(random.next() * 2 ** 30);
-    const writer = new TopicWriter(cluster, { name, shape, platform, turn: firstPartition, hashesWithCrc });
+    const writer = new TopicWriter(cluster, {
+      name,
+      topicSpec: shape,
+      platform,
+      roundRobinStart: firstPartition,
+      hashesWithCrc,
+    });
     writers.set(name, writer);
     return writer;
   }
@@ -301,7 +307,7 @@ function createKafkaDriver(
     // Identify the stored data by the id of the topic of queue origins. The cluster's id would not do, because all
     // clusters that were started from one container image have the same id.
     async storedId() {
-      const id = (await cluster.find(names.queues, { fresh: true }))?.id;
+      const id = (await cluster.find(names.queueOriginsTopic, { fresh: true }))?.id;
       // A server that does not support topic ids returns an id of only zeros.
       return id !== undefined && /[^0-]/.test(id) ? id : undefined;
     },

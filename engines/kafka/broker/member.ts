@@ -160,7 +160,7 @@ export class KafkaConsumer implements Member {
       );
     } else if (this.#drainEndOffsets === undefined) {
       this.#drainEndOffsets = new Map(
-        partitionOwner.partitions.map((partition) => [partition, partition.begun]),
+        partitionOwner.partitions.map((partition) => [partition, partition.begunUntilOffset]),
       );
       this.#catchUpTimer = this.#cluster.clock.after(CATCH_UP_TIMEOUT, () => {
         this.#drainEndOffsets!.clear();
@@ -218,7 +218,7 @@ export class KafkaConsumer implements Member {
     pickedEntries: (readonly [Partition, PartitionEntry])[],
     signal: AbortSignal,
   ): Promise<Reserved[]> {
-    const areAllClaimed = this.#partitionOwner.certain &&
+    const areAllClaimed = this.#partitionOwner.isOwnershipCertain &&
       pickedEntries.every(([partition, entry]) => partition.isClaimed(entry));
     const reservations = pickedEntries.map(([partition, entry]) => this.#createReservation(partition, entry));
     if (areAllClaimed) {

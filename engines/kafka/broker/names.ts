@@ -25,12 +25,12 @@ export class KafkaNames {
   /** The name of the compacted topic that stores the dead letters. */
   readonly letters: string;
   /** The name of the compacted topic that stores where each queue began. */
-  readonly queues: string;
+  readonly queueOriginsTopic: string;
   /**
    * The name of the format marker. If a topic with this name exists, a later release of muon has changed the storage
    * format.
    */
-  readonly marker: string;
+  readonly formatMarker: string;
   /**
    * Whether the topics and their groups belong to other programs. In that case, only muon's internal topics get the
    * namespace prefix.
@@ -50,8 +50,8 @@ export class KafkaNames {
     this.#prefix = isExternal ? "" : this.#internalPrefix;
     this.#usesPlainGroupNames = plainGroups;
     this.letters = `${this.#internalPrefix}muon.dead-letters`;
-    this.queues = `${this.#internalPrefix}muon.queues`;
-    this.marker = `${this.#internalPrefix}muon.format.2`;
+    this.queueOriginsTopic = `${this.#internalPrefix}muon.queues`;
+    this.formatMarker = `${this.#internalPrefix}muon.format.2`;
   }
 
   /** @throws {TypeError} If Kafka does not allow the topic name, or the name is reserved. */

@@ -17,7 +17,7 @@ export interface PartitionOwner {
   /** Whether no new event may be passed to a handler at the moment, as during a rebalance. */
   readonly paused: boolean;
   /** Whether it is certain that the partitions have not been reassigned to another member. */
-  readonly certain: boolean;
+  readonly isOwnershipCertain: boolean;
   /** The error that prevents the owner from keeping its partitions, if any. */
   readonly problem: Error | undefined;
   /** Warnings about what an operator has to change. */
@@ -41,7 +41,7 @@ export interface PartitionOwner {
 export class SoleOwner implements PartitionOwner {
   partitions: readonly Partition[];
   readonly paused = false;
-  readonly certain = true;
+  readonly isOwnershipCertain = true;
   readonly problem: undefined = undefined;
   readonly warnings: readonly string[] = [];
 

@@ -50,11 +50,11 @@ export interface PartitionEntry {
   /** The earliest time of the next delivery, in ms since the epoch. 0 means immediately. */
   due: number;
   /** Whether the event has been passed to the subscription for handling. */
-  taken: boolean;
+  isInFlight: boolean;
   /** Whether the partition's previous owner handled the event after it had lost the partition. */
   settled: boolean;
   /** The next event with the same key, which waits until this event is finished. */
-  behind: PartitionEntry | undefined;
+  nextWithSameKey: PartitionEntry | undefined;
 }
 
 /**
@@ -76,9 +76,9 @@ export class Partition implements FetchCursor {
   /** When the earliest retry is due, in ms since the epoch. */
   due = Infinity;
   /** The offset after the newest event whose handler has begun. */
-  begun: number;
+  begunUntilOffset: number;
   /** The limit of {@link Partition.memory}, in bytes. At this limit, no more records are added. */
-  share = Infinity;
+  memoryLimit = Infinity;
   /**
    * Decodes the already fetched records from `next` on. If `undefined`, no such records are left, and a fetch is
    * needed.
@@ -113,13 +113,13 @@ export class Partition implements FetchCursor {
     this.next = next;
     this.#inheritedProgress = [...inheritedProgress];
     this.#untouchedFrom = inheritedProgress.at(-1)?.to ?? next;
-    this.begun = inheritedProgress.findLast(({ open }) => open === undefined)?.to ?? next;
+    this.begunUntilOffset = inheritedProgress.findLast(({ open }) => open === undefined)?.to ?? next;
   }
 
   /** Whether the partition has capacity for more records, so that more should be fetched. */
   get hungry(): boolean {
     return !this.closed && this.#readyEntries.newCount < TARGET_READY_COUNT && !this.#isFull &&
-      this.memory < this.share;
+      this.memory < this.memoryLimit;
   }
 
   /**
@@ -159,7 +159,7 @@ export class Partition implements FetchCursor {
     this.#closedAt = this.closed && this.taken > 0 ? this.#closedAt ?? now : undefined;
     if (this.#closedAt === undefined || now - this.#closedAt < this.#handoverWait) return false;
     for (const entry of this.#unfinishedByOffset.values()) {
-      if (entry.taken && !this.#refusedEntries.has(entry)) this.#slowEntries.add(entry);
+      if (entry.isInFlight && !this.#refusedEntries.has(entry)) this.#slowEntries.add(entry);
     }
     this.#closedAt = undefined;
     this.#handoverWait *= 2;
@@ -190,16 +190,16 @@ export class Partition implements FetchCursor {
         attempts,
         interrupted,
         due,
-        taken: false,
+        isInFlight: false,
         settled: false,
-        behind: undefined as undefined,
+        nextWithSameKey: undefined as undefined,
       };
       const previousWithKey = key === undefined ? undefined : this.#newestByKey.get(key);
       this.#unfinishedByOffset.set(offset, entry);
       this.#bytes += recordSizeOf(record);
       if (key !== undefined) this.#newestByKey.set(key, entry);
       if (previousWithKey === undefined) this.#enqueue(entry);
-      else previousWithKey.behind = entry;
+      else previousWithKey.nextWithSameKey = entry;
     }
     // Commit the new offset although no event was added. Otherwise the queue would appear to lag, because transaction
     // markers also take offsets.
@@ -220,7 +220,7 @@ export class Partition implements FetchCursor {
     ) collection.clear();
     this.#refusedBytes = 0;
     this.more = undefined;
-    this.begun = offset;
+    this.begunUntilOffset = offset;
     [this.#readyEntries, this.#delayedEntries, this.#inheritedProgress, this.#bytes] = [
       new DeliveryQueue(),
       [],
@@ -245,8 +245,8 @@ export class Partition implements FetchCursor {
     for (let entry; (entry = this.#readyEntries.shift()) !== undefined;) {
       if (entry.record.offset >= end) continue;
       this.#forgetRefusal(entry);
-      this.begun = Math.max(this.begun, entry.record.offset + 1);
-      entry.taken = true;
+      this.begunUntilOffset = Math.max(this.begunUntilOffset, entry.record.offset + 1);
+      entry.isInFlight = true;
       this.taken++;
       this.#untouchedFrom = Math.max(this.#untouchedFrom, entry.record.offset + 1);
       if (!entry.settled) return entry;
@@ -282,7 +282,7 @@ export class Partition implements FetchCursor {
 
   /** Marks a taken event as finished, so that the next event with the same key may begin. */
   finish(entry: PartitionEntry): void {
-    const { record, behind: nextWithKey } = entry;
+    const { record, nextWithSameKey: nextWithKey } = entry;
     if (!this.#markNotTaken(entry)) return;
     this.#forgetRefusal(entry);
     this.#unfinishedByOffset.delete(record.offset);
@@ -303,7 +303,7 @@ export class Partition implements FetchCursor {
    * key, but does not keep the partition from moving to another member.
    */
   refuse(entry: PartitionEntry): void {
-    if (!entry.taken || this.#refusedEntries.has(entry)) return;
+    if (!entry.isInFlight || this.#refusedEntries.has(entry)) return;
     entry.record = copyOf(entry.record);
     this.#refusedEntries.add(entry);
     this.#refusedBytes += recordSizeOf(entry.record);
@@ -371,8 +371,8 @@ export class Partition implements FetchCursor {
   }
 
   #markNotTaken(entry: PartitionEntry): boolean {
-    if (!entry.taken) return false;
-    entry.taken = false;
+    if (!entry.isInFlight) return false;
+    entry.isInFlight = false;
     if (!this.#refusedEntries.has(entry)) this.taken--;
     this.#slowEntries.delete(entry);
     return this.dirty = true;

@@ -22,9 +22,9 @@ const MAX_CONCURRENT_QUEUES = 8;
 
 /** A queue, with the coordinator and the commits of its group. */
 interface FoundQueue {
-  readonly place: KafkaQueueId;
+  readonly queueId: KafkaQueueId;
   readonly node: KafkaNode;
-  readonly byTopic: ReadonlyMap<string, readonly OffsetCommit[]>;
+  readonly commitsByTopic: ReadonlyMap<string, readonly OffsetCommit[]>;
 }
 
 /** Returns the queues that this account may see. */
@@ -51,17 +51,17 @@ async function findQueues(
   names: KafkaNames,
   origins: QueueOrigins,
 ): Promise<FoundQueue[]> {
-  const { kafka, reading, address: { plainGroups } } = cluster;
+  const { kafka, readConnections, address: { plainGroups } } = cluster;
   const queuesWithOrigin = new Set(
     plainGroups ? (await origins.list()).map(({ name, queue }) => `${name} ${queue}`) : [],
   );
   const foundQueues: FoundQueue[] = [];
   for (const node of await cluster.nodes()) {
-    const listResponse = await reading.send(
+    const listResponse = await readConnections.send(
       node,
       (connection) => kafka.listGroupsV4.api.async(connection, [], []),
     );
-    reading.check(listResponse.errorCode, "list the groups");
+    readConnections.check(listResponse.errorCode, "list the groups");
     const groups = listResponse.groups.map(({ groupId }) => groupId).filter((group) =>
       names.mayBeGroup(group)
     );
@@ -74,7 +74,7 @@ async function findQueues(
         // a stored queue origin or muon's commit metadata.
         const isQueue = !plainGroups || queuesWithOrigin.has(`${name} ${queueId.queue}`) ||
           commits.some(({ metadata }) => isProgressMetadata(metadata));
-        if (isQueue) foundQueues.push({ place: queueId, node, byTopic: commitsByTopic });
+        if (isQueue) foundQueues.push({ queueId, node, commitsByTopic });
       }
     }
   }
@@ -84,17 +84,17 @@ async function findQueues(
 async function readQueueState(
   cluster: KafkaCluster,
   names: KafkaNames,
-  { place: queueId, node, byTopic: commitsByTopic }: FoundQueue,
+  { queueId, node, commitsByTopic }: FoundQueue,
 ): Promise<QueueState> {
-  const { kafka, reading } = cluster;
+  const { kafka, readConnections } = cluster;
   const group = names.group(queueId);
   const name = names.topic(queueId.topic);
   const redriveTopic = names.redrive(queueId);
-  const { groups } = await reading.send(
+  const { groups } = await readConnections.send(
     node,
     (connection) => kafka.describeGroupsV5.api.async(connection, [group], false),
   );
-  reading.check(groups[0]!.errorCode, `describe the group "${group}"`);
+  readConnections.check(groups[0]!.errorCode, `describe the group "${group}"`);
   // Also count members without metadata, because Kafka does not report the members' topics during a rebalance.
   const members = groups[0]!.members.filter(({ memberMetadata }) =>
     memberMetadata.length === 0 ||

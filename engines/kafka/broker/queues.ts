@@ -18,7 +18,7 @@ import { startOffsetsOf } from "./read.ts";
 const GROUP_HAS_MEMBERS_PATTERN = /^(UNKNOWN_MEMBER_ID|REBALANCE_IN_PROGRESS|ILLEGAL_GENERATION)$/;
 
 /** The result of opening a queue: what its group members need to know about where the queue begins. */
-export type OpenedQueue = Pick<GroupMemberOptions, "start" | "deletedIds" | "committed">;
+export type OpenedQueue = Pick<GroupMemberOptions, "start" | "deletedIds" | "onCommitted">;
 
 /** Creates and deletes the queues of one namespace. */
 export class KafkaQueues {
@@ -91,13 +91,13 @@ export class KafkaQueues {
         isPending = true
       );
     };
-    return { start: startOffsets, deletedIds, committed: onCommitted };
+    return { start: startOffsets, deletedIds, onCommitted };
   }
 
   /** Deletes a queue that has no consumers. If its group also reads other topics, their offsets are kept. */
   async delete(queueId: KafkaQueueId): Promise<void> {
     const cluster = this.#cluster;
-    const { kafka, shared } = cluster;
+    const { kafka, sharedConnections } = cluster;
     const group = this.#names.group(queueId);
     const [name, redriveTopic] = [this.#names.topic(queueId.topic), this.#names.redrive(queueId)];
     await cluster.withRetries(async () => {
@@ -105,31 +105,33 @@ export class KafkaQueues {
       const node = await cluster.coordinator(group);
       const actionDescription = `delete the group "${group}"`;
       if (commits.every(({ topic }) => topic === name || topic === redriveTopic)) {
-        const { results } = await shared.send(
+        const { results } = await sharedConnections.send(
           node,
           (connection) => kafka.deleteGroupsV2.api.async(connection, [group]),
         );
-        shared.check(results[0]!.errorCode, actionDescription, { right: "Delete" });
+        sharedConnections.check(results[0]!.errorCode, actionDescription, { right: "Delete" });
       } else {
         const partitions = commits.filter(({ topic }) => topic === name).map(({ index }) => ({
           partitionIndex: index,
         }));
-        const deleteResponse = await shared.send(
+        const deleteResponse = await sharedConnections.send(
           node,
           (connection) => kafka.offsetDeleteV0.api.async(connection, group, [{ name, partitions }]),
         );
         for (const { errorCode } of [deleteResponse, ...deleteResponse.topics[0]?.partitions ?? []]) {
-          shared.check(errorCode, actionDescription, { right: "Delete" });
+          sharedConnections.check(errorCode, actionDescription, { right: "Delete" });
         }
       }
     });
     const topic = await cluster.withRetries(() => cluster.find(name));
     if (topic !== undefined) await this.#queueOrigins.delete(queueId.queue, topic);
     if (await cluster.find(redriveTopic, { fresh: true }).catch(ignoreAccessDenied) === undefined) return;
-    const { responses } = await cluster.any((connection) =>
+    const { responses } = await cluster.sendToAnyNode((connection) =>
       kafka.deleteTopicsV5.api.async(connection, [{ name: redriveTopic }], KAFKA_REQUEST_TIMEOUT / 2)
     );
-    shared.check(responses[0]!.errorCode, `delete the topic "${redriveTopic}"`, { right: "Delete" });
+    sharedConnections.check(responses[0]!.errorCode, `delete the topic "${redriveTopic}"`, {
+      right: "Delete",
+    });
     cluster.forget(redriveTopic);
   }
 
@@ -163,7 +165,13 @@ export class KafkaQueues {
           metadata,
         }))
           .filter(({ index }) => !committedPartitions.has(index));
-        const nonMemberCommitter = { group, node, connections: cluster.shared, member: "", generation: -1 };
+        const nonMemberCommitter = {
+          group,
+          node,
+          connections: cluster.sharedConnections,
+          member: "",
+          generation: -1,
+        };
         if (missingCommits.length > 0) await writeCommits(cluster, missingCommits, nonMemberCommitter);
       });
       return true;

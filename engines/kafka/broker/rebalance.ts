@@ -52,15 +52,15 @@ export class ServerAssignsError extends Error {}
 
 /** Removes a member from its consumer group. */
 export async function leaveGroup(
-  { kafka, shared }: KafkaCluster,
+  { kafka, sharedConnections }: KafkaCluster,
   { group, member }: GroupMembership,
   node: KafkaNode,
 ): Promise<void> {
-  const { errorCode } = await shared.send(
+  const { errorCode } = await sharedConnections.send(
     node,
     (connection) => kafka.leaveGroupV4.api.async(connection, group, [{ memberId: member }]),
   );
-  shared.check(errorCode, `leave the group "${group}"`);
+  sharedConnections.check(errorCode, `leave the group "${group}"`);
 }
 
 /**

@@ -136,13 +136,16 @@ export function fetchPartition(cluster: KafkaCluster, cursor: FetchCursor): Prom
   return cluster.withRetries(async () => {
     const topic = await cluster.find(cursor.topic.name);
     if (topic?.id !== cursor.topic.id) {
-      throw cluster.shared.error("refused", `the topic "${cursor.topic.name}" was deleted while it was read`);
+      throw cluster.sharedConnections.error(
+        "refused",
+        `the topic "${cursor.topic.name}" was deleted while it was read`,
+      );
     }
     const leader = cluster.leaderOf(topic, cursor.index);
     const [result] = await fetchFromLeader(cluster, [cursor], {
       leader,
       wait: 0,
-      connections: cluster.reading,
+      connections: cluster.readConnections,
     });
     if (isError(result)) throw result;
     return result!;

@@ -102,7 +102,7 @@ async function describeTopic(
 
 async function configsOf(cluster: KafkaCluster, resourceName: string): Promise<TopicConfigs> {
   const configurationKeys = ["cleanup.policy", ...RETENTION_SETTINGS];
-  const { results } = await cluster.any((connection) =>
+  const { results } = await cluster.sendToAnyNode((connection) =>
     cluster.kafka.describeConfigsV4.api.async(
       connection,
       [{ resourceType: TOPIC_RESOURCE_TYPE, resourceName, configurationKeys }],
@@ -111,7 +111,7 @@ async function configsOf(cluster: KafkaCluster, resourceName: string): Promise<T
     )
   );
   const { errorCode, configs } = results[0]!;
-  cluster.shared.check(errorCode, `read the settings of "${resourceName}"`);
+  cluster.sharedConnections.check(errorCode, `read the settings of "${resourceName}"`);
   return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? ""]));
 }
 

@@ -15,9 +15,9 @@ export interface TopicSpec {
   /** The acceptable numbers of partitions, in order of preference. */
   readonly partitions: readonly number[];
   /** Settings that the user has chosen. Creating the topic fails if the cluster refuses them. */
-  readonly required: TopicConfigs;
+  readonly requiredConfigs: TopicConfigs;
   /** Preferred settings, which are omitted if the cluster refuses them. */
-  readonly wanted: TopicConfigs;
+  readonly preferredConfigs: TopicConfigs;
   /**
    * Whether the topic holds copies of events, such as dead letters. muon then requests a higher message size limit and
    * three replicas.
@@ -57,8 +57,8 @@ const UNLIMITED_RETENTION: TopicConfigs = { "retention.ms": "-1", "retention.byt
 /** The specification of the topic that stores where each queue began. */
 export const QUEUE_ORIGINS_TOPIC_SPEC: TopicSpec = {
   partitions: [1],
-  required: {},
-  wanted: { "cleanup.policy": "compact", ...UNLIMITED_RETENTION },
+  requiredConfigs: {},
+  preferredConfigs: { "cleanup.policy": "compact", ...UNLIMITED_RETENTION },
   holdsCopies: false,
 };
 
@@ -71,7 +71,7 @@ export const DEAD_LETTER_TOPIC_SPEC: TopicSpec = { ...QUEUE_ORIGINS_TOPIC_SPEC, 
  */
 export const REDRIVE_TOPIC_SPEC: TopicSpec = {
   ...DEAD_LETTER_TOPIC_SPEC,
-  wanted: { "cleanup.policy": "delete", ...UNLIMITED_RETENTION },
+  preferredConfigs: { "cleanup.policy": "delete", ...UNLIMITED_RETENTION },
 };
 
 /**
@@ -84,8 +84,8 @@ export function eventTopicSpecOf(
 ): TopicSpec {
   return {
     partitions: partitions === undefined ? [12, 6, 3, 1] : [partitions],
-    required: retention === undefined ? {} : { "retention.ms": `${retention}` },
-    wanted: { "cleanup.policy": "delete" },
+    requiredConfigs: retention === undefined ? {} : { "retention.ms": `${retention}` },
+    preferredConfigs: { "cleanup.policy": "delete" },
     holdsCopies: false,
   };
 }
@@ -118,11 +118,14 @@ export async function planTopic(shape: TopicSpec, options: TopicPlanOptions): Pr
  * policy, because some cluster policies require that.
  */
 function basicPlans(
-  { partitions, required, wanted }: TopicSpec,
+  { partitions, requiredConfigs, preferredConfigs }: TopicSpec,
   { replicas, nodes }: TopicPlanOptions,
 ): TopicPlan[] {
   const replicaCounts = replicas === undefined ? [-1, Math.min(PRODUCTION_REPLICAS, nodes)] : [replicas];
-  const settings = [required, { ...required, "cleanup.policy": wanted["cleanup.policy"]! }];
+  const settings = [requiredConfigs, {
+    ...requiredConfigs,
+    "cleanup.policy": preferredConfigs["cleanup.policy"]!,
+  }];
   return partitions.flatMap((partitions) =>
     replicaCounts.flatMap((replicas) => settings.map((configs) => ({ partitions, replicas, configs })))
   );
@@ -130,10 +133,10 @@ function basicPlans(
 
 /** Yields, for each preferred setting, the alternative changes to a plan that would achieve it, the best change first. */
 function* improvements(
-  { wanted, holdsCopies }: TopicSpec,
+  { preferredConfigs, holdsCopies }: TopicSpec,
   { replicas, nodes, defaults }: TopicPlanOptions & { readonly defaults: Omit<TopicPlan, "partitions"> },
 ): Generator<readonly Partial<TopicPlan>[]> {
-  for (const [name, value] of Object.entries(wanted)) yield [{ configs: { [name]: value } }];
+  for (const [name, value] of Object.entries(preferredConfigs)) yield [{ configs: { [name]: value } }];
   if (holdsCopies) {
     const defaultMaxBytes = Number(defaults.configs["max.message.bytes"] ?? 0);
     yield MESSAGE_SIZE_CANDIDATES.filter((size) => size > defaultMaxBytes).map((size) => ({

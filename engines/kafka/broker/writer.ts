@@ -45,7 +45,7 @@ export interface TopicWriterOptions {
   /** Kafka's name of the topic. */
   readonly name: string;
   /** How to create the topic if it is missing. If `undefined`, the topic is never created. */
-  readonly shape: TopicSpec | undefined;
+  readonly topicSpec: TopicSpec | undefined;
   /** Whether a key's partition follows librdkafka's `consistent_random`. @default {it follows Java's producer} */
   readonly hashesWithCrc?: boolean;
   /** Runs a callback at the end of the current tick of the event loop. */
@@ -54,7 +54,7 @@ export interface TopicWriterOptions {
    * The start of the round-robin counter that chooses the partition of records without a key. It may be any whole
    * number.
    */
-  readonly turn: number;
+  readonly roundRobinStart: number;
 }
 
 interface PendingWrite {
@@ -89,7 +89,7 @@ export class TopicWriter {
   constructor(cluster: KafkaCluster, options: TopicWriterOptions) {
     this.#cluster = cluster;
     this.#options = options;
-    this.#roundRobinCursor = options.turn;
+    this.#roundRobinCursor = options.roundRobinStart;
   }
 
   /**
@@ -184,7 +184,7 @@ export class TopicWriter {
       ) {
         const isOutcomeUnknown = sent && isTransientKafkaError(error);
         written.reject(
-          isOutcomeUnknown ? cluster.shared.error("unknown", (error as KafkaError).reason) : error,
+          isOutcomeUnknown ? cluster.sharedConnections.error("unknown", (error as KafkaError).reason) : error,
         );
       }
     }
@@ -199,8 +199,8 @@ export class TopicWriter {
 
   async #tryBatch(unconfirmedWrites: Set<PendingWrite>, refusedBatches: PendingWrite[][]): Promise<void> {
     const cluster = this.#cluster;
-    const { name, shape } = this.#options;
-    const topic = await cluster.ensure(name, shape);
+    const { name, topicSpec } = this.#options;
+    const topic = await cluster.ensure(name, topicSpec);
     const producer = this.#producer ??= await this.#initProducer();
     for (const { record } of unconfirmedWrites) record.partition ??= this.#partitionOf(record, topic);
     const byLeader = Map.groupBy(unconfirmedWrites, ({ record }) => topic.leaders[record.partition!]);
@@ -220,7 +220,7 @@ export class TopicWriter {
       throw rejectedResult.reason;
     }
     this.#producer = undefined;
-    throw cluster.shared.error("unreachable", rejectedResult.reason.reason);
+    throw cluster.sharedConnections.error("unreachable", rejectedResult.reason.reason);
   }
 
   async #sendToLeader(
@@ -232,11 +232,11 @@ export class TopicWriter {
       readonly refused: PendingWrite[][];
     },
   ): Promise<void> {
-    const { kafka, writing, address: { compression } } = this.#cluster;
+    const { kafka, writeConnections, address: { compression } } = this.#cluster;
     const { name } = this.#options;
     const bytes = writes.reduce((sum, { size }) => sum + size, 0);
-    writing.checkQuota(leader, writes[0]!.until);
-    const { responses } = await writing.send(leader, (connection) => {
+    writeConnections.checkQuota(leader, writes[0]!.until);
+    const { responses } = await writeConnections.send(leader, (connection) => {
       const records = writes.map((pendingWrite) => (pendingWrite.sent = true, pendingWrite.record));
       return kafka.produceV9.api.async(connection, ACKS_ALL, KAFKA_REQUEST_TIMEOUT / 2, records, {
         ...producer,
@@ -250,7 +250,10 @@ export class TopicWriter {
     for (const { index, errorCode, errorMessage } of responses[0]!.partitionResponses) {
       const batch = byPartition.get(index)!;
       try {
-        writing.check(errorCode, `write to the topic "${name}"`, { detail: errorMessage, right: "Write" });
+        writeConnections.check(errorCode, `write to the topic "${name}"`, {
+          detail: errorMessage,
+          right: "Write",
+        });
         // Kafka's sequence numbers wrap around after 2^31 - 1.
         const sequenceKey = `${name}:${index}`;
         producer.sequences.set(
@@ -291,8 +294,8 @@ export class TopicWriter {
   }
 
   async #initProducer(): Promise<Producer> {
-    const { kafka, shared } = this.#cluster;
-    const { errorCode, producerId, producerEpoch } = await this.#cluster.any((connection) =>
+    const { kafka, sharedConnections } = this.#cluster;
+    const { errorCode, producerId, producerEpoch } = await this.#cluster.sendToAnyNode((connection) =>
       kafka.initProducerIdV4.api.async(connection, null, 0, -1n, -1)
     );
     // Advise the permission to write to the topic, because Kafka gives a producer id to every account that may write to
@@ -300,7 +303,7 @@ export class TopicWriter {
     const detail = errorCode === kafka.protocolErrors.CLUSTER_AUTHORIZATION_FAILED!.code
       ? "grant this account Write on the topic"
       : null;
-    shared.check(errorCode, `write to the topic "${this.#options.name}"`, { detail });
+    sharedConnections.check(errorCode, `write to the topic "${this.#options.name}"`, { detail });
     return { producerId, producerEpoch, sequences: new kafka.NumericMap() };
   }
 }

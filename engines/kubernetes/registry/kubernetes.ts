@@ -237,7 +237,7 @@ class KubernetesBackend implements FollowedBackend {
         try {
           return key.startsWith(this.#keys.records) ? [parseStored(json)] : [];
         } catch (error) {
-          return this.#skippedRecords.note(`pod ${pod.metadata.name}, annotation ${key}`, error);
+          return this.#skippedRecords.logOnce(`pod ${pod.metadata.name}, annotation ${key}`, error);
         }
       });
     this.#recordsByPod.set(pod, records);

@@ -242,7 +242,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     await super[Symbol.asyncDispose]();
   }
 
-  protected echo(text: string, bytes: Uint8Array): Promise<unknown> {
+  protected selectTestValues(text: string, bytes: Uint8Array): Promise<unknown> {
     return this.#pool.use(
       "echo",
       (connection) => connection.query(["SELECT $1 AS topic, $2 AS body", text, bytes]),

@@ -42,7 +42,7 @@ const LOCK_FAILURE_CODES: readonly string[] = ["1205", "1213", "1317"];
 /** Options of {@link Alterations}. */
 export interface AlterationsOptions {
   /** Creates a client for a new workload. */
-  readonly link: (workload: Workload) => MysqlClient<unknown>;
+  readonly createClient: (workload: Workload) => MysqlClient<unknown>;
   /** The clock for the lock checks and the pauses between attempts. */
   readonly clock: Clock;
   /** Aborted when the store is closed. */
@@ -59,7 +59,7 @@ export class Alterations {
 
   constructor(options: AlterationsOptions) {
     this.#options = options;
-    this.#observerClient = options.link({ connections: 1 });
+    this.#observerClient = options.createClient({ connections: 1 });
   }
 
   /**
@@ -88,7 +88,7 @@ export class Alterations {
 
   /** Tries the statement once. Returns `true` if the change has been made, and `false` if it did not get its lock. */
   async #tryAlteration(statement: string, maxPolls: number): Promise<boolean> {
-    const { link: createClient, signal } = this.#options;
+    const { createClient, signal } = this.#options;
     await using alterClient = createClient({ connections: 1, session: "exclusive" });
     // Connect the observer first, so that it is ready when the statement begins to wait for its lock.
     await this.#observerClient.run(() => Promise.resolve(), { signal });
@@ -96,7 +96,7 @@ export class Alterations {
       const [{ id }] = await query<[{ id: number }]>("SELECT CONNECTION_ID() AS id");
       const endController = new AbortController();
       // Ignore a failure of the observer: the server's lock timeout then ends the wait.
-      this.#killIfBlocked({ id, looks: maxPolls, signal: endController.signal }).catch(() => {});
+      this.#killIfBlocked({ id, maxPolls, signal: endController.signal }).catch(() => {});
       return await runAlterStatement(query, statement).finally(() => endController.abort());
     }, { signal, timeout: ALTER_TIMEOUT });
   }
@@ -106,9 +106,9 @@ export class Alterations {
    * lock.
    */
   async #killIfBlocked(
-    { id, looks: maxPolls, signal }: {
+    { id, maxPolls, signal }: {
       readonly id: number;
-      readonly looks: number;
+      readonly maxPolls: number;
       readonly signal: AbortSignal;
     },
   ): Promise<void> {

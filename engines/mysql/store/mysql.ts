@@ -125,7 +125,7 @@ export class MysqlKv implements Db, WithOrigin {
     const poller = this.#createClient({ connections: 1, session: "same" });
     const warn = (warning: string): void => this.#warnOnce(warning);
     const alterations = new Alterations({
-      link: (workload) => this.#createClient(workload),
+      createClient: (workload) => this.#createClient(workload),
       clock,
       signal: this.#closeController.signal,
       warn,

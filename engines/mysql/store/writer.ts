@@ -42,7 +42,7 @@ export interface WriterState extends ServerSettings {
   /** The connection's writer number, which no other connection has at the same time. */
   readonly number: number;
   /** The highest revision in the store at the time when the connection got its writer number. */
-  readonly floor: number;
+  readonly revisionFloor: number;
 }
 
 /** The result of a statement that returns no rows. */
@@ -70,7 +70,9 @@ export async function acquireWriterNumber(
     const [row] = await query<{ number: number | null }[]>(
       `SELECT CASE ${lockAttemptClauses.join(" ")} END AS number`,
     );
-    if (row!.number !== null) return { number: row!.number, floor: await readHighestRevision(query, table) };
+    if (row!.number !== null) {
+      return { number: row!.number, revisionFloor: await readHighestRevision(query, table) };
+    }
   }
 }
 
@@ -107,8 +109,8 @@ export class MysqlWriter {
     { signal, progressed }: KvOptions = {},
   ): Promise<number | undefined> {
     const bytesToSend = valueBytesOf(steps);
-    const result = await this.#client.run(async (query, { number, floor, packet }) => {
-      const lastRevision = this.#lastRevision = Math.max(this.#lastRevision, floor);
+    const result = await this.#client.run(async (query, { number, revisionFloor, packet }) => {
+      const lastRevision = this.#lastRevision = Math.max(this.#lastRevision, revisionFloor);
       if (steps.length === 0) return lastRevision;
       const [{ value, revision, keepTtl }] = steps as [KvStep];
       const isSimple = steps.length === 1 && value && revision !== 0 && !keepTtl && value.length < packet / 8;

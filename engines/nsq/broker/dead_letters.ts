@@ -38,7 +38,7 @@ export class NsqDeadLetters implements AsyncDisposable {
   }
 
   /** Publishes a dead letter, and resolves when an nsqd has confirmed it. */
-  async bury({ topic, queue, message, attempts, reason }: Omit<DeadLetter, "time">): Promise<void> {
+  async publish({ topic, queue, message, attempts, reason }: Omit<DeadLetter, "time">): Promise<void> {
     if (topic === DEAD_LETTER_TOPIC) {
       throw new ImpossibleLetter("it is a dead letter already, and would come back at once");
     }

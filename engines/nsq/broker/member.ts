@@ -23,13 +23,13 @@ const QUIET_PERIOD = 200;
 const MAX_DEAD_LETTERS_ON_CLOSE = 1_000;
 
 /** Options of {@link NsqConsumer}. */
-export interface NsqConsumerOptions extends Omit<NsqReadersOptions, "receive" | "aside"> {
+export interface NsqConsumerOptions extends Omit<NsqReadersOptions, "receive" | "countSetAsideMessages"> {
   /** muon's names of the topic and the queue. */
-  readonly about: Pick<DeadLetter, "topic" | "queue">;
+  readonly topicAndQueue: Pick<DeadLetter, "topic" | "queue">;
   /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
   readonly envelope?: EnvelopeRule | undefined;
   /** Stores a dead letter. */
-  readonly bury: (deadLetter: Omit<DeadLetter, "time">) => Promise<void>;
+  readonly storeDeadLetter: (deadLetter: Omit<DeadLetter, "time">) => Promise<void>;
 }
 
 /** A reserved message whose reservation can be extended. */
@@ -73,7 +73,7 @@ export class NsqConsumer implements Member<HeldMessage> {
     this.#readers = new NsqReaders(connectOptions, {
       ...options,
       receive: (message, from) => this.#receiveMessage(message, from),
-      aside: (connection) =>
+      countSetAsideMessages: (connection) =>
         [...this.#refusedDeliveries.values()].filter(({ from }) => from === connection).length,
     });
   }
@@ -104,8 +104,8 @@ export class NsqConsumer implements Member<HeldMessage> {
   }
 
   retire(): Promise<void> {
-    const hasQueue = this.#options.about.queue !== undefined;
-    if (hasQueue) this.#readers.allow(0);
+    const hasQueue = this.#options.topicAndQueue.queue !== undefined;
+    if (hasQueue) this.#readers.setConcurrency(0);
     this.#drainStartedAt = hasQueue ? Infinity : this.#connectOptions.clock.wall();
     this.#changeNotifier.wake();
     return Promise.resolve();
@@ -113,7 +113,9 @@ export class NsqConsumer implements Member<HeldMessage> {
 
   async leave(): Promise<number> {
     try {
-      if (this.#options.about.queue === undefined && !this.#isChannelEmpty) await this.#deadLetterRemaining();
+      if (this.#options.topicAndQueue.queue === undefined && !this.#isChannelEmpty) {
+        await this.#deadLetterRemaining();
+      }
     } finally {
       await this.#readers.close();
     }
@@ -126,7 +128,7 @@ export class NsqConsumer implements Member<HeldMessage> {
    */
   async #deadLetterRemaining(): Promise<void> {
     this.#drainStartedAt ??= this.#connectOptions.clock.wall();
-    this.#readers.allow(MAX_DEAD_LETTERS_ON_CLOSE);
+    this.#readers.setConcurrency(MAX_DEAD_LETTERS_ON_CLOSE);
     for (
       let previousCount = -1;
       previousCount < this.#readyMessages.length && this.#readyMessages.length < MAX_DEAD_LETTERS_ON_CLOSE;
@@ -138,8 +140,8 @@ export class NsqConsumer implements Member<HeldMessage> {
   }
 
   #stop(): void {
-    this.#readers.allow(0);
-    if (this.#options.about.queue === undefined) return;
+    this.#readers.setConcurrency(0);
+    if (this.#options.topicAndQueue.queue === undefined) return;
     for (const heldMessage of this.#readyMessages.splice(0)) void heldMessage.release({ begun: false });
   }
 
@@ -156,12 +158,14 @@ export class NsqConsumer implements Member<HeldMessage> {
       // The message was redelivered because its reservation has reached --max-msg-timeout. Only update its delivery,
       // because handling it again would create a second dead letter.
       Object.assign(refusedDelivery, { raw, from });
-      return this.#readers.allow();
+      return this.#readers.setConcurrency();
     }
     if (this.#drainStartedAt !== undefined && Number(raw.timestamp / 1_000_000n) > this.#drainStartedAt) {
       return raw.finish();
     }
-    if (this.#signal?.aborted && this.#options.about.queue !== undefined) return raw.requeue(0, false);
+    if (this.#signal?.aborted && this.#options.topicAndQueue.queue !== undefined) {
+      return raw.requeue(0, false);
+    }
     this.#readyMessages.push(this.#createReservation(raw, from));
     this.#changeNotifier.wake();
   }
@@ -171,7 +175,7 @@ export class NsqConsumer implements Member<HeldMessage> {
    * it. If that connection is lost, nsqd redelivers the message.
    */
   #createReservation(raw: NsqMessage, from: NsqConnection): HeldMessage {
-    const { about: topicAndQueue, bury: storeDeadLetter, envelope } = this.#options;
+    const { topicAndQueue, storeDeadLetter, envelope } = this.#options;
     const { attempts } = raw;
     const position = positionOf(raw);
     const message = readNative(topicAndQueue.topic, {
@@ -182,7 +186,7 @@ export class NsqConsumer implements Member<HeldMessage> {
     });
     const latestDelivery: LatestDelivery = { raw, from };
     const settle = (respond: (raw: NsqMessage) => void): void => {
-      if (this.#refusedDeliveries.delete(position)) this.#readers.allow();
+      if (this.#refusedDeliveries.delete(position)) this.#readers.setConcurrency();
       if (latestDelivery.from.ended === undefined) respond(latestDelivery.raw);
     };
     const finishMessage = (): void => settle((raw) => raw.finish());
@@ -190,7 +194,7 @@ export class NsqConsumer implements Member<HeldMessage> {
     const setAside = (error: unknown): never => {
       if (!this.#refusedDeliveries.has(position)) {
         this.#refusedDeliveries.set(position, latestDelivery);
-        this.#readers.allow();
+        this.#readers.setConcurrency();
       }
       throw error;
     };

@@ -191,14 +191,14 @@ function createNsqDriver(
       const consumer = new NsqConsumer(connectOptions, {
         topic: prefix + topic,
         channel: queue ?? `${uuid(entropy)}#ephemeral`,
-        about: { topic, queue },
+        topicAndQueue: { topic, queue },
         envelope: envelopeRuleOf(address.options),
         // Always subscribe at the nsqd that this process publishes to. A new topic is on no nsqd yet, and its channel
         // must exist before the first event.
         lookUp: async (topic) => [writer.server!, ...await lookUpNsqd(topic, lookup)],
         concurrency,
         lease,
-        bury: (deadLetter) => deadLetters.bury(deadLetter),
+        storeDeadLetter: (deadLetter) => deadLetters.publish(deadLetter),
         log,
       });
       await consumer.start();

@@ -24,7 +24,7 @@ export interface NsqReadersOptions extends NsqSubscribeOptions {
   /** Returns the nsqd servers that have a topic, in addition to the servers in the address. */
   readonly lookUp: (topic: string) => Promise<readonly Server[]>;
   /** Returns how many unfinished messages of a connection do not count toward `concurrency`. */
-  readonly aside: (connection: NsqConnection) => number;
+  readonly countSetAsideMessages: (connection: NsqConnection) => number;
   /** Logs when the connection to a server is lost. */
   readonly log: Logger;
 }
@@ -72,12 +72,14 @@ export class NsqReaders {
   }
 
   /** Changes how many messages may be unfinished at a time. */
-  allow(concurrency: number = this.#concurrency): void {
+  setConcurrency(concurrency: number = this.#concurrency): void {
     const connections = this.#openConnections();
     this.#concurrency = concurrency;
     const perConnection = Math.ceil(concurrency / connections.length);
     for (const connection of connections) {
-      connection.ready(perConnection === 0 ? 0 : perConnection + this.#options.aside(connection));
+      connection.ready(
+        perConnection === 0 ? 0 : perConnection + this.#options.countSetAsideMessages(connection),
+      );
     }
   }
 
@@ -144,7 +146,7 @@ export class NsqReaders {
       nsqd.problem = error as Error;
       log.warn("the events of an nsqd are not received for now", { topic, channel, error });
     }
-    this.allow();
+    this.setConcurrency();
   }
 }
 

@@ -79,7 +79,7 @@ export interface PostgresConsumerOptions extends JoinOptions {
   /** Receives an error if the server has lost the queue. */
   readonly log: Logger;
   /** Called with the number of new dead letters. */
-  readonly buried: (letters: number) => void;
+  readonly onDeadLetters: (letters: number) => void;
 }
 
 /** A row of `muon_broker_take`. Its message columns are empty if the message was too large to be returned inline. */
@@ -111,7 +111,7 @@ interface Membership {
 }
 
 interface ReservedEvent extends Reserved {
-  readonly place: Membership;
+  readonly membership: Membership;
   readonly number: string;
 }
 
@@ -123,7 +123,7 @@ export async function joinQueue(
   const { topic, queue, lease, log, system: { clock, random, platform } } = options;
   const changeNotifier = server.changesOf(topic);
   const runPrepared = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
-    server.members.run((session) => session.prepared<Row>(statement, parameters));
+    server.consumerClient.run((session) => session.prepared<Row>(statement, parameters));
   // Pass a longer lease while idle, because the SQL functions count a consumer as alive for as long as its lease.
   const idleLeaseDuration = savesStatements(clock) ? Math.max(lease, LOW_TRAFFIC_CONSUMER_TTL) : lease;
   const idleTtl = savesStatements(clock) ? LOW_TRAFFIC_CONSUMER_TTL : CONSUMER_TTL;
@@ -140,7 +140,7 @@ export async function joinQueue(
   async function join(previous: Membership | undefined): Promise<Membership> {
     const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
     const start = startArgumentsOf(options.from);
-    const joinResult = await server.members.run(async (session, origin) => {
+    const joinResult = await server.consumerClient.run(async (session, origin) => {
       await server.listen(session);
       const startPosition = previous === undefined
         ? start
@@ -179,7 +179,7 @@ export async function joinQueue(
 
   function rejoin(lost: Membership): Promise<void> | undefined {
     if (lost !== membership) return undefined;
-    server.members.forget();
+    server.consumerClient.forget();
     return pendingJoin ??= join(lost).then((joinResult) => {
       membership = joinResult;
       log.error("the server has lost a queue, which is created again: events may be missing", {
@@ -193,7 +193,11 @@ export async function joinQueue(
     { id, queue }: Pick<Membership, "id" | "queue">,
     results: readonly EventResult[],
   ): Promise<(result: EventResult) => MuonError | undefined> {
-    const refusedResults = await storeResults(server, { id, queue, buried: options.buried }, results);
+    const refusedResults = await storeResults(
+      server,
+      { id, queue, onDeadLetters: options.onDeadLetters },
+      results,
+    );
     return (result) => refusedResults.get(result);
   }
 
@@ -211,7 +215,7 @@ export async function joinQueue(
       topic,
       message,
       attempt,
-      place: takenUnder,
+      membership: takenUnder,
       number: position,
       position: `${takenUnder.queue}:${position}`,
       begin: interrupted
@@ -237,7 +241,7 @@ export async function joinQueue(
       header === null ? position! : []
     );
     if (missingPositions.length === 0) return rows as (TakenRow & MessageRow)[];
-    const messageRows = await server.members.run((session) =>
+    const messageRows = await server.consumerClient.run((session) =>
       session.query<MessageRow & { position: string }>(
         "SELECT position, id, key, header, body FROM muon_broker_event WHERE topic = $1 AND position = ANY ($2::text::bigint[])",
         [topic, `{${missingPositions}}`],
@@ -268,7 +272,7 @@ export async function joinQueue(
       await changeNotifier.after(seen, { within: Math.min(timeUntilDue, timeUntilPoll), signal });
       if (timeUntilDue <= timeUntilPoll || changeNotifier.count !== seen || signal.aborted) return;
       // Treat an error as possible work, so that the next `take` reports the unreachable server.
-      mayHaveWork = await server.members.run(async (session) => {
+      mayHaveWork = await server.consumerClient.run(async (session) => {
         await server.listen(session);
         return await session.mayHold(HAS_WORK_SQL, [membership.queue, pollIntervalWhileIdle]);
       }, { signal }).catch(() => true);
@@ -288,7 +292,7 @@ export async function joinQueue(
       if (whenResultsSent !== undefined) return await whenResultsSent.then((): never[] => []);
       for (;;) {
         const [currentMembership, seenChangeCount] = [membership, changeNotifier.count];
-        const rows = await server.members.run(async (session, { sharesRetries }) => {
+        const rows = await server.consumerClient.run(async (session, { sharesRetries }) => {
           await server.listen(session);
           isPooled = session.pooled;
           const parameters = [
@@ -325,7 +329,7 @@ export async function joinQueue(
       const [currentMembership, now] = [membership, clock.now()];
       if (held.length === 0 && now < renewAt) return;
       const heldPositions = held.flatMap((event): string | [] =>
-        event.place === currentMembership ? event.number : []
+        event.membership === currentMembership ? event.number : []
       );
       const [row] = await runPrepared<{ found: boolean }>(
         "SELECT muon_broker_renew($1, $2, $3, $4::text::bigint[], $5) AS found",

@@ -133,7 +133,9 @@ export function postgresSchedule(
       // Poll on the connections for subscriptions, which also run the broker's other polls.
       if (
         isIdle &&
-        !await server.members.run((session) => session.mayHold(IS_DUE_SOON_SQL, [pollInterval]), { signal })
+        !await server.consumerClient.run((session) => session.mayHold(IS_DUE_SOON_SQL, [pollInterval]), {
+          signal,
+        })
       ) {
         return timeUntilPollTick(clock, pollInterval);
       }

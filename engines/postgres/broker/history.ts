@@ -100,7 +100,7 @@ export async function* readTopic(
     // With "first", reading starts at the oldest event that still exists when the first page is read. After the first
     // page, deleted events are a gap, which is an error.
     for (let afterPosition = start!.after, shouldFailOnGap = from !== "first"; !signal.aborted;) {
-      if (follow) await server.members.run((session) => server.listen(session), { signal });
+      if (follow) await server.consumerClient.run((session) => server.listen(session), { signal });
       const seenChangeCount = changeNotifier?.count ?? 0;
       const rows: HistoryRow[] = await server.query<HistoryRow>(PAGE_SQL, [topic, afterPosition], { signal });
       if (Number(rows[0]!.deleted) > Number(afterPosition)) {

@@ -120,7 +120,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     log,
   });
   const deadLetters = new PostgresDeadLetters(brokerDatabase);
-  const sweeper = new Sweeper(brokerDatabase, { letters: deadLetters, retention, clock, log });
+  const sweeper = new Sweeper(brokerDatabase, { deadLetters, retention, clock, log });
   await deadLetters.count().catch(async (error) => {
     await brokerDatabase[Symbol.asyncDispose]();
     throw error;
@@ -128,7 +128,9 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   if (savesStatements(clock)) {
     // Open the connection for notifications early, while the store is being checked. Ignore a failure, because a
     // subscription reports it later.
-    brokerDatabase.members.run(async (session) => session.pooled || await brokerDatabase.listen(session))
+    brokerDatabase.consumerClient.run(async (session) =>
+      session.pooled || await brokerDatabase.listen(session)
+    )
       .catch(() => {});
   }
 
@@ -182,7 +184,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       }
       await sweeper.retain(topic, "subscriber");
       const onDeadLetters = (count: number): void => void (deadLetters.size += count);
-      return await joinQueue(brokerDatabase, { ...join, topic, lease, system, log, buried: onDeadLetters });
+      return await joinQueue(brokerDatabase, { ...join, topic, lease, system, log, onDeadLetters });
     },
 
     storedId: async () =>

@@ -33,7 +33,7 @@ export interface ReportingConsumer {
   /** The id of the consumer's queue. */
   readonly queue: string;
   /** Called with the number of new dead letters. */
-  readonly buried: (letters: number) => void;
+  readonly onDeadLetters: (letters: number) => void;
 }
 
 /**
@@ -77,10 +77,10 @@ async function reportBatch(
     `{${succeededPositions}}`,
     JSON.stringify(unsuccessfulResults),
   ];
-  const [row] = await server.members.run((session) =>
+  const [row] = await server.consumerClient.run((session) =>
     session.prepared<{ buried: number }>(REPORT_SQL, parameters)
   );
-  consumer.buried(row!.buried);
+  consumer.onDeadLetters(row!.buried);
 }
 
 /**
@@ -99,11 +99,11 @@ function kindOf({ attempt, reason }: EventResult): "success" | "retry" | "dead l
   return reason === undefined ? "retry" : "dead letter";
 }
 
-function toRefusalError({ members }: BrokerDatabase, error: MuonError): MuonError {
+function toRefusalError({ consumerClient }: BrokerDatabase, error: MuonError): MuonError {
   const { cause } = error;
   const failureKind = failureOf(error);
-  if (failureKind === undefined) return members.error("refused", messageOf(cause), cause);
+  if (failureKind === undefined) return consumerClient.error("refused", messageOf(cause), cause);
   return failureKind === "denied"
-    ? members.error(failureKind, `${messageOf(cause)}. ${GRANT_ADVICE}`, cause)
+    ? consumerClient.error(failureKind, `${messageOf(cause)}. ${GRANT_ADVICE}`, cause)
     : error;
 }

@@ -165,8 +165,8 @@ export class BrokerSchema {
     const { schema, warnings, more: catalog } = await findTablesLocation<Catalog>(session, {
       ...this.#options,
       tables: ["muon_broker", "muon_broker_event"],
-      what: "broker",
-      holds: "events",
+      component: "broker",
+      contentDescription: "events",
       more: {
         columns: `${SETTINGS_COLUMNS_SQL}, ${RELATIONS_COLUMN_SQL}`,
         check: (settings) => checkServer(session, settings),

@@ -112,7 +112,7 @@ export class BrokerDatabase implements AsyncDisposable {
    * The client for subscriptions. It is separate so that the renewal of a lease never waits behind a count, or behind a
    * publisher that waits for the disk.
    */
-  readonly members: PostgresClient<TablesOrigin>;
+  readonly consumerClient: PostgresClient<TablesOrigin>;
   /** The client for publishing. It has one connection, so that events keep their order. */
   readonly publisher: PostgresClient<TablesOrigin>;
   readonly #generalClient: PostgresClient<TablesOrigin>;
@@ -130,7 +130,7 @@ export class BrokerDatabase implements AsyncDisposable {
     const sharedPoolSize = poolSizeOf(address, 2);
     const createClient = (connections: number): PostgresClient<TablesOrigin> =>
       this.#clients.add({ postgres, address, clock, connections, shared: sharedPoolSize, prepare });
-    this.members = createClient(address.max);
+    this.consumerClient = createClient(address.max);
     this.publisher = createClient(1);
     this.#generalClient = createClient(1);
   }
@@ -161,7 +161,7 @@ export class BrokerDatabase implements AsyncDisposable {
     return changeNotifier;
   }
 
-  /** Starts listening for announcements of new events. `session` must be a session of `members`. */
+  /** Starts listening for announcements of new events. `session` must be a session of `consumerClient`. */
   async listen(session: PostgresSession): Promise<void> {
     if (session.pooled) return void (this.#pollLoop ??= this.#pollForEvents());
     if (!this.#listenPromisesBySession.has(session)) {
@@ -189,7 +189,9 @@ export class BrokerDatabase implements AsyncDisposable {
     for (const changeNotifier of this.#notifiersByTopic.values()) changeNotifier.close();
     await waitAtMost(this.#options.clock, FALLBACK_POLL_INTERVAL / 2, this.#lastNotifyPromise);
     await Promise.all(
-      [this.members, this.publisher, this.#generalClient].map((client) => client[Symbol.asyncDispose]()),
+      [this.consumerClient, this.publisher, this.#generalClient].map((client) =>
+        client[Symbol.asyncDispose]()
+      ),
     );
   }
 
@@ -215,7 +217,7 @@ export class BrokerDatabase implements AsyncDisposable {
       const knownPositionsJson = isIdle && topics.length === lastPositionsByTopic.size &&
         JSON.stringify(Object.fromEntries(lastPositionsByTopic));
       // Ignore errors here, because the consumers report an unreachable server.
-      const rows = await this.members.run(async (session) => {
+      const rows = await this.consumerClient.run(async (session) => {
         if (knownPositionsJson && !await session.mayHold(HAS_GROWN_SQL, [knownPositionsJson])) return [];
         return await session.query<Record<"subject" | "head", string>>(LAST_POSITIONS_SQL, [
           JSON.stringify(topics),

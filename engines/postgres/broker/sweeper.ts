@@ -91,7 +91,7 @@ END $$;`;
 /** Options of {@link Sweeper}. */
 export interface SweeperOptions {
   /** The dead letters, which each sweep counts again. */
-  readonly letters: PostgresDeadLetters;
+  readonly deadLetters: PostgresDeadLetters;
   /** The retention that this process has set, in ms. */
   readonly retention: number | undefined;
   /** The clock that schedules the sweeps. */
@@ -124,7 +124,7 @@ export class Sweeper implements Disposable {
     topicsWithRetention.add(topic);
     // Do not use the general connection: a publish waits for these statements, so they must not queue behind a count or
     // a list.
-    const client = role === "publisher" ? this.#database.publisher : this.#database.members;
+    const client = role === "publisher" ? this.#database.publisher : this.#database.consumerClient;
     const query = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
       client.run((session) => session.query<Row>(statement, parameters));
     try {
@@ -177,7 +177,7 @@ export class Sweeper implements Disposable {
   }
 
   async #deleteExpiredRows(signal: AbortSignal): Promise<void> {
-    const { letters: deadLetters, log } = this.#options;
+    const { deadLetters, log } = this.#options;
     const query = <Row>(statement: string, parameters: readonly unknown[] = []): Promise<Row[]> =>
       this.#database.query<Row>(statement, parameters, { signal });
     this.#database.checkAgain();

@@ -157,7 +157,7 @@ export async function readPostgresAddress(
   options: PostgresAddressOptions,
 ): Promise<PostgresAddress> {
   const { platform } = options;
-  const { given: givenParameters, settings } = parametersOf(address, platform);
+  const { knownParameters: givenParameters, settings } = parametersOf(address, platform);
   const [hosts, addresses, ports] = [givenParameters.host, givenParameters.hostaddr, givenParameters.port]
     .map((list) => list?.split(",") ?? []);
   const serverCount = Math.max(1, hosts!.length, addresses!.length);
@@ -242,13 +242,13 @@ export async function readPostgresAddress(
 }
 
 /**
- * Returns the known parameters as `given`, taken from the query string, the rest of the URL, and the environment
+ * Returns the known parameters as `knownParameters`, taken from the query string, the rest of the URL, and the environment
  * variables. Returns all other query parameters as `settings`.
  */
 function parametersOf(
   address: string,
   platform: Environment | undefined,
-): { readonly given: ConnectionParameters; readonly settings: ConnectionParameters } {
+): { readonly knownParameters: ConnectionParameters; readonly settings: ConnectionParameters } {
   const [, login = "", hostList = "", addressTail = ""] =
     /^(?:postgres(?:ql)?:\/\/)?([^/?#]*@)?([^/?#]*)(.*)$/s.exec(
       address,
@@ -297,7 +297,7 @@ function parametersOf(
   const settings = Object.fromEntries(
     [...options].filter(([name]) => !Object.hasOwn(KNOWN_PARAMETERS, name)),
   );
-  return { given: { ...givenParameters, sslmode: sslMode }, settings };
+  return { knownParameters: { ...givenParameters, sslmode: sslMode }, settings };
 }
 
 interface Encryption {

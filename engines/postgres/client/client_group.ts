@@ -96,7 +96,7 @@ export class PostgresClientGroup<State> {
           prepare: doNothing,
           foundPrimary: this.#onPrimaryFound,
         });
-        await probeClient.run(doNothing, { signal, patience: 0 });
+        await probeClient.run(doNothing, { signal, retryTimeout: 0 });
       } catch {
         // There is no primary yet. The callers of the clients report that, and the next check tries again.
       }

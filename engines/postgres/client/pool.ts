@@ -40,9 +40,9 @@ export interface PoolOptions {
   /** How many connections the pool may have. */
   readonly size: PoolSize;
   /** Called if the server refuses a connection that the pool cannot do without. */
-  readonly needsRoom: () => void;
+  readonly onConnectionLimit: () => void;
   /** Called when the last borrower has left the pool. */
-  readonly unused: () => void;
+  readonly onUnused: () => void;
 }
 
 /** A statement that waits for a connection. */
@@ -98,7 +98,7 @@ export class PostgresPool {
   #borrowCount = 0;
 
   constructor(options: PoolOptions) {
-    const { login, needsRoom: onConnectionLimit } = this.options = options;
+    const { login, onConnectionLimit } = this.options = options;
     const connect = (): PostgresConnection =>
       new PostgresConnection(login, { closed() {}, refused: onConnectionLimit });
     this.listener = new PostgresListener(connect, login.clock);
@@ -159,7 +159,7 @@ export class PostgresPool {
       this.#spareConnectionTimer?.cancel();
       this.#sizing.close();
       this.#rejectQueuedStatements(this.#capacityCheckBorrower, createNotSentError());
-      this.options.unused();
+      this.options.onUnused();
     }
     const openingConnection = this.#openingConnection;
     this.#openingConnection = undefined;
@@ -312,7 +312,7 @@ export class PostgresPool {
    * might send a write long after its caller has timed out.
    */
   async #connect(): Promise<void> {
-    const onRefused = (): void => void (this.#openConnections.size === 0 && this.options.needsRoom());
+    const onRefused = (): void => void (this.#openConnections.size === 0 && this.options.onConnectionLimit());
     const connection: PostgresConnection = this.#openingConnection = new PostgresConnection(
       this.options.login,
       {

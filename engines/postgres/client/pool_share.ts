@@ -72,7 +72,7 @@ export class PoolShare implements Borrower {
   async listen(channel: string, notified: (payload?: string) => void): Promise<void> {
     if (this.#pool === undefined) throw createNotSentError();
     await this.#pool.listener.add({ owner: this, channel, notified }).catch((error) => {
-      if (Object(error).code === TOO_MANY_CONNECTIONS) this.#pool?.options.needsRoom();
+      if (Object(error).code === TOO_MANY_CONNECTIONS) this.#pool?.options.onConnectionLimit();
       throw error;
     });
   }
@@ -117,8 +117,8 @@ function poolOf(login: ConnectionSettings, size: PoolSize): PostgresPool {
   const pool: PostgresPool = new PostgresPool({
     login,
     size,
-    needsRoom: onConnectionLimit,
-    unused: () => void identitiesByPool.delete(pool),
+    onConnectionLimit,
+    onUnused: () => void identitiesByPool.delete(pool),
   });
   identitiesByPool.set(pool, settingsIdentity);
   return pool;

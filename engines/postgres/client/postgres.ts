@@ -98,7 +98,7 @@ export interface RunOptions extends TransferOptions {
   /** How long the server may send nothing, counted from the end of earlier work, in ms. @default {10_000} */
   readonly timeout?: number;
   /** For how long failed attempts are retried, in ms. @default {4_000} */
-  readonly patience?: number;
+  readonly retryTimeout?: number;
 }
 
 interface OpenedSession {
@@ -167,7 +167,7 @@ export class PostgresClient<State> implements AsyncDisposable {
       signal,
       writes = false,
       timeout = SILENCE_TIMEOUT,
-      patience: retryTimeout = RETRY_TIMEOUT,
+      retryTimeout = RETRY_TIMEOUT,
       sends,
       progressed,
     }: RunOptions = {},

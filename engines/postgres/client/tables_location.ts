@@ -30,9 +30,9 @@ export interface TablesLocationOptions<ExtraColumns = unknown> {
   /** The number of servers in the address. */
   readonly servers: number;
   /** The component that the tables belong to, by its name in `muon sql`, such as `store`. */
-  readonly what: string;
+  readonly component: string;
   /** A description of the tables' data for warnings, such as `writes and locks`. */
-  readonly holds: string;
+  readonly contentDescription: string;
   /**
    * Extra columns to select in the same statement, and a function that checks them before anything is created.
    * @default {none}
@@ -94,7 +94,7 @@ export async function findTablesLocation<ExtraColumns>(
   session: PostgresSession,
   options: TablesLocationOptions<ExtraColumns>,
 ): Promise<TablesLocation<ExtraColumns>> {
-  const { tables, servers, what: component, holds: contentDescription, more: extra } = options;
+  const { tables, servers, component, contentDescription, more: extra } = options;
   const queryLocation = async (): Promise<LocationRow & ExtraColumns> => {
     const parameters = [...tables, options.schema ?? null];
     return (await session.query<LocationRow & ExtraColumns>(

@@ -117,7 +117,7 @@ export interface PostgresOutboxOptions extends SqlOutboxOptions {
 /** Stores the events of an outbox in PostgreSQL. */
 export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   tables: OutboxTables | undefined;
-  readonly listens: boolean;
+  readonly usesNotifications: boolean;
   readonly order: CallOrder = new CallOrder();
   readonly #client: unknown;
   readonly #options: PostgresOutboxOptions;
@@ -135,7 +135,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     const { clock, layer, log } = options;
     // Use `LISTEN` only with the package `postgres`. No other client can listen without occupying a connection of the
     // program's pool.
-    this.listens = hasMethods(pool, "unsafe", "listen");
+    this.usesNotifications = hasMethods(pool, "unsafe", "listen");
     this.#client = pool;
     this.#options = options;
     this.#borrowedPool = new BorrowedPool(clock, connectionBorrowerOf(pool, layer));
@@ -209,7 +209,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     const backlog = await super.backlog();
     const { brokerName, clock } = this.#options;
     const eventsInOtherSchemas = await findStrandedEvents(this.#pool, {
-      place: this.tables!,
+      schemas: this.tables!,
       broker: brokerName(),
       now: clock.wall(),
     });
@@ -241,7 +241,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
 
   override watch(onChange: () => void): void {
     super.watch(onChange);
-    if (!this.listens) return;
+    if (!this.usesNotifications) return;
     this.#listenerPromise = (this.#client as PostgresPool).listen(OUTBOX_CHANNEL, () => this.wakeRelays())
       .catch(
         (error) => {
@@ -301,7 +301,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return freeLease(this.#pool, lease, this.#options.owner);
   }
 
-  protected echo(text: string, bytes: Uint8Array): Promise<unknown> {
+  protected selectTestValues(text: string, bytes: Uint8Array): Promise<unknown> {
     const selectRowSql = "SELECT $1 AS topic, decode($2, 'base64') AS body";
     return this.read([
       `SELECT topic, ${SQL_EXPRESSIONS.body} AS body FROM (${selectRowSql}) AS given`,
@@ -325,7 +325,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     if (isFirstRepair && !tables.indexed) {
       await addIndexes(this.#pool, {
         tables,
-        patient: directConnectionOf(layer, this.#client).withSchemas(tables),
+        poolWithoutTimeout: directConnectionOf(layer, this.#client).withSchemas(tables),
         log,
       });
     }

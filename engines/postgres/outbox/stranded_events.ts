@@ -29,10 +29,14 @@ const COUNT_DUE = `SELECT count(*) FROM muon_outbox
  */
 export async function findStrandedEvents(
   pool: PostgresConnection,
-  { place, broker, now }: { readonly place: TableSchemas; readonly broker: string; readonly now: number },
+  { schemas, broker, now }: {
+    readonly schemas: TableSchemas;
+    readonly broker: string;
+    readonly now: number;
+  },
 ): Promise<readonly EventsInOtherSchema[]> {
   const eventsInOtherSchemas: EventsInOtherSchema[] = [];
-  for (const row of await pool.query([OTHER_SCHEMAS, place.muon_outbox])) {
+  for (const row of await pool.query([OTHER_SCHEMAS, schemas.muon_outbox])) {
     const schema = String(row.schema);
     const otherOutbox = pool.withSchemas({ muon_outbox: schema, muon_handled: schema });
     const [{ count } = {}] = await otherOutbox.query([

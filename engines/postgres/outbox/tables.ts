@@ -161,13 +161,13 @@ function createTableSql(table: string): string {
  * large or in use, the indexes are built concurrently: the build continues after this function returns, and does not
  * block writers.
  *
- * @param patient The same pool as `pool`, but without a statement timeout.
+ * @param poolWithoutTimeout The same pool as `pool`, but without a statement timeout.
  */
 export async function addIndexes(
   pool: PostgresConnection,
-  { tables, patient, log }: {
+  { tables, poolWithoutTimeout, log }: {
     readonly tables: OutboxTables;
-    readonly patient: PostgresConnection;
+    readonly poolWithoutTimeout: PostgresConnection;
     readonly log: Logger;
   },
 ): Promise<void> {
@@ -175,7 +175,7 @@ export async function addIndexes(
   if (indexState!.busy) return;
   const invalidIndexes = indexState!.invalid as readonly string[];
   const buildInBackground = (): void => {
-    buildIndexesConcurrently(patient, invalidIndexes).catch((error) =>
+    buildIndexesConcurrently(poolWithoutTimeout, invalidIndexes).catch((error) =>
       log.debug("the outbox has no indexes yet", { error })
     );
   };

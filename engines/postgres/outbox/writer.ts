@@ -36,7 +36,7 @@ export interface PostgresWriterHost {
   /** The tables of the outbox; `undefined` until the relay has found them. */
   readonly tables: OutboxTables | undefined;
   /** Whether the relay listens on {@link OUTBOX_CHANNEL}. */
-  readonly listens: boolean;
+  readonly usesNotifications: boolean;
   /** Keeps the writes of concurrent calls in call order. */
   readonly order: CallOrder;
   /** Checks the tables, and creates missing ones. */
@@ -126,7 +126,7 @@ export class PostgresWriter implements OutboxWriter {
       timerNamesJson(timerEvents),
     ], {
       before: timerEvents.length > 0 ? { replaced: this.#deleteTimersSql("$3") } : {},
-      notify: this.#owningOutbox.listens,
+      notify: this.#owningOutbox.usesNotifications,
     });
     if (addedCount < events.length) throw sequenceBehindError(transaction.tables);
     this.#owningOutbox.onEventsAdded(events);

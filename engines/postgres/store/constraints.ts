@@ -67,7 +67,7 @@ export class PostgresConstraints implements UniqueConstraints {
   }
 
   async drop({ name }: UniqueConstraint): Promise<void> {
-    const { link: client } = this.#maintenance;
+    const { client } = this.#maintenance;
     const schema = await client.run((_, { schema }) => Promise.resolve(schema));
     const dropSql = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
     await client.run((session) => session.query(dropSql), { timeout: INDEX_BUILD_TIMEOUT }).catch((error) => {
@@ -89,7 +89,7 @@ export class PostgresConstraints implements UniqueConstraints {
       keyInTableSql(table)
     } AND ${rankSql} > '-Infinity'
       GROUP BY ${rankSql}, ${textSql} HAVING count(*) > 1 LIMIT ${limit}`;
-    const rows = await this.#maintenance.link.run((session) => session.query<{ key: string }>(sql), {
+    const rows = await this.#maintenance.client.run((session) => session.query<{ key: string }>(sql), {
       timeout: INDEX_BUILD_TIMEOUT,
     });
     return rows.map(({ key }) => key);

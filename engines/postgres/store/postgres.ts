@@ -172,7 +172,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     );
     this.#indexBuilder = this.#clients.add({ ...this.#clientOptions(1), settings: { idle_timeout: 1 } });
     const constraints = new PostgresConstraints(this.#reader, {
-      link: this.#indexBuilder,
+      client: this.#indexBuilder,
       system: options.system,
     });
     this.#uniqueFields = new SqlUniqueFields(constraints, {
@@ -265,7 +265,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
     await using client = new PostgresClient(this.#clientOptions(1));
-    return await migrate({ link: client, system: this.#options.system }, options);
+    return await migrate({ client, system: this.#options.system }, options);
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
@@ -398,7 +398,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     if (missingIndexName !== undefined) {
       this.#indexedFields.delete(`${table}/${field}`);
       this.#compoundIndexesByTable.get(table)?.delete(field);
-      await indexField({ link: this.#indexBuilder, system: this.#options.system }, {
+      await indexField({ client: this.#indexBuilder, system: this.#options.system }, {
         name: missingIndexName,
         table,
         field,

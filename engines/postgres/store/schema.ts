@@ -108,8 +108,8 @@ export async function prepareTables(
   const { schema, exists, warnings } = await findTablesLocation(session, {
     ...options,
     tables: ["muon_kv", "muon_kv_head"],
-    what: "store",
-    holds: "writes and locks",
+    component: "store",
+    contentDescription: "writes and locks",
   });
   const createTables = (): Promise<unknown> =>
     session.script(`${SCHEMA_LOCK_SQL}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch(
@@ -188,7 +188,7 @@ export async function readOrigin(session: PostgresSession, create: boolean): Pro
 /** The dependencies of the functions that migrate the tables and build indexes. */
 export interface MaintenanceDependencies {
   /** A client with one connection, which nothing else uses. */
-  readonly link: PostgresStoreClient;
+  readonly client: PostgresStoreClient;
   /** Provides the clock and random numbers. */
   readonly system: Pick<System, "clock" | "random">;
 }
@@ -198,7 +198,7 @@ export async function migrate(
   maintenance: MaintenanceDependencies,
   { signal, dryRun, progress }: KvMigrateOptions,
 ): Promise<KvMigration> {
-  const { link: client } = maintenance;
+  const { client } = maintenance;
   const { version, schema } = await client.run((_, tables) => Promise.resolve(tables), { signal });
   if (dryRun) return { from: version, to: STORE_FORMAT_VERSION };
   const run = (sql: string) =>
@@ -275,7 +275,7 @@ export async function indexField(
  * error lists their keys, and the invalid index is dropped.
  */
 export async function explainLongTexts(
-  { link: client }: MaintenanceDependencies,
+  { client }: MaintenanceDependencies,
   error: unknown,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<unknown> {
@@ -324,7 +324,7 @@ async function indexListField(
 
 /** Returns the statement that creates a function, or `undefined` if the function exists. */
 function createFunctionSqlIfMissing(
-  { link: client }: MaintenanceDependencies,
+  { client }: MaintenanceDependencies,
   name: string,
   creation: (schema: string) => string,
 ): Promise<string | undefined> {
@@ -364,7 +364,7 @@ interface IndexState
  * concurrent builds would deadlock.
  */
 export async function buildIndex(
-  { link: client, system: { clock, random } }: MaintenanceDependencies,
+  { client, system: { clock, random } }: MaintenanceDependencies,
   { name, kind = "INDEX", needs: prerequisiteSql, definition, signal }: {
     readonly name: string;
     readonly kind?: "INDEX" | "UNIQUE INDEX";

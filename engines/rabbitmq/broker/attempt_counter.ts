@@ -33,7 +33,7 @@ export async function openAttemptCounter(
   { rabbit, direct, names }: RabbitBrokerContext,
   messageKey: string,
 ): Promise<AttemptCounter | undefined> {
-  const name = names.own(`attempts.${fnv1a64(utf8(messageKey))}`);
+  const name = names.internalName(`attempts.${fnv1a64(utf8(messageKey))}`);
   try {
     const { messageCount } = await rabbit.use((channel) =>
       channel.assertQueue(name, { ...CLASSIC_QUEUE_OPTIONS, expires: COUNTER_TTL })

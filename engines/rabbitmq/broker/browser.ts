@@ -142,7 +142,7 @@ export class QueueBrowser {
 
   async #acquireLock(): Promise<Channel> {
     const { rabbit, writer, names, clock } = this.#context;
-    const lockQueue = names.own("lock");
+    const lockQueue = names.internalName("lock");
     for (const deadline = clock.now() + LOCK_TIMEOUT;;) {
       const channel = await rabbit.channel();
       try {

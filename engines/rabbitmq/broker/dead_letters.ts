@@ -63,7 +63,7 @@ export class RabbitDeadLetters implements LetterStore {
   readonly #writeCounts = { begun: 0, ended: 0 };
 
   constructor(context: RabbitBrokerContext, browser: QueueBrowser) {
-    this.queue = context.names.own("dead");
+    this.queue = context.names.internalName("dead");
     this.warnings = new ExpiringWarnings(context.clock);
     // Set `x-overflow` to refuse new messages, because by default a queue at a policy's max-length drops its oldest
     // message.
@@ -71,7 +71,7 @@ export class RabbitDeadLetters implements LetterStore {
       ...CLASSIC_QUEUE_OPTIONS,
       arguments: { ...CLASSIC_QUEUE_OPTIONS.arguments, "x-overflow": "reject-publish" },
     };
-    this.#expiredQueue = { queue: context.names.own("expired"), options };
+    this.#expiredQueue = { queue: context.names.internalName("expired"), options };
     this.#deadLetterQueue = {
       queue: this.queue,
       options: { ...options, deadLetterExchange: "", deadLetterRoutingKey: this.#expiredQueue.queue },
@@ -118,7 +118,7 @@ export class RabbitDeadLetters implements LetterStore {
   }
 
   /** Accesses both queues so that they do not expire, and moves expired dead letters back to the dead-letter queue. */
-  async keep(): Promise<void> {
+  async keepAlive(): Promise<void> {
     if (await this.ensure() === 0) return;
     await this.#browse([this.#expiredQueue.queue], async (cursor) => {
       for (let message; (message = await cursor.next());) {

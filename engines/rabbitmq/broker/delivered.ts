@@ -42,7 +42,7 @@ export interface DeliveryChannel {
   /** The consumer of the channel. */
   readonly feed: ChannelConsumer;
   /** The dead-letter store. */
-  readonly letters: RabbitDeadLetters;
+  readonly deadLetters: RabbitDeadLetters;
   /** The name of the subscription's queue, or `undefined` for a subscription without a queue. */
   readonly queue: string | undefined;
   /** The retry queues. */
@@ -55,7 +55,7 @@ export interface DeliveryChannel {
    * The pending operations that copy messages which no subscription holds. The channel must stay open until they
    * finish.
    */
-  readonly copying: Set<Promise<void>>;
+  readonly pendingCopies: Set<Promise<void>>;
   /** The number of events that were dropped because a subscription without a queue has ended. */
   dropped: number;
   /** Set when the subscription stops. It resolves when all messages that no handler has taken are back on the server. */
@@ -182,7 +182,7 @@ export class RabbitDelivery implements InternalReserved {
    * Passes the message to its subscription. A retry that a policy's `message-ttl` has sent back too early is postponed
    * again instead.
    */
-  arrive(): void {
+  dispatchWhenDue(): void {
     const dueAt = retryDueTimeOf(this.#rawMessage);
     const remainingDelay = dueAt === undefined ? 0 : dueAt - this.#deliveryChannel.site.clock.wall();
     // Do not postpone a retry that a full retry queue has pushed out, because it would then push out the next retry.
@@ -282,10 +282,10 @@ export class RabbitDelivery implements InternalReserved {
   }
 
   #inBackground(work: Promise<void>): Promise<void> {
-    const { copying } = this.#deliveryChannel;
+    const { pendingCopies } = this.#deliveryChannel;
     // Ignore errors. The work fails only if the channel is closing, and the server then redelivers the message.
-    const task: Promise<void> = work.catch(() => {}).finally(() => copying.delete(task));
-    copying.add(task);
+    const task: Promise<void> = work.catch(() => {}).finally(() => pendingCopies.delete(task));
+    pendingCopies.add(task);
     return task;
   }
 
@@ -341,7 +341,7 @@ export class RabbitDelivery implements InternalReserved {
   }
 
   #storeDeadLetter(reason: string, attempts: number): Promise<void> {
-    const { letters: deadLetters, queue, feed } = this.#deliveryChannel;
+    const { deadLetters, queue, feed } = this.#deliveryChannel;
     return deadLetters.bury(this.#rawMessage, {
       topic: this.topic,
       queue,

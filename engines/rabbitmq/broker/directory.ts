@@ -40,7 +40,7 @@ export class QueueDirectory {
   constructor(context: RabbitBrokerContext, browser: QueueBrowser) {
     this.#context = context;
     this.#browser = browser;
-    this.#directoryQueue = { queue: context.names.own("queues"), options: CLASSIC_QUEUE_OPTIONS };
+    this.#directoryQueue = { queue: context.names.internalName("queues"), options: CLASSIC_QUEUE_OPTIONS };
   }
 
   /** Adds a queue to the list. Adding a queue that is already listed is harmless. */
@@ -50,7 +50,7 @@ export class QueueDirectory {
   }
 
   /** Accesses the queue that holds the list, so that a policy does not let it expire. */
-  async keep(): Promise<void> {
+  async keepAlive(): Promise<void> {
     await this.#context.writer.ensure(this.#directoryQueue);
   }
 

@@ -47,7 +47,7 @@ export interface MaintainedQueues {
 /** The queues that all subscriptions use. */
 export interface CommonQueues {
   /** The dead-letter store. */
-  readonly letters: RabbitDeadLetters;
+  readonly deadLetters: RabbitDeadLetters;
   /** The list of queues. */
   readonly directory: QueueDirectory;
 }
@@ -75,13 +75,13 @@ export class QueueMaintenance implements AsyncDisposable {
   add(subscription: MaintainedQueues): void {
     if (this.#subscriptions.add(subscription).size > 1) return;
     const { management } = this.#context;
-    const { letters: deadLetters, directory } = this.#commonQueues;
+    const { deadLetters, directory } = this.#commonQueues;
     this.#stopController = new AbortController();
     void this.#repeatJob(KEEP_ALIVE_INTERVAL, () => this.#keepRetryQueuesAlive());
-    void this.#repeatJob(KEEP_ALIVE_INTERVAL, () => deadLetters.keep());
+    void this.#repeatJob(KEEP_ALIVE_INTERVAL, () => deadLetters.keepAlive());
     void this.#repeatJob(
       KEEP_ALIVE_INTERVAL,
-      async () => this.#entries().length > 0 && await directory.keep(),
+      async () => this.#entries().length > 0 && await directory.keepAlive(),
     );
     void this.#repeatJob(MAX_DIRECTORY_READ_INTERVAL, () => this.#readDirectory());
     if (management !== undefined) {
@@ -100,7 +100,7 @@ export class QueueMaintenance implements AsyncDisposable {
     return [
       ...this.#queuesOf(subscription).map(({ name }) => this.#policyWarnings.get(name)),
       this.#policyReadWarning,
-      ...this.#commonQueues.letters.warnings.current,
+      ...this.#commonQueues.deadLetters.warnings.current,
       ...subscription.retries.warnings.current,
     ].filter((warning) => warning !== undefined);
   }
@@ -171,7 +171,7 @@ export class QueueMaintenance implements AsyncDisposable {
   }
 
   #queuesOf({ name, entry, retries }: MaintainedQueues): readonly WatchedQueue[] {
-    const deadLetters: WatchedQueue = { name: this.#commonQueues.letters.queue, holds: "dead letters" };
+    const deadLetters: WatchedQueue = { name: this.#commonQueues.deadLetters.queue, holds: "dead letters" };
     if (entry === undefined) return [deadLetters];
     const retryQueues = Array.from(retries.names, (name): WatchedQueue => ({ name, holds: "retries" }));
     return [deadLetters, { name, holds: "events" }, ...retryQueues];

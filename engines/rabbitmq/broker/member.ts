@@ -42,7 +42,7 @@ export interface RabbitConsumerOptions extends JoinOptions, CommonQueues {
   /** Dispatches the queue's messages among the subscriptions of this process. */
   readonly dispatcher: QueueDispatcher;
   /** Protects the subscription's queues from the server's policies. */
-  readonly upkeep: QueueMaintenance;
+  readonly maintenance: QueueMaintenance;
 }
 
 /**
@@ -83,12 +83,12 @@ export class RabbitConsumer implements Member, Recipient {
   }
 
   get warnings(): readonly string[] {
-    return this.#options.upkeep.warningsOf(this.#maintainedQueues!);
+    return this.#options.maintenance.warningsOf(this.#maintainedQueues!);
   }
 
   /** Creates the missing exchange, queue and binding on the server, and starts to consume. */
   async join(): Promise<void> {
-    const { dispatcher, upkeep: maintenance } = this.#options;
+    const { dispatcher, maintenance } = this.#options;
     dispatcher.add(this);
     try {
       await this.#openQueue();
@@ -109,7 +109,9 @@ export class RabbitConsumer implements Member, Recipient {
   async #openQueue(): Promise<void> {
     const { rabbit, names, entropy, log } = this.#context;
     const { topic, queue } = this.#options;
-    const name = queue === undefined ? names.own(`subscriber.${uuid(entropy)}`) : names.queue(topic, queue);
+    const name = queue === undefined
+      ? names.internalName(`subscriber.${uuid(entropy)}`)
+      : names.queue(topic, queue);
     const entry = queue === undefined ? undefined : { topic, queue, name };
     const previousOrigin = this.#deliveryChannel;
     try {
@@ -140,7 +142,7 @@ export class RabbitConsumer implements Member, Recipient {
    */
   async #createAndBind(name: string): Promise<QueueCounts | undefined> {
     const { rabbit, writer } = this.#context;
-    const { topic, queue, letters: deadLetters } = this.#options;
+    const { topic, queue, deadLetters } = this.#options;
     if (this.#deliveryChannel === undefined && isPattern(topic)) await this.#checkPattern(name);
     // Create the dead-letter queue first, because a queue that muon creates sends its rejected messages there.
     if (
@@ -223,7 +225,7 @@ export class RabbitConsumer implements Member, Recipient {
   }
 
   #startMaintenance(name: string, entry: QueueEntry | undefined): MaintainedQueues {
-    const { upkeep: maintenance, directory } = this.#options;
+    const { maintenance, directory } = this.#options;
     if (this.#maintainedQueues?.name === name) return this.#maintainedQueues;
     if (this.#maintainedQueues !== undefined) maintenance.delete(this.#maintainedQueues);
     const retryQueues = new RetryQueues(this.#context, {
@@ -238,7 +240,7 @@ export class RabbitConsumer implements Member, Recipient {
 
   async #startConsuming({ name, retries }: MaintainedQueues): Promise<void> {
     const context = this.#context;
-    const { queue, concurrency, letters: deadLetters, dispatcher } = this.#options;
+    const { queue, concurrency, deadLetters, dispatcher } = this.#options;
     const channelConsumer = new ChannelConsumer(await context.rabbit.channel(), context, {
       queue: name,
       prefetch: concurrency,
@@ -248,19 +250,19 @@ export class RabbitConsumer implements Member, Recipient {
         if (message.properties.headers?.["x-stream-offset"] !== undefined) {
           this.#warnOfKind(name, UNSAFE_QUEUE_KINDS.stream);
         }
-        new RabbitDelivery(message, deliveryChannel).arrive();
+        new RabbitDelivery(message, deliveryChannel).dispatchWhenDue();
       },
       ended: () => this.#changeNotifier.wake(),
     });
     const deliveryChannel: DeliveryChannel = {
       site: context,
       feed: channelConsumer,
-      letters: deadLetters,
+      deadLetters,
       queue,
       retries,
       dispatch: (delivered) => dispatcher.dispatch(delivered, this),
       waiting: new Map(),
-      copying: new Set(),
+      pendingCopies: new Set(),
       dropped: 0,
     };
     dispatcher.changed();
@@ -323,10 +325,10 @@ export class RabbitConsumer implements Member, Recipient {
 
   async leave(): Promise<number> {
     const deliveryChannel = this.#deliveryChannel!;
-    const { dispatcher, upkeep: maintenance } = this.#options;
+    const { dispatcher, maintenance } = this.#options;
     maintenance.delete(this.#maintainedQueues!);
     await this.#stop();
-    while (deliveryChannel.copying.size > 0) await Promise.all(deliveryChannel.copying);
+    while (deliveryChannel.pendingCopies.size > 0) await Promise.all(deliveryChannel.pendingCopies);
     if (deliveryChannel.queue !== undefined || deliveryChannel.feed.ended !== undefined) {
       return await dispatcher.remove(this, deliveryChannel.feed).then(() => 0);
     }
@@ -408,7 +410,7 @@ export class RabbitConsumer implements Member, Recipient {
    */
   async #registerQueue(entry: QueueEntry): Promise<void> {
     const { log, rejects } = this.#context;
-    const { letters: deadLetters, directory } = this.#options;
+    const { deadLetters, directory } = this.#options;
     try {
       if (!rejects) await deadLetters.ensure();
       await directory.add(entry);

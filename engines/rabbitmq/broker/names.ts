@@ -51,13 +51,13 @@ export class RabbitNames {
   }
 
   /** Returns the server's name for one of muon's internal queues or exchanges. */
-  own(name: string): string {
+  internalName(name: string): string {
     return `${this.#internalPrefix}muon.${name}`;
   }
 
   /** Returns the name of the retry queue in which a queue's retries wait for up to `step` ms. */
   retries(queue: string, step: number): string {
-    return this.own(`retry.${step}.${queue.slice(this.#prefix.length)}`);
+    return this.internalName(`retry.${step}.${queue.slice(this.#prefix.length)}`);
   }
 
   /**

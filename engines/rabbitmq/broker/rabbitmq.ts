@@ -120,9 +120,9 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     );
   }
   const names = new RabbitNames({ namespace, exchange, queue, isExternal: externalMarker !== undefined });
-  const publishingConnection = await connectRabbitMq({ address, clock, log, tls, silence: lease });
+  const publishingConnection = await connectRabbitMq({ address, clock, log, tls, heartbeatTimeout: lease });
   const defaultExchangeSender = new ExchangeSender(publishingConnection, { exchange: "", clock });
-  const rabbit = publishingConnection.another();
+  const rabbit = publishingConnection.createSecondConnection();
   const context: RabbitBrokerContext = {
     rabbit,
     publishing: publishingConnection,
@@ -181,7 +181,7 @@ async function checkServer(context: RabbitBrokerContext, servers: string): Promi
     );
   }
   try {
-    const formatMarker = await rabbit.find((channel) => channel.checkExchange(names.own("format.2")))
+    const formatMarker = await rabbit.find((channel) => channel.checkExchange(names.internalName("format.2")))
       .catch((error) => isDenied(error) ? undefined : Promise.reject(error));
     checkFormat(`the events in RabbitMQ at ${servers}`, formatMarker && 2);
     await ensureExchange(context, { again: false });
@@ -215,7 +215,7 @@ function createRabbitDriver(
   const browser = new QueueBrowser(context);
   const deadLetters = new RabbitDeadLetters(context, browser);
   const directory = new QueueDirectory(context, browser);
-  const maintenance = new QueueMaintenance(context, { letters: deadLetters, directory });
+  const maintenance = new QueueMaintenance(context, { deadLetters, directory });
   const dispatcherOf = (topic: string, queue: string | undefined): QueueDispatcher => {
     if (queue === undefined) return new QueueDispatcher(clock);
     const name = names.queue(topic, queue);
@@ -242,10 +242,10 @@ function createRabbitDriver(
         ...options,
         topic,
         lease,
-        letters: deadLetters,
+        deadLetters,
         directory,
         dispatcher,
-        upkeep: maintenance,
+        maintenance,
       });
       await consumer.join();
       return consumer;

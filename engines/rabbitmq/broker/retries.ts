@@ -42,7 +42,7 @@ interface RetryQueueState {
   /** Resolves when the queue can take messages. */
   readonly ready: Promise<unknown>;
   /** The number of messages that are being stored at the moment. */
-  storing: number;
+  pendingWriteCount: number;
   /** When the last retry that this process has stored is due, on the monotonic clock. */
   lastDue: number;
 }
@@ -122,14 +122,14 @@ export class RetryQueues {
     const { writer, clock } = this.#context;
     const { source, isExclusive, directory } = this.#options;
     const state = this.#trackQueue(queue);
-    state.storing++;
+    state.pendingWriteCount++;
     try {
       await state.ready;
       const options = (isExclusive ? exclusiveQueueOptions : quorumQueueOptions)(source);
       await writer.store(withRetryDelay(message, { delay, now: clock.wall() }), { queue, options });
       state.lastDue = Math.max(state.lastDue, clock.now() + delay);
     } finally {
-      state.storing--;
+      state.pendingWriteCount--;
     }
     if (this.names.has(queue)) return;
     this.names.add(queue);
@@ -159,7 +159,7 @@ export class RetryQueues {
       },
     );
     whenReady.catch(() => {});
-    const state = { ready: whenReady, storing: 0, lastDue: -Infinity };
+    const state = { ready: whenReady, pendingWriteCount: 0, lastDue: -Infinity };
     this.#activeQueues.set(queue, state);
     return state;
   }
@@ -183,7 +183,9 @@ export class RetryQueues {
     // Keep tracking an empty queue until its last retry is due, because a queue also appears empty while another
     // consumer renews its only message.
     const isFinished = hasMessages === undefined || (!hasMessages && lastDue < clock.now());
-    if (isFinished && state.storing === 0 && state.lastDue === lastDue) this.#activeQueues.delete(queue);
+    if (isFinished && state.pendingWriteCount === 0 && state.lastDue === lastDue) {
+      this.#activeQueues.delete(queue);
+    }
   }
 
   /**
@@ -219,8 +221,8 @@ export class RetryQueues {
   #requestForRetryQueue<T>(check: (channel: Channel) => Promise<T>): Promise<T | undefined> {
     const { rabbit, publishing } = this.#context;
     if (this.#options.isExclusive) return rabbit.find(check);
-    if (publishing.blocked === undefined) return publishing.find(check);
-    return Promise.reject(publishing.error("store a retry", `it is ${publishing.blocked}`, "full"));
+    if (publishing.blockedReason === undefined) return publishing.find(check);
+    return Promise.reject(publishing.error("store a retry", `it is ${publishing.blockedReason}`, "full"));
   }
 }
 

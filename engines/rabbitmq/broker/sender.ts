@@ -65,9 +65,9 @@ interface PendingSend {
   readonly reject: (error: unknown) => void;
   /** Whether the message has been sent, so that the server may have it. */
   sent: boolean;
-  late: boolean;
+  hasTimedOut: boolean;
   /** The error that has prevented opening a channel for the message. */
-  obstacle?: unknown;
+  channelError?: unknown;
 }
 
 /**
@@ -117,9 +117,11 @@ export class ExchangeSender {
           timer = clock.after(CONFIRM_TIMEOUT, onTimeout);
           return;
         }
-        pendingSend.late = true;
-        const { blocked } = this.#rabbit;
-        const reason = blocked ? `it is ${blocked}` : pendingSend.obstacle ?? "it does not respond";
+        pendingSend.hasTimedOut = true;
+        const { blockedReason } = this.#rabbit;
+        const reason = blockedReason
+          ? `it is ${blockedReason}`
+          : pendingSend.channelError ?? "it does not respond";
         reject(this.#rabbit.error(describeSend(key), reason, pendingSend.sent ? "unknown" : "unreachable"));
       };
       let timer = clock.after(CONFIRM_TIMEOUT, onTimeout);
@@ -134,7 +136,7 @@ export class ExchangeSender {
         },
         reject: (error) => (timer.cancel(), reject(error)),
         sent: false,
-        late: false,
+        hasTimedOut: false,
       };
       this.#trySend(pendingSend);
     });
@@ -147,9 +149,9 @@ export class ExchangeSender {
 
   #trySend(pending: PendingSend): void {
     const { key, message: { body, properties } } = pending;
-    const { blocked } = this.#rabbit;
+    const { blockedReason } = this.#rabbit;
     const channelState = this.#channelState;
-    if (pending.late) return;
+    if (pending.hasTimedOut) return;
     if (pending.signal?.aborted) return pending.reject(pending.signal.reason);
     if (body.length > this.#sizeLimit.bytes && this.#options.clock.now() < this.#sizeLimit.until) {
       return pending.reject(
@@ -159,7 +161,9 @@ export class ExchangeSender {
         ),
       );
     }
-    if (blocked) return pending.reject(this.#rabbit.error(describeSend(key), `it is ${blocked}`, "full"));
+    if (blockedReason) {
+      return pending.reject(this.#rabbit.error(describeSend(key), `it is ${blockedReason}`, "full"));
+    }
     if (channelState === undefined) return void this.#openChannelAndRetry(pending);
     try {
       channelState.channel.publish(this.#options.exchange, key, bufferOf(body), properties, (error) => {
@@ -187,7 +191,7 @@ export class ExchangeSender {
       if (this.#isClosed || classifyAmqpError(error) !== "unreachable") {
         return pending.reject(this.#rabbit.error(describeSend(pending.key), error));
       }
-      pending.obstacle = error;
+      pending.channelError = error;
       await sleep(this.#options.clock, RABBITMQ_RECONNECT_DELAY);
     }
     this.#trySend(pending);

@@ -105,7 +105,7 @@ export interface RabbitMqOptions {
    * The minimum time without traffic after which either side closes the connection, in ms.
    * @default {as the address says}
    */
-  readonly silence?: number | undefined;
+  readonly heartbeatTimeout?: number | undefined;
 }
 
 /** Loads the package `amqplib`. */
@@ -161,7 +161,7 @@ export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitM
  */
 export class RabbitMq implements AsyncDisposable {
   /** The reason why the server accepts no messages at the moment, such as "low on memory". */
-  blocked: string | undefined;
+  blockedReason: string | undefined;
   readonly #library: AmqpLibrary;
   readonly #options: RabbitMqOptions;
   #currentConnection: Promise<ChannelModel> | undefined;
@@ -183,7 +183,7 @@ export class RabbitMq implements AsyncDisposable {
   }
 
   /** Returns a second connection to the same servers. It opens at its first use. */
-  another(): RabbitMq {
+  createSecondConnection(): RabbitMq {
     return new RabbitMq(this.#library, this.#options);
   }
 
@@ -300,7 +300,7 @@ export class RabbitMq implements AsyncDisposable {
   }
 
   #dial({ host, port, secure }: Server): Promise<ChannelModel> {
-    const { address, tls, silence = heartbeatTimeoutOf(address) } = this.#options;
+    const { address, tls, heartbeatTimeout = heartbeatTimeoutOf(address) } = this.#options;
     const { user, password, path, options } = address;
     return this.#library.connect({
       protocol: secure ? "amqps" : "amqp",
@@ -309,7 +309,7 @@ export class RabbitMq implements AsyncDisposable {
       ...(user !== "" && { username: user, password }),
       vhost: encodeURIComponent(path || "/"),
       // Each side closes the connection after it has missed two heartbeats.
-      heartbeat: Math.ceil(silence / 2_000),
+      heartbeat: Math.ceil(heartbeatTimeout / 2_000),
     }, {
       ...(secure && { ca: tls?.ca, cert: tls?.cert, key: tls?.key }),
       noDelay: true,
@@ -322,10 +322,10 @@ export class RabbitMq implements AsyncDisposable {
     const { address: { text: servers }, log } = this.#options;
     coalesceWrites(socketOf(amqpConnection));
     return amqpConnection.on("error", ignore).on("blocked", (reason: string) => {
-      this.blocked = reason;
+      this.blockedReason = reason;
       log.warn("RabbitMQ takes no messages for now", { servers, reason });
-    }).on("unblocked", () => this.blocked = undefined).once("close", (error?: Error) => {
-      this.#currentConnection = this.blocked = undefined;
+    }).on("unblocked", () => this.blockedReason = undefined).once("close", (error?: Error) => {
+      this.#currentConnection = this.blockedReason = undefined;
       this.#closedBy = error;
       destroySocket(amqpConnection);
       if (this.#isClosed) return;

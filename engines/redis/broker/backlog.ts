@@ -47,9 +47,10 @@ export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]>
     }];
   }
 
-  const topics = (await keyspace.link.run((client) => client.smembers(keyspace.key("topics")))).toSorted();
+  const topics = (await keyspace.connection.run((client) => client.smembers(keyspace.key("topics"))))
+    .toSorted();
   const states = await Promise.all(topics.map(async (topic) => {
-    const queues = (await keyspace.link.run((client) => client.hkeys(keyspace.key("queues", topic))))
+    const queues = (await keyspace.connection.run((client) => client.hkeys(keyspace.key("queues", topic))))
       .toSorted();
     return await Promise.all(queues.map((queue) => readQueueState(topic, queue)));
   }));

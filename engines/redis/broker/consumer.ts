@@ -29,7 +29,7 @@ const YIELD_DELAY_AFTER_FAILURE = 20;
 /** Options of {@link joinRedisQueue}. */
 export interface RedisConsumerOptions {
   /** Identifies the subscription on the server. */
-  readonly place: ConsumerId;
+  readonly consumerId: ConsumerId;
   /** The position after which a new queue begins, or `$` to begin with new events. */
   readonly start: string;
   /** Announces new events. */
@@ -44,7 +44,7 @@ export interface RedisConsumerOptions {
 
 /** Adds a subscription on the server. If its queue disappears later, the subscription recreates it. */
 export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOptions): Promise<Member> {
-  const { place: consumer, start, notifications, eviction, system: { clock, platform }, log } = options;
+  const { consumerId: consumer, start, notifications, eviction, system: { clock, platform }, log } = options;
   const { topic, queue } = consumer;
   const changeNotifier = new ChangeNotifier(clock, FALLBACK_POLL_INTERVAL);
   const topicSubscription = await notifications.listen(topic, () => changeNotifier.wake());
@@ -158,7 +158,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
       idleState = undefined;
       while (!signal.aborted) {
         const seenChangeCount = changeNotifier.count;
-        const { claims, others: hasOtherConsumers, due, more: mayHaveMore } = await requestEvents(
+        const { claims, hasOtherConsumers, due, mayHaveMore } = await requestEvents(
           count,
           signal,
         );

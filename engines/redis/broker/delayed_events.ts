@@ -186,7 +186,7 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
   /** Yields the earliest matching events of each topic. */
   async function* earliestMatchingEvents(query: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
     const topics = query.topic === undefined
-      ? await keyspace.link.run((client) => client.zrange(keyspace.key("later"), 0, "-1"))
+      ? await keyspace.connection.run((client) => client.zrange(keyspace.key("later"), 0, "-1"))
       : [query.topic];
     const idArgument = query.id === undefined ? "" : `=${query.id}`;
     for (const topic of topics) {
@@ -241,7 +241,7 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
     },
 
     list: () =>
-      keyspace.link.run(async (client) => {
+      keyspace.connection.run(async (client) => {
         const topicsWithDelayedEvents = await client.zrange(keyspace.key("later"), 0, "-1");
         return await Promise.all(
           topicsWithDelayedEvents.toSorted().map(async (topic) => ({

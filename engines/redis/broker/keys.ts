@@ -20,12 +20,12 @@ type Scripts = Readonly<Record<string, (...args: readonly unknown[]) => Promise<
 /** The keys of one namespace, and the connection to their server. */
 export class Keyspace {
   /** The connection to the server. */
-  readonly link: RedisConnection;
+  readonly connection: RedisConnection;
   readonly #prefix: string;
 
   /** @param prefix The first part of every key, before the first colon. */
   constructor(connection: RedisConnection, prefix: string) {
-    this.link = connection;
+    this.connection = connection;
     this.#prefix = prefix;
   }
 
@@ -48,7 +48,10 @@ export class Keyspace {
     args: readonly unknown[],
     options?: Parameters<RedisConnection["run"]>[1],
   ): Promise<Reply> {
-    return this.link.run((client) => (client as unknown as Scripts)[`${script}Buffer`]!(...args), options);
+    return this.connection.run(
+      (client) => (client as unknown as Scripts)[`${script}Buffer`]!(...args),
+      options,
+    );
   }
 }
 

@@ -34,7 +34,7 @@ export class Notifications implements AsyncDisposable {
   /** Reopens the connection if it was lost. Listeners call this before they wait. */
   check(): void {
     const checkedAt = this.#clock.now();
-    const { connections } = this.#keyspace.link;
+    const { connections } = this.#keyspace.connection;
     if (checkedAt - this.#lastCheck.at < MIN_CHECK_INTERVAL && connections === this.#lastCheck.connections) {
       return;
     }

@@ -141,7 +141,7 @@ function redisDriver(
   if (retention !== undefined) checkRetention(retention);
   const store = new RedisStore(keyspace, checkLease(options.lease));
   const sweeper = new Sweeper(keyspace, { retention, system, log });
-  const evictionPolicy = new EvictionPolicy(keyspace.link, system.clock);
+  const evictionPolicy = new EvictionPolicy(keyspace.connection, system.clock);
   const delayedEventSchedule = redisSchedule(keyspace);
   const publishersByTopic = new Map<string, ReturnType<typeof createTopicPublisher>>();
 
@@ -153,7 +153,7 @@ function redisDriver(
     try {
       return await write;
     } catch (error) {
-      if (error instanceof MuonError && error.status === "resource_exhausted") sweeper.relieve();
+      if (error instanceof MuonError && error.status === "resource_exhausted") sweeper.freeMemory();
       throw error;
     } finally {
       if (retentionWrites.length > 0) await Promise.all(retentionWrites);
@@ -231,7 +231,7 @@ function redisDriver(
       // been deleted.
       const isNew = from !== "new" && !await store.hasQueue(topic, queue);
       const consumer = await joinRedisQueue(store, {
-        place: consumerId,
+        consumerId,
         eviction: evictionPolicy,
         notifications,
         start: isNew ? await startPositionOf(topic, from) : "$",
@@ -264,7 +264,7 @@ function redisDriver(
     },
 
     storedId: () =>
-      keyspace.link.run(
+      keyspace.connection.run(
         (client) => storedIdOf(client, { key: keyspace.key("id"), fresh: uuid(system.entropy) }),
         SHORT_RETRY_OPTIONS,
       ),
@@ -273,7 +273,7 @@ function redisDriver(
 
     async [Symbol.asyncDispose]() {
       sweeper.stop();
-      await Promise.all([keyspace.link[Symbol.asyncDispose](), notifications[Symbol.asyncDispose]()]);
+      await Promise.all([keyspace.connection[Symbol.asyncDispose](), notifications[Symbol.asyncDispose]()]);
     },
   };
 }

@@ -62,11 +62,11 @@ export interface TakeResult {
   /** The reserved events. */
   readonly claims: readonly Claim[];
   /** Whether the queue has other consumers. */
-  readonly others: boolean;
+  readonly hasOtherConsumers: boolean;
   /** The time until an event is due for another delivery, in ms, or `Infinity` if there is no such event. */
   readonly due: number;
   /** Whether the script has stopped at its limit for one call, so that more events may be available at once. */
-  readonly more: boolean;
+  readonly mayHaveMore: boolean;
 }
 
 /** Result of {@link RedisStore.read}. */
@@ -129,7 +129,7 @@ export class RedisStore implements LetterStore {
   /** Whether a topic has a queue of this name. */
   async hasQueue(topic: string, queue: string | undefined): Promise<boolean> {
     return queue !== undefined &&
-      await this.#keyspace.link.run((client) =>
+      await this.#keyspace.connection.run((client) =>
           client.hexists(this.#keyspace.key("queues", topic), queue)
         ) === 1;
   }
@@ -204,15 +204,15 @@ export class RedisStore implements LetterStore {
     share.record(retryCount!, claims.length);
     return {
       claims,
-      others: otherConsumerCount! > 0,
+      hasOtherConsumers: otherConsumerCount! > 0,
       due: timeUntilDue! < 0 ? Infinity : timeUntilDue!,
-      more: hasMoreFlag === 1,
+      mayHaveMore: hasMoreFlag === 1,
     };
   }
 
   /** How many connections have been opened so far. Call {@link recover} when this number has changed. */
   get connections(): number {
-    return this.#keyspace.link.connections;
+    return this.#keyspace.connection.connections;
   }
 
   /** Makes the events due again that the consumer has reserved without knowing it, because the connection was lost. */
@@ -247,7 +247,7 @@ export class RedisStore implements LetterStore {
   /** Acknowledges events without keys. */
   async acknowledge(consumer: ConsumerId, positions: readonly string[]): Promise<void> {
     const { topic } = consumer;
-    await this.#keyspace.link.run(
+    await this.#keyspace.connection.run(
       (client) =>
         client.xack(this.#keyspace.key("events", topic), consumerGroupNameOf(consumer), ...positions),
       SHORT_RETRY_OPTIONS,
@@ -335,14 +335,14 @@ export class RedisStore implements LetterStore {
 
   /** Returns the position of the newest event of a topic. */
   async head(topic: string): Promise<string> {
-    const [lastEntry] = await this.#keyspace.link.run((client) =>
+    const [lastEntry] = await this.#keyspace.connection.run((client) =>
       client.xrevrange(this.#keyspace.key("events", topic), "+", "-", "COUNT", 1)
     );
     return lastEntry?.[0] ?? "0-0";
   }
 
   async refreshSize(): Promise<void> {
-    this.size = await this.#keyspace.link.run((client) => client.xlen(this.#keyspace.key("dead")));
+    this.size = await this.#keyspace.connection.run((client) => client.xlen(this.#keyspace.key("dead")));
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
@@ -372,7 +372,7 @@ export class RedisStore implements LetterStore {
   }
 
   async remove(id: string): Promise<boolean> {
-    const [removedCount, remainingCount] = await this.#keyspace.link.run((client) =>
+    const [removedCount, remainingCount] = await this.#keyspace.connection.run((client) =>
       Promise.all([client.xdel(this.#keyspace.key("dead"), id), client.xlen(this.#keyspace.key("dead"))])
     );
     this.size = remainingCount;

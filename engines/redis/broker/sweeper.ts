@@ -66,7 +66,7 @@ export class Sweeper {
   /** Returns how long the events of a topic are retained, in ms. */
   async retentionOf(topic: string): Promise<number> {
     return Number(
-      await this.#keyspace.link.run((client) => client.hget(this.#keyspace.key("retention"), topic)),
+      await this.#keyspace.connection.run((client) => client.hget(this.#keyspace.key("retention"), topic)),
     ) ||
       FALLBACK_RETENTION;
   }
@@ -75,7 +75,7 @@ export class Sweeper {
    * Frees memory when the server is full. Deletes the events that all queues have handled, except in topics with an
    * explicit retention.
    */
-  relieve(): void {
+  freeMemory(): void {
     const now = this.#options.system.clock.now();
     if (now - this.#lastEmergencySweepAt < MIN_SWEEP_INTERVAL) return;
     this.#lastEmergencySweepAt = now;
@@ -100,7 +100,7 @@ export class Sweeper {
 
   async #storeRetention(topic: string, role: TopicRole): Promise<void> {
     const { retention: ownRetention, log } = this.#options;
-    const storedRetentionText = await this.#keyspace.link.run((client) =>
+    const storedRetentionText = await this.#keyspace.connection.run((client) =>
       client.hget(this.#keyspace.key("retention"), topic)
     );
     const storedRetention = storedRetentionText === null ? undefined : Number(storedRetentionText);
@@ -133,7 +133,7 @@ export class Sweeper {
     try {
       const storedRetentionByTopic = new Map(
         Object.entries(
-          await this.#keyspace.link.run((client) => client.hgetall(this.#keyspace.key("retention"))),
+          await this.#keyspace.connection.run((client) => client.hgetall(this.#keyspace.key("retention"))),
         ),
       );
       // Store any missing retention again, because the server may have lost its data.
@@ -154,7 +154,9 @@ export class Sweeper {
         await this.#sweepTopic(topic, { retention: Number(value), full: isMemoryFull });
       }
     } catch (error) {
-      if (!this.#isStopped) log.warn("old events not deleted", { server: this.#keyspace.link.server, error });
+      if (!this.#isStopped) {
+        log.warn("old events not deleted", { server: this.#keyspace.connection.server, error });
+      }
     }
   }
 

@@ -27,7 +27,7 @@ interface PrimaryReport {
   /** The configuration epoch, which increases with each failover. */
   readonly epoch: number;
   /** Further servers that can be queried. */
-  readonly others: readonly RedisNode[];
+  readonly otherNodes: readonly RedisNode[];
 }
 
 /** Queries one server for the primary. */
@@ -45,7 +45,7 @@ export function sentinelQueryFor(name: string): PrimaryQuery {
     return {
       primary: { host, port: Number(port) },
       epoch: Number(fieldsOf(state)["config-epoch"]),
-      others: [],
+      otherNodes: [],
     };
   };
 }
@@ -72,7 +72,7 @@ export function clusterQueryFor(key: string): PrimaryQuery {
     const slotRange = slotRanges.find(([first, last]) => first <= slot && slot <= last);
     if (slotRange === undefined) throw new Error(`CLUSTERDOWN No node serves the slot ${slot}`);
     const clusterEpoch = Number(/cluster_current_epoch:(\d+)/.exec(clusterInfo)?.[1]);
-    return { primary: nodesOf(slotRange)[0]!, epoch: clusterEpoch, others: slotRanges.flatMap(nodesOf) };
+    return { primary: nodesOf(slotRange)[0]!, epoch: clusterEpoch, otherNodes: slotRanges.flatMap(nodesOf) };
   };
 }
 
@@ -89,11 +89,11 @@ export interface PrimaryTrackerOptions {
   /** The servers to query first. */
   readonly nodes: readonly RedisNode[];
   /** The query that is sent to the servers. */
-  readonly question: PrimaryQuery;
+  readonly query: PrimaryQuery;
   /** Connects to one of the servers. */
   readonly connect: (node: RedisNode) => Promise<Redis>;
   /** Called twice a second with the primary's current address, as `host:port`. */
-  readonly found: (primary: string) => void;
+  readonly onPrimaryFound: (primary: string) => void;
   /** The clock for polling. */
   readonly clock: Clock;
 }
@@ -136,10 +136,12 @@ export class PrimaryTracker implements Disposable {
     });
     await Promise.any(queries).catch(({ errors }: AggregateError) => Promise.reject(errors[0]));
     await waitAtMost(clock, OTHER_RESPONSES_WAIT, Promise.allSettled(queries));
-    const { primary, others } = reports.reduce((best, report) => report.epoch > best.epoch ? report : best);
-    const nodeAddresses = new Set([...this.#options.nodes, ...others].map(hostAndPort));
+    const { primary, otherNodes } = reports.reduce((best, report) =>
+      report.epoch > best.epoch ? report : best
+    );
+    const nodeAddresses = new Set([...this.#options.nodes, ...otherNodes].map(hostAndPort));
     for (const name of this.#nodes.keys()) if (!nodeAddresses.has(name)) this.#forgetClient(name);
-    for (const node of others) this.#nodes.set(hostAndPort(node), node);
+    for (const node of otherNodes) this.#nodes.set(hostAndPort(node), node);
     return primary;
   }
 
@@ -149,7 +151,7 @@ export class PrimaryTracker implements Disposable {
   }
 
   async #pollPrimary(): Promise<void> {
-    const { clock, found: onPrimaryFound } = this.#options;
+    const { clock, onPrimaryFound } = this.#options;
     const { signal } = this.#closeController;
     while (!signal.aborted) {
       // While no server responds, the last known primary stays in use.
@@ -167,7 +169,7 @@ export class PrimaryTracker implements Disposable {
     try {
       const client = await this.#clientsByAddress.get(nodeAddress)!;
       client.stream.unref();
-      return await this.#options.question(client, node);
+      return await this.#options.query(client, node);
     } catch (error) {
       this.#forgetClient(nodeAddress);
       this.#nodes.set(nodeAddress, node);

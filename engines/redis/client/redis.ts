@@ -357,12 +357,12 @@ export class RedisConnection implements AsyncDisposable {
     };
     return new PrimaryTracker({
       nodes,
-      question: query,
+      query,
       connect: (node) =>
         connectClient(
           new this.#ioredisPackage.Redis({ ...this.#address.settingsFor(node, role), ...timeoutOptions }),
         ),
-      found: (node) =>
+      onPrimaryFound: (node) =>
         void (node === this.#latestConnection?.node || this.#dropConnection(this.#latestConnection?.client)),
       clock: this.#options.clock,
     });

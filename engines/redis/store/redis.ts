@@ -226,7 +226,7 @@ export class RedisKv implements Kv {
       }, { signal, progressed });
       // Skip missing entries, because the index may still list entries that have expired.
       const foundEntries = entries.filter((entry) => entry !== undefined);
-      this.#pageSizes.note(bucket, foundEntries);
+      this.#pageSizes.recordPage(bucket, foundEntries);
       yield* foundEntries;
       if (keyNames.length < size) return;
       remainingCount -= foundEntries.length;

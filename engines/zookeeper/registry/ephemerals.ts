@@ -92,7 +92,7 @@ export class EphemeralNodeWriter implements RecordWriter {
       ) {
         return false;
       }
-      const { there: storedZnode } = await this.#locateNode(
+      const { storedZnode } = await this.#locateNode(
         await registeredNode.session.connection(),
         nodeRecord,
       );
@@ -114,7 +114,7 @@ export class EphemeralNodeWriter implements RecordWriter {
         const registeredNode = this.#registeredNodes.get(keyOf(nodeRecord));
         this.#registeredNodes.delete(keyOf(nodeRecord));
         const connection = await (registeredNode?.session.connection() ?? this.#options.connection());
-        const { path, there: storedZnode } = await this.#locateNode(connection, nodeRecord);
+        const { path, storedZnode } = await this.#locateNode(connection, nodeRecord);
         const { address } = nodeRecord.nodes[0]!;
         const storedRecord = tryParseRecord(storedZnode);
         if (
@@ -169,7 +169,7 @@ export class EphemeralNodeWriter implements RecordWriter {
    */
   async #writeNode(connection: ZooKeeperConnection, { record, text }: RegisteredNode): Promise<void> {
     for (let attemptCount = 0; attemptCount < MAX_WRITE_ATTEMPTS; attemptCount++) {
-      const { path, there: storedZnode } = await this.#locateNode(connection, record);
+      const { path, storedZnode } = await this.#locateNode(connection, record);
       if (storedZnode?.isOwn && storedZnode.text === text) return;
       if (await connection.putEphemeral(path, { text, replaces: storedZnode })) return;
     }
@@ -183,7 +183,7 @@ export class EphemeralNodeWriter implements RecordWriter {
   async #locateNode(
     connection: ZooKeeperConnection,
     record: ServiceRecord,
-  ): Promise<{ readonly path: string; readonly there: Znode | undefined }> {
+  ): Promise<{ readonly path: string; readonly storedZnode: Znode | undefined }> {
     const [plainPath, hashedPath] = pathsOfNode(this.#options.root, record);
     const [atPlainPath, atHashedPath] = await Promise.all([
       connection.get(plainPath),
@@ -192,8 +192,8 @@ export class EphemeralNodeWriter implements RecordWriter {
     const recordAtPlainPath = tryParseRecord(atPlainPath);
     const isTaken = recordAtPlainPath !== undefined && keyOf(recordAtPlainPath) !== keyOf(record);
     return isTaken || atHashedPath !== undefined
-      ? { path: hashedPath, there: atHashedPath }
-      : { path: plainPath, there: atPlainPath };
+      ? { path: hashedPath, storedZnode: atHashedPath }
+      : { path: plainPath, storedZnode: atPlainPath };
   }
 }
 

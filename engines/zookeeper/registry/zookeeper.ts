@@ -189,14 +189,14 @@ class ZooKeeperBackend implements FollowedBackend {
       const znode = await connection.get(path, shouldWatch).catch((error): undefined => {
         // Skip a node that this account may not read, so that the other nodes are still found.
         if (failureOf(error) !== "denied") throw error;
-        this.#skippedRecords.note(path, error);
+        this.#skippedRecords.logOnce(path, error);
       });
       // Do not cache a missing path, because no watch was set on it.
       if (znode === undefined) watchCache?.records.delete(path);
       try {
         return znode === undefined ? [] : parse(znode.text);
       } catch (error) {
-        return this.#skippedRecords.note(path, error);
+        return this.#skippedRecords.logOnce(path, error);
       }
     };
     return await flatMap(this.#serviceTrees, async (tree) => {
@@ -214,7 +214,7 @@ class ZooKeeperBackend implements FollowedBackend {
           // When listing all services, skip a service that this account may not read, so that the others are still
           // found.
           if (service !== undefined || failureOf(error) !== "denied") throw error;
-          return this.#skippedRecords.note(servicePath, error);
+          return this.#skippedRecords.logOnce(servicePath, error);
         }
       });
     });

@@ -99,7 +99,7 @@ export class BrokerPublishers {
    * would publish that part again.
    */
   get isPublishing(): boolean {
-    return this.#statesByBroker.values().some(({ pagePart: part }) => part !== undefined);
+    return this.#statesByBroker.values().some(({ pagePart }) => pagePart !== undefined);
   }
 
   /**
@@ -165,7 +165,7 @@ export class BrokerPublishers {
       refused: new Map(results.flatMap(({ refused }) => [...refused])),
       postponed: results.flatMap(({ postponed }) => postponed),
     };
-    return { relayed: batchOutcome, mustWait: false };
+    return { outcome: batchOutcome, mustWait: false };
   }
 
   /**
@@ -238,13 +238,13 @@ export class BrokerPublishers {
    */
   async update(settle: (relayed: BatchOutcome) => Promise<void>): Promise<void> {
     for (const state of this.#statesByBroker.values()) {
-      const { pagePart: part, retryAt = Infinity, publisher: { failingTopics: failing } } = state;
-      if (part?.result !== undefined) {
-        await settle(part.result.relayed);
+      const { pagePart, retryAt = Infinity, publisher: { failingTopics } } = state;
+      if (pagePart?.result !== undefined) {
+        await settle(pagePart.result.outcome);
         this.#takeResult(state);
       } else if (retryAt <= this.#dependencies.context.system.clock.now()) {
         state.retryAt = undefined;
-        failing.retry({ now: true });
+        failingTopics.retry({ now: true });
       }
     }
     for (const { publisher } of this.#readyBrokers) publisher.failingTopics.retry();
@@ -275,7 +275,7 @@ export class BrokerPublishers {
    */
   anyEnded(): Promise<void> {
     return Promise.race(
-      [...this.#statesByBroker.values()].flatMap(({ pagePart: part }) => part?.ended ?? []),
+      [...this.#statesByBroker.values()].flatMap(({ pagePart }) => pagePart?.ended ?? []),
     );
   }
 
@@ -305,7 +305,7 @@ export class BrokerPublishers {
     state.pagePart = undefined;
     if (result.mustWait) this.#pauseBroker(state);
     else if (!state.publisher.failingTopics.isBrokerUnreachable) this.#recordSuccess(state);
-    return result.relayed;
+    return result.outcome;
   }
 
   #pauseBroker(state: BrokerState): void {
@@ -348,6 +348,6 @@ export class BrokerPublishers {
   }
 }
 
-function isReady({ pagePart: part, retryAt }: BrokerState): boolean {
-  return (part ?? retryAt) === undefined;
+function isReady({ pagePart, retryAt }: BrokerState): boolean {
+  return (pagePart ?? retryAt) === undefined;
 }

@@ -38,7 +38,7 @@ type WaitToBegin = (entry: OutboxEntry) => Promise<void> | undefined;
 /** The outcome of publishing a page. */
 export interface PageResult {
   /** The entries to remove from their lanes, grouped by outcome. */
-  readonly relayed: BatchOutcome;
+  readonly outcome: BatchOutcome;
   /** Whether all further events must wait, because of {@link PagePublisher.lastError}. */
   readonly mustWait: boolean;
 }
@@ -114,7 +114,7 @@ export class PagePublisher {
           // they follow this failed event.
           await Promise.all(startedEntries.map(({ publication }) => publication?.failure));
           if (!this.#recordRetryableFailure(entry.event!, failure)) {
-            return { relayed: outcome, mustWait: true };
+            return { outcome, mustWait: true };
           }
           break;
         }
@@ -122,7 +122,7 @@ export class PagePublisher {
         if (key !== undefined && outcome.refused.get(entry)?.leftTo !== undefined) heldKeys.add(key);
       }
     } while (nextIndex < entries.length && mayContinue());
-    return { relayed: outcome, mustWait: false };
+    return { outcome, mustWait: false };
   }
 
   /** Starts to publish entries, for as long as the broker queues them in order without having responded. */

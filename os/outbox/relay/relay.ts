@@ -304,7 +304,7 @@ export class Relay implements AsyncDisposable {
     const pendingReadAhead = shouldReadAhead
       ? this.#readPage(lanes, entries).catch((): never[] => [])
       : undefined;
-    const { relayed: outcome, mustWait } = await (this.#brokerPublishers ?? this.#publisher).publish(
+    const { outcome, mustWait } = await (this.#brokerPublishers ?? this.#publisher).publish(
       entries,
       mayContinue,
     );

@@ -84,7 +84,7 @@ export class BorrowedPool<On> {
   }
 
   /** When the database last responded, on the monotonic clock. */
-  get lastAnswer(): number {
+  get lastResponseAt(): number {
     return this.#lastResponseAt;
   }
 
@@ -120,7 +120,7 @@ export class BorrowedPool<On> {
       const result = await this.#withTimeout(pendingWork, {
         timeout,
         hasReceived: () => false,
-        giveUp: () => {
+        onTimeout: () => {
           outcome = "silent";
           this.#timeoutCountsByKind.set(kind, timeoutCount + 1);
           return "gets no answer from the database";
@@ -147,7 +147,7 @@ export class BorrowedPool<On> {
       hasReceived: () =>
         this.#clock.now() - this.#lastResponseAt <= TRANSFER_CHECK_INTERVAL &&
         this.#clock.now() - startedAt < MAX_TIMEOUT,
-      giveUp: () => {
+      onTimeout: () => {
         pendingBorrow.then(
           (lateConnection) => (this.#recordLatency(startedAt), lateConnection.end("done")),
           () => {},
@@ -185,18 +185,18 @@ export class BorrowedPool<On> {
   }
 
   /**
-   * Waits for `work`, with a timeout. `giveUp` is called when the timeout expires, and returns the part of the error
+   * Waits for `work`, with a timeout. `onTimeout` is called when the timeout expires, and returns the part of the error
    * message that says what is missing.
    */
   #withTimeout<T>(
     work: Promise<T>,
-    { giveUp, ...silence }: SilenceOptions & { giveUp(): string },
+    { onTimeout, ...silence }: SilenceOptions & { onTimeout(): string },
   ): Promise<T> {
     if (this.#clock.virtual) return work;
     return new Promise((resolve, reject) => {
       // This timer does not count the time in which the process is frozen.
       const timer = afterSilence(this.#clock, silence, () => {
-        const detail = `The outbox ${giveUp()} within ${Math.round(silence.timeout / 1_000)} s`;
+        const detail = `The outbox ${onTimeout()} within ${Math.round(silence.timeout / 1_000)} s`;
         reject(new MuonError("deadline_exceeded", detail, { id: "muon.outbox" }));
       });
       void work.then(resolve, reject).finally(() => timer.cancel());

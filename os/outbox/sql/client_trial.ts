@@ -31,10 +31,10 @@ const MAX_ATTEMPTS = 2;
 export interface TrialSubject {
   /** The program's database, which the error names. */
   readonly database: unknown;
-  /** Whether `echo` returns its rows at once, unless the program has a transaction open. */
+  /** Whether `selectTestValues` returns its rows at once, unless the program has a transaction open. */
   readonly isSynchronous: boolean;
   /** Selects a text as the column `topic` and bytes as the column `body`, and returns the client's rows or a promise of them. */
-  echo(text: string, bytes: Uint8Array): unknown;
+  selectTestValues(text: string, bytes: Uint8Array): unknown;
   /** Checks the outbox's tables, and creates those that are missing. */
   repair(): Promise<void>;
 }
@@ -82,7 +82,7 @@ export class ClientTrial {
   }
 
   /** Returns a promise only if the client has to be awaited. */
-  #tryClient({ database, echo }: TrialSubject): Promise<void> | void {
+  #tryClient({ database, selectTestValues }: TrialSubject): Promise<void> | void {
     if (this.#attemptsLeft === 0) return;
     this.#attemptsLeft--;
     const checkEchoedRows = (echoResult: unknown): void => {
@@ -94,7 +94,7 @@ export class ClientTrial {
       if (problem !== undefined) this.#refusalError = unsuitableClient(database, problem);
     };
     try {
-      const echoResult = echo(TRIAL_TEXT, TRIAL_BYTES);
+      const echoResult = selectTestValues(TRIAL_TEXT, TRIAL_BYTES);
       return isPromise(echoResult) ? echoResult.then(checkEchoedRows, () => {}) : checkEchoedRows(echoResult);
     } catch {
       // A synchronous client throws if its file is locked.

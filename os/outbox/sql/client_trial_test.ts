@@ -163,12 +163,12 @@ for (const [name, error] of Object.entries(OUTAGES)) {
     const trial = new ClientTrial();
     const calls = [];
     const fail = (call) => () => (calls.push(call), Promise.reject(error));
-    const running = trial.repairAndTry({ echo: fail("echo"), repair: fail("repair") });
+    const running = trial.repairAndTry({ selectTestValues: fail("echo"), repair: fail("repair") });
     await assert.rejects(running, (thrown) => thrown === error);
     assert.deepEqual(calls, ["repair"]);
     trial.throwIfRefused();
     await assert.rejects(
-      trial.repairAndTry({ echo: () => Promise.resolve([{}]), repair: () => Promise.resolve() }),
+      trial.repairAndTry({ selectTestValues: () => Promise.resolve([{}]), repair: () => Promise.resolve() }),
       /cannot use this client/,
     );
   });
@@ -179,8 +179,8 @@ test("after the trial, an error of the repair is passed on unchanged, and the tr
   const noEmoji = () => Promise.reject(new Error("no emoji"));
   for (const echoes of [[(topic, body) => [{ topic, body }]], [() => []], [noEmoji, noEmoji]]) {
     const trial = new ClientTrial();
-    for (const echo of echoes) await trial.repairAndTry({ echo, repair });
-    await trial.repairAndTry({ echo: () => [{}], repair });
+    for (const echo of echoes) await trial.repairAndTry({ selectTestValues: echo, repair });
+    await trial.repairAndTry({ selectTestValues: () => [{}], repair });
     const error = new TypeError("The database connection is not open");
     await assert.rejects(
       trial.repairAndTry({ repair: () => Promise.reject(error) }),
@@ -191,8 +191,11 @@ test("after the trial, an error of the repair is passed on unchanged, and the tr
 
 test("a trial that a server interrupts is repeated with the next repair", async () => {
   const [trial, repair] = [new ClientTrial(), () => Promise.resolve()];
-  await trial.repairAndTry({ echo: () => Promise.reject(new Error("connection lost")), repair });
-  await assert.rejects(trial.repairAndTry({ echo: () => [{}], repair }), /cannot use this client/);
+  await trial.repairAndTry({ selectTestValues: () => Promise.reject(new Error("connection lost")), repair });
+  await assert.rejects(
+    trial.repairAndTry({ selectTestValues: () => [{}], repair }),
+    /cannot use this client/,
+  );
 });
 
 function postgresOf() {

@@ -185,10 +185,10 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
    */
   protected abstract free(lease: LaneLease): Promise<void>;
   /**
-   * Selects the given text and bytes back from the database, to test the client: see {@link TrialSubject.echo}. It
+   * Selects the given text and bytes back from the database, to test the client: see {@link TrialSubject.selectTestValues}. It
    * writes nothing, and runs outside the program's transactions.
    */
-  protected abstract echo(text: string, bytes: Uint8Array): unknown;
+  protected abstract selectTestValues(text: string, bytes: Uint8Array): unknown;
   /**
    * Checks the format of the tables, creates missing tables, and repairs the inconsistencies that restoring a backup
    * can cause.
@@ -337,7 +337,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
       database,
       // Only the outbox of SQLite waits for no pool.
       isSynchronous: this.wait === undefined,
-      echo: (text, bytes) => this.echo(text, bytes),
+      selectTestValues: (text, bytes) => this.selectTestValues(text, bytes),
       repair: () => this.repair(),
     };
     return trial?.repairAndTry(trialSubject) ?? this.repair();

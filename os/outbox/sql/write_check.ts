@@ -29,7 +29,7 @@ export function notWritableError(cause: unknown): unknown {
  * database responds to other statements.
  */
 export class WriteCheck {
-  readonly #pool: Pick<BorrowedPool<unknown>, "wait" | "lastAnswer">;
+  readonly #pool: Pick<BorrowedPool<unknown>, "wait" | "lastResponseAt">;
   readonly #clock: Clock;
   readonly #write: () => Promise<unknown>;
   #runningCheck: Promise<void> | undefined;
@@ -40,7 +40,7 @@ export class WriteCheck {
    * and without the table.
    */
   constructor(
-    pool: Pick<BorrowedPool<unknown>, "wait" | "lastAnswer">,
+    pool: Pick<BorrowedPool<unknown>, "wait" | "lastResponseAt">,
     { clock, write }: { readonly clock: Clock; readonly write: () => Promise<unknown> },
   ) {
     this.#pool = pool;
@@ -56,7 +56,8 @@ export class WriteCheck {
     if (this.#hasPassed && !this.#clock.virtual) {
       await waitAtMost(this.#clock, CHECK_WAIT_TIME, runningCheck.catch(() => {}));
       if (
-        this.#hasPassed && this.#clock.now() - this.#pool.lastAnswer < MAX_RESPONSE_AGE + 2 * this.#pool.wait
+        this.#hasPassed &&
+        this.#clock.now() - this.#pool.lastResponseAt < MAX_RESPONSE_AGE + 2 * this.#pool.wait
       ) return;
     }
     await runningCheck;

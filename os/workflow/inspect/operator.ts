@@ -44,7 +44,7 @@ export function inspectorOf(engine: Engine): WorkflowInspector {
   const failedIndex = failedIndexes.get(engine) ?? new FailedRunIndex(engine.parts, engine.worker.index);
   failedIndexes.set(engine, failedIndex);
   return {
-    ended: engine.parts.endings.counts,
+    ended: engine.parts.endNotifier.counts,
     backlog: () => backlogOf(engine.parts),
     respond: (request) => respond(engine, failedIndex, request),
   };
@@ -61,7 +61,9 @@ async function* respond(
   request: unknown,
 ): AsyncIterable<unknown> {
   const { parts: dependencies } = engine;
-  if (Object(request).action === REREAD) return void engine.worker.slots?.touch(Object(request).id);
+  if (Object(request).action === REREAD) {
+    return void engine.worker.slots?.notifyRecordChanged(Object(request).id);
+  }
   const { action, id, exact, runs, noEffect, for: selectedFor, served = [], protocol: _, ...filter } =
     parseOperatorRequest(
       request,

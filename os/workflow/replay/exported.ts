@@ -65,21 +65,21 @@ export async function replayExportedJournal(
   };
   const replay = new Replay({
     method,
-    inTurn: runInTick,
+    runInOwnTick: runInTick,
     workflow: { service, member, settings },
     id,
     version,
-    begun,
+    firstClaimedAt: begun,
   });
   for (const { value, ...journalEntry } of facts) {
     await replay.apply(
       { ...journalEntry, value: value === undefined ? undefined : fromBase64(value) } as JournalEntry,
     );
   }
-  if (replay.mismatch !== undefined) throw cannotContinueError(replay.mismatch);
-  if (replay.undoing === undefined && replay.outcome?.as === "bug") {
+  if (replay.mismatchReason !== undefined) throw cannotContinueError(replay.mismatchReason);
+  if (replay.undoStartEntry === undefined && replay.outcome?.as === "bug") {
     throw cannotContinueError(replay.outcome.reason);
   }
-  const hasEnded = replay.undoing === undefined && replay.outcome !== undefined;
+  const hasEnded = replay.undoStartEntry === undefined && replay.outcome !== undefined;
   return hasEnded ? [] : replay.tasks().map(({ name }) => name);
 }

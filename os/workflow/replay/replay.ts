@@ -71,14 +71,14 @@ export interface ReplayOptions {
   /** The workflow version of the run, for {@link Flow.version}. */
   readonly version: number;
   /** When a node first worked on the run. @default {at its start} */
-  readonly begun?: number | undefined;
+  readonly firstClaimedAt?: number | undefined;
   /**
    * Receives the lines that the method logs while it handles new journal entries, but not replayed entries.
    * @default {none}
    */
   readonly log?: Logger;
   /** Calls `continueMethod`, and resolves at the end of that tick of the event loop, after all microtasks. */
-  readonly inTurn: (continueMethod: () => void) => Promise<void>;
+  readonly runInOwnTick: (continueMethod: () => void) => Promise<void>;
 }
 
 /** How a workflow's method has ended. After that, the method receives no further journal entries. */
@@ -100,7 +100,7 @@ export interface UncaughtError {
 interface PendingTask extends PromiseWithResolvers<unknown> {
   readonly task: Task;
   /** The sleeps and waits that race against this task. They are closed when this task ends. */
-  readonly rivals: SleepOrWait[];
+  readonly racingTasks: SleepOrWait[];
 }
 
 const AWAIT_ONLY_FLOW_HINT =
@@ -113,15 +113,15 @@ export class Replay {
   /** How the method has ended. */
   outcome: MethodOutcome | undefined;
   /** The errors with which the method has failed. */
-  thrown: readonly UncaughtError[] = [];
+  thrownErrors: readonly UncaughtError[] = [];
   /** The errors of tasks that failed after the method had already failed. */
   readonly lateErrors: UncaughtError[] = [];
   /** The journal entry that began the undos, if they have begun. */
-  undoing: JournalRunEntry | undefined;
+  undoStartEntry: JournalRunEntry | undefined;
   /** Whether the run, or a child that has ended with it, has called an undo. The run then cannot be retried. */
   hasUndone = false;
   /** Why the stored run is damaged, or does not match the code. In that case, not even the run's undos are known. */
-  mismatch: string | undefined;
+  mismatchReason: string | undefined;
   /**
    * Called if the method continues without a journal entry, which is a bug. That may happen after the run has been
    * parked.
@@ -149,7 +149,7 @@ export class Replay {
 
   constructor(options: ReplayOptions) {
     this.#options = options;
-    this.#now = options.begun ?? 0;
+    this.#now = options.firstClaimedAt ?? 0;
     this.#log = conditionalLogger(() => this.#isNewEntry && this.#isInMethodTick, options.log ?? SILENT);
     this.#waits = new OpenWaits(this.#log);
   }
@@ -160,7 +160,7 @@ export class Replay {
    */
   tasks(): Task[] {
     const openTasks = Array.from(this.#openTasks.values(), ({ task }) => task);
-    if (this.undoing === undefined) return openTasks;
+    if (this.undoStartEntry === undefined) return openTasks;
     const childCalls = openTasks.filter((task) => task.type === "call" && task.child !== undefined);
     return childCalls.length > 0 ? childCalls : this.#pendingUndos.slice(-1);
   }
@@ -172,14 +172,14 @@ export class Replay {
    */
   apply(journalEntry: JournalEntry, isNew = false): Promise<void> | undefined {
     this.#isNewEntry = isNew;
-    if (this.mismatch !== undefined) return undefined;
+    if (this.mismatchReason !== undefined) return undefined;
     switch (journalEntry.kind) {
       case "start":
         this.start = journalEntry;
         return this.#runTick(journalEntry, () => void this.#callMethod(decode(journalEntry.value)));
       case "undo":
-        this.undoing = journalEntry;
-        this.hasUndone ||= [...this.thrown, ...this.lateErrors].some(({ task }) =>
+        this.undoStartEntry = journalEntry;
+        this.hasUndone ||= [...this.thrownErrors, ...this.lateErrors].some(({ task }) =>
           this.#undoneCalls.has(task)
         );
         return undefined;
@@ -203,7 +203,7 @@ export class Replay {
     if (undo === undefined) return;
     if (kind === "ok") this.#pendingUndos.splice(index, 1);
     // Reset the count after the last attempt has failed, so that the undo starts again when the run is resumed.
-    undo.failures = kind === "retry" ? undo.failures + 1 : 0;
+    undo.failedAttemptCount = kind === "retry" ? undo.failedAttemptCount + 1 : 0;
     undo.until = until;
   }
 
@@ -214,7 +214,7 @@ export class Replay {
       !acceptsSignal(task, journalEntry.signal)
     ) {
       const signal = journalEntry.signal === undefined ? "" : ` with the signal "${journalEntry.signal}"`;
-      this.mismatch = `The journal has ${
+      this.mismatchReason = `The journal has ${
         taskLabelOf(journalEntry)
       }${signal}, but ${this.#describePosition()}`;
     } else if (journalEntry.kind === "ok" || journalEntry.kind === "error") {
@@ -223,7 +223,7 @@ export class Replay {
     else {
       task.until = journalEntry.until ?? Infinity;
       if (isStep(task)) {
-        task.failures++;
+        task.failedAttemptCount++;
         task.neededOperator ||= journalEntry.neededOperator;
       } else if (task.type === "wait") this.#waits.onWaitBegun(task);
     }
@@ -231,7 +231,7 @@ export class Replay {
   }
 
   #endTask(task: Task, journalEntry: JournalTaskEntry): Promise<void> | undefined {
-    const { resolve, reject, rivals } = this.#openTasks.get(task.name)!;
+    const { resolve, reject, racingTasks } = this.#openTasks.get(task.name)!;
     this.#openTasks.delete(task.name);
     if (isSleepOrWait(task)) this.#waits.onWaitEnded(task, journalEntry);
     else if (task.undo !== undefined && journalEntry.kind === "ok") {
@@ -239,24 +239,24 @@ export class Replay {
     }
     if (journalEntry.hasUndone) {
       this.#undoneCalls.add(task);
-      this.hasUndone ||= this.undoing !== undefined;
+      this.hasUndone ||= this.undoStartEntry !== undefined;
     }
     if (this.outcome?.as === "failed" && journalEntry.kind === "error") {
       this.lateErrors.push({ error: decodeError(journalEntry.value!), task });
     }
-    if (this.outcome !== undefined || this.undoing !== undefined) return undefined;
+    if (this.outcome !== undefined || this.undoStartEntry !== undefined) return undefined;
     if (journalEntry.kind === "error") {
       const error = decodeError(journalEntry.value!);
       this.#failedTasks.set(error, task);
       return this.#runTick(journalEntry, () => {
         reject(error);
-        this.#closeLosers(rivals);
+        this.#closeLosers(racingTasks);
       });
     }
     const value = decode(journalEntry.value);
     return this.#runTick(journalEntry, () => {
       resolve(journalEntry.signal === undefined ? value : { signal: journalEntry.signal, data: value });
-      this.#closeLosers(rivals);
+      this.#closeLosers(racingTasks);
     });
   }
 
@@ -265,7 +265,7 @@ export class Replay {
     // Never let `flow.now()` go backwards, although the clocks of nodes differ.
     this.#now = Math.max(this.#now, time);
     this.#isInMethodTick = true;
-    await this.#options.inTurn(continueMethod);
+    await this.#options.runInOwnTick(continueMethod);
     if (this.#openTasks.size === 0) {
       this.#setOutcome({ as: "bug", reason: `The method waits for something else. ${AWAIT_ONLY_FLOW_HINT}` });
     }
@@ -277,8 +277,8 @@ export class Replay {
     try {
       this.#setOutcome(this.#outcomeOf(await this.#options.method(input, this.#createFlow() as never)));
     } catch (thrown) {
-      this.thrown = errorsIn(thrown).map((error) => ({ error, task: this.#failedTasks.get(error) }));
-      const [firstThrown] = this.thrown;
+      this.thrownErrors = errorsIn(thrown).map((error) => ({ error, task: this.#failedTasks.get(error) }));
+      const [firstThrown] = this.thrownErrors;
       this.#setOutcome(
         firstThrown === undefined
           ? {
@@ -382,7 +382,7 @@ export class Replay {
     winner.catch(() => {});
     const pendingTasks = tasks.map(({ name }) => this.#openTasks.get(name));
     if (pendingTasks.includes(undefined)) this.#closeLosers(losers);
-    else for (const racer of pendingTasks) racer!.rivals.push(...losers);
+    else for (const racer of pendingTasks) racer!.racingTasks.push(...losers);
     return winner;
   }
 
@@ -412,7 +412,7 @@ export class Replay {
       }
       const task = create();
       this.#usedNames.add(name);
-      this.#openTasks.set(name, { ...taskResult, task, rivals: [] });
+      this.#openTasks.set(name, { ...taskResult, task, racingTasks: [] });
       this.#tasksByPromise.set(taskResult.promise, task);
       this.#waits.onTaskRequested(task);
       if (isSleepOrWait(task)) this.#freshPauses.add(task);
@@ -429,13 +429,13 @@ export class Replay {
    */
   #reportMisuse(mistake: string): void {
     const reason = reasonTextOf(mistake);
-    if (this.undoing === undefined) this.#setOutcome({ as: "bug", reason });
+    if (this.undoStartEntry === undefined) this.#setOutcome({ as: "bug", reason });
     else this.onLateBug?.(reason);
   }
 
   /** Describes where the method is, for the message of a mismatch between the journal and the code. */
   #describePosition(): string {
-    if (this.undoing === undefined && this.outcome?.as === "bug") {
+    if (this.undoStartEntry === undefined && this.outcome?.as === "bug") {
       return `the code does not get there. ${this.outcome.reason}`;
     }
     const requestedLabels = this.tasks().slice(0, 3).map(taskLabelOf);

@@ -30,11 +30,11 @@ export interface Step {
   /** Chooses the delay before the next attempt. */
   readonly retryAfter: StepOptions<unknown>["retryAfter"];
   /** Whether the method has set `retry.attempts`. Then the step never gets further attempts. */
-  readonly hasOwnAttempts: boolean;
+  readonly hasExplicitAttemptLimit: boolean;
   /** Timeout of one attempt, in ms. */
   readonly timeout: number;
   /** Number of recorded attempts that have failed. */
-  failures: number;
+  failedAttemptCount: number;
   /** Whether a failed attempt has blocked the run until an operator resumes it. @default {false} */
   neededOperator?: boolean | undefined;
   /** The time of the next attempt. @default {now} */
@@ -136,9 +136,9 @@ export function createStepTask(name: string, work: Step["work"], options: StepOp
     undo,
     retry: retryPolicy,
     retryAfter,
-    hasOwnAttempts: options.retry?.attempts !== undefined,
+    hasExplicitAttemptLimit: options.retry?.attempts !== undefined,
     timeout: timeout > MAX_DELAY ? Infinity : timeout,
-    failures: 0,
+    failedAttemptCount: 0,
   };
 }
 
@@ -151,9 +151,9 @@ export function createUndoTask(task: Step | ChildCall): Step {
   const hasFewAttempts = step.retry.attempts < STORED_RETRY.attempts;
   return {
     ...step,
-    ...hasFewAttempts && { retry: STORED_RETRY, hasOwnAttempts: false },
+    ...hasFewAttempts && { retry: STORED_RETRY, hasExplicitAttemptLimit: false },
     type: "undo",
-    failures: 0,
+    failedAttemptCount: 0,
     until: undefined,
   };
 }

@@ -24,7 +24,7 @@ export interface RestoredRun {
    * The run's consumed signals, by digest. The value is whether the restored journal includes the entry that consumed
    * the signal. @default {none}
    */
-  readonly spent?: ReadonlyMap<string, boolean>;
+  readonly consumedSignals?: ReadonlyMap<string, boolean>;
 }
 
 /** How a restored run continues. */
@@ -32,7 +32,7 @@ export interface ReconciledRun {
   /** The run record to store. It is the same object as before if the run needs no repair. */
   readonly head: RunRecord;
   /** The digests of the stored signals to delete. Otherwise a repeated `send` would be mistaken for a duplicate. */
-  readonly strays: readonly string[];
+  readonly staleSignalDigests: readonly string[];
   /** A description of what was lost. A person must be informed, because no node can recover it. */
   readonly loss?: string | undefined;
 }
@@ -40,7 +40,7 @@ export interface ReconciledRun {
 /** Returns the run record with which a restored run continues, or is visibly blocked. */
 export function reconcile(run: RestoredRun, now: number): ReconciledRun {
   const { head: runRecord, facts, hasGap } = run;
-  const { inbox, missing, strays: straySignals } = matchSignals(run);
+  const { inbox, missing, staleSignalDigests: straySignals } = matchSignals(run);
   const losses = new Set([
     ...hasGap ? ["a part of its journal, whose steps will run again"] : [],
     ...missing.map(({ signal }) => `the signal "${signal}", which must be sent again`),
@@ -52,7 +52,7 @@ export function reconcile(run: RestoredRun, now: number): ReconciledRun {
   if (((runRecord.unclaimed && facts.length === 1) || runRecord.requeued) && !hasGap) {
     return {
       head: isInboxUnchanged ? runRecord : { ...runRecord, inbox },
-      strays: straySignals,
+      staleSignalDigests: straySignals,
       loss: lossDescription,
     };
   }
@@ -61,7 +61,7 @@ export function reconcile(run: RestoredRun, now: number): ReconciledRun {
   const isInconsistent = runRecord.unclaimed || lacksCancellation ||
     (runRecord.state === "waiting" && !hasSameWaits(run));
   if (lossDescription === undefined && isInboxUnchanged && !isInconsistent) {
-    return { head: runRecord, strays: straySignals };
+    return { head: runRecord, staleSignalDigests: straySignals };
   }
   const resetRecord: RunRecord = {
     ...runRecord,
@@ -76,7 +76,7 @@ export function reconcile(run: RestoredRun, now: number): ReconciledRun {
     head: lossDescription === undefined
       ? { ...resetRecord, due: now }
       : { ...resetRecord, state: "blocked", reason: lossDescription, due: undefined },
-    strays: straySignals,
+    staleSignalDigests: straySignals,
     loss: lossDescription,
   };
 }
@@ -98,13 +98,15 @@ function hasSameWaits({ head: { open = [] }, facts }: RestoredRun): boolean {
  * of its signal, the data is compared instead.
  */
 function matchSignals(
-  { head: runRecord, facts, signals, spent = new Map() }: RestoredRun,
-): Readonly<Record<"inbox" | "missing", readonly UnreadSignal[]> & Pick<ReconciledRun, "strays">> {
+  { head: runRecord, facts, signals, consumedSignals = new Map() }: RestoredRun,
+): Readonly<
+  Record<"inbox" | "missing", readonly UnreadSignal[]> & Pick<ReconciledRun, "staleSignalDigests">
+> {
   const receivedDigests = new Set(
     facts.map((journalEntry) => journalEntry.kind === "ok" ? journalEntry.digest : undefined),
   );
   const unreadSignals = runRecord.inbox.filter(({ digest }) =>
-    !receivedDigests.has(digest) && !spent.get(digest)
+    !receivedDigests.has(digest) && !consumedSignals.get(digest)
   );
   const base64ByDigest = new Map([...signals].map(([digest, value]) => [digest, toBase64(value)]));
   const knownDigests = new Set([...receivedDigests, ...unreadSignals.map(({ digest }) => digest)]);
@@ -126,9 +128,9 @@ function matchSignals(
   return {
     inbox: unreadSignals.filter(({ digest }) => base64ByDigest.has(digest)),
     missing: unreadSignals.filter(({ digest }) => !base64ByDigest.has(digest)),
-    strays: [
+    staleSignalDigests: [
       ...[...unknownDigestsByData.values()].flat(),
-      ...[...spent.keys()].filter((digest) => !spent.get(digest)),
+      ...[...consumedSignals.keys()].filter((digest) => !consumedSignals.get(digest)),
     ],
   };
 }

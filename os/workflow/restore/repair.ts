@@ -123,7 +123,9 @@ async function repairRun(
     hasGap: entriesAfterGap.length > 0,
     ...classifySignals(signals, journal),
   }, now);
-  const straySignalKeys = reconciledRun.strays.map((digest) => runs.keys.under("in", id) + digest);
+  const straySignalKeys = reconciledRun.staleSignalDigests.map((digest) =>
+    runs.keys.under("in", id) + digest
+  );
   for (const key of [...entriesAfterGap.map(({ key }) => key), ...straySignalKeys]) {
     await entries.commit(runs.unchangedStep(storedRun), { key, value: null });
   }
@@ -141,13 +143,13 @@ async function repairRun(
 }
 
 /**
- * Splits the stored signals into those that the run may still receive, and those that it has consumed (`spent`). A
- * restart has consumed all signals except those that it lists as unread.
+ * Splits the stored signals into those that the run may still receive, and those that it has consumed
+ * (`consumedSignals`). A restart has consumed all signals except those that it lists as unread.
  */
 function classifySignals(
   storedSignals: ReadonlyMap<string, StoredSignal>,
   { facts, entries }: Journal,
-): Pick<RestoredRun, "signals" | "spent"> {
+): Pick<RestoredRun, "signals" | "consumedSignals"> {
   const { restart, unread = [] } = facts[0] as JournalStartEntry;
   const signals = new Map<string, Uint8Array>();
   const consumedSignalsByDigest = new Map<string, boolean>();
@@ -157,7 +159,7 @@ function classifySignals(
       consumedSignalsByDigest.set(digest, true);
     } else signals.set(digest, value!);
   }
-  return { signals, spent: consumedSignalsByDigest };
+  return { signals, consumedSignals: consumedSignalsByDigest };
 }
 
 /**

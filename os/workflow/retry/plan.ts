@@ -28,9 +28,9 @@ export interface RetryPlan {
   /** The engine of the run's workflow. */
   readonly engine: RetryingEngine;
   /** The run, which has ended. */
-  readonly stored: StoredRunRecord;
+  readonly storedRun: StoredRunRecord;
   /** The name of the limiter state for the run's key. @default {no limit applies to the run} */
-  readonly gate: string | undefined;
+  readonly limiterName: string | undefined;
   /** The journal batches to replace first, while the run still counts as ended. There may be too many for one commit. */
   readonly earlyRewrites: readonly JournalBatch[];
   /** The journal batches to replace in the same commit as the run record. */
@@ -93,8 +93,8 @@ export async function planRetry(
   );
   return {
     engine,
-    stored,
-    gate: engine.parts.gates.nameFor(decode(batches[0]!.facts[0]!.value), runRecord.parent),
+    storedRun: stored,
+    limiterName: engine.parts.limiters.nameFor(decode(batches[0]!.facts[0]!.value), runRecord.parent),
     earlyRewrites: changedBatches.filter((batch) => batch !== causeBatch).map((batch) =>
       rewriteErrorsAsAttempts(batch, errorsToRetry)
     ),
@@ -152,8 +152,12 @@ async function wouldContinue(
   facts: readonly JournalEntry[],
 ): Promise<boolean> {
   if (method === undefined || stored.head.version > dependencies.workflow.settings.version) return false;
-  const { mismatch, outcome } = await trialReplay({ parts: dependencies, method }, stored, facts);
-  return mismatch === undefined && outcome?.as !== "failed";
+  const { mismatchReason, outcome } = await trialReplay(
+    { parts: dependencies, method },
+    stored,
+    facts,
+  );
+  return mismatchReason === undefined && outcome?.as !== "failed";
 }
 
 function taskEntriesIn(batches: readonly JournalBatch[]): JournalTaskEntry[] {

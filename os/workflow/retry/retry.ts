@@ -34,8 +34,12 @@ export function retryRun(engine: RetryingEngine, id: string, call: WorkflowStore
 
 /** Applies a retry plan. Only the last commit changes what callers see, so an interrupted retry can be repeated. */
 async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise<void | typeof CONFLICT> {
-  const { engine: { parts: { runs, gates, system: { clock } }, worker }, stored, gate } = plan;
-  const { id, head: endedRecord } = stored;
+  const {
+    engine: { parts: { runs, limiters, system: { clock } }, worker },
+    storedRun,
+    limiterName,
+  } = plan;
+  const { id, head: endedRecord } = storedRun;
   const writeStepOf = ({ index, facts }: JournalBatch): KvStep => ({
     key: runs.keys.log(id, index),
     value: encode(facts),
@@ -44,11 +48,11 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
     if (await applyRetryPlan(childPlan, call) === CONFLICT) return CONFLICT;
   }
   for (const batch of plan.earlyRewrites) {
-    if (await runs.commit([runs.unchangedStep(stored), writeStepOf(batch)], call) === undefined) {
+    if (await runs.commit([runs.unchangedStep(storedRun), writeStepOf(batch)], call) === undefined) {
       return CONFLICT;
     }
   }
-  const limiterEntry = gate === undefined ? undefined : await gates.prepareEntry(gate, id);
+  const limiterEntry = limiterName === undefined ? undefined : await limiters.prepareEntry(limiterName, id);
   const runRecord: RunRecord = {
     ...endedRecord,
     ended: undefined,
@@ -66,11 +70,11 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
       { due: undefined, ...limiterEntry.admission, requeued: true, format: endedRecord.format ?? 2 },
   };
   const revision = await runs.commit([
-    ...runs.replacing(stored, runRecord),
+    ...runs.replacing(storedRun, runRecord),
     ...plan.finalRewrites.map(writeStepOf),
     { key: runs.keys.log(id, endedRecord.lastEntry!), value: null },
     ...limiterEntry?.steps ?? [],
   ], call);
   if (revision === undefined) return CONFLICT;
-  worker.expect(runRecord.due);
+  worker.expectDueRun(runRecord.due);
 }

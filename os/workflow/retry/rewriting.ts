@@ -49,8 +49,8 @@ export async function trialReplay(
     method,
     id: publicId(id),
     version,
-    begun,
-    inTurn: runInTick,
+    firstClaimedAt: begun,
+    runInOwnTick: runInTick,
   });
   for (const journalEntry of facts) await replay.apply(journalEntry);
   return replay;

@@ -51,7 +51,7 @@ export interface AttemptScope {
   /** The run's effective `onFault` setting. */
   readonly onFault: "block" | "fail" | undefined;
   /** Whether only a deliberate error may fail the run, as the edition's rules require. */
-  readonly judgesErrors: boolean;
+  readonly failsOnlyOnDeliberateErrors: boolean;
   /** How often an operator has given each task a new key, from the run record. */
   readonly newKeys: RunRecord["newKeys"];
 }
@@ -187,7 +187,7 @@ export class RunningAttempt implements Carrier {
         detail: reportedError.detail.slice(0, MAX_SPAN_DETAIL_LENGTH),
       };
       ctx.log.warn(`${type} failed`, {
-        attempt: this.#step.failures + 1,
+        attempt: this.#step.failedAttemptCount + 1,
         error: toLoggableError(failure),
         ...hintFor(thrown),
       });
@@ -196,7 +196,8 @@ export class RunningAttempt implements Carrier {
       }
       this.hasUnknownOutcome = hasUnknownOutcome(error);
       this.blocksRun = this.#isBlockedBy(error, hasReturned);
-      this.needsOperator = this.blocksRun && this.#scope.judgesErrors && this.hasUnknownOutcome;
+      this.needsOperator = this.blocksRun && this.#scope.failsOnlyOnDeliberateErrors &&
+        this.hasUnknownOutcome;
       return {
         ...this.#failureEntryOf(error, () => this.#customRetryDelay(thrown, ctx.log)),
         began: beganAt,
@@ -211,13 +212,13 @@ export class RunningAttempt implements Carrier {
 
   async #runWork(ctx: StepContext): Promise<unknown> {
     const { parts: { workflow }, id, start, newKeys } = this.#scope;
-    const { type, name, work, undo, output, failures } = this.#step;
+    const { type, name, work, undo, output, failedAttemptCount } = this.#step;
     const stepKeyOf = (type: Step["type"]): string => {
       const newKeyCount = newKeys?.[`${type} ${name}`];
       const taskIdentity = newKeyCount === undefined ? [type, name] : [type, name, newKeyCount];
       return digest(workflow.service, workflow.member, id, start.seed ?? start.time, ...taskIdentity);
     };
-    const attempt = { key: stepKeyOf(type), attempt: failures + 1 };
+    const attempt = { key: stepKeyOf(type), attempt: failedAttemptCount + 1 };
     ctx[STEP_KEY_PROPERTY] = attempt.key;
     return await (type === "step"
       ? work(ctx, attempt)
@@ -226,15 +227,22 @@ export class RunningAttempt implements Carrier {
 
   /** @param hasReturned Whether the work itself has succeeded, so that the error concerns its output. */
   #isBlockedBy(error: MuonError, hasReturned: boolean): boolean {
-    const { type, retry, failures, hasOwnAttempts, neededOperator } = this.#step;
-    const isLastAttempt = failures + 1 >= retry.attempts;
+    const {
+      type,
+      retry,
+      failedAttemptCount,
+      hasExplicitAttemptLimit,
+      neededOperator,
+    } = this.#step;
+    const isLastAttempt = failedAttemptCount + 1 >= retry.attempts;
     if (this.#scope.onFault !== "block") return false;
     // An unknown outcome must not reach the method. A `catch` would mistake the error for a refusal, and might, for
     // example, charge another card.
-    const isOutcomeUnknown = this.#scope.judgesErrors && this.hasUnknownOutcome && !isDeliberate(error);
+    const isOutcomeUnknown = this.#scope.failsOnlyOnDeliberateErrors && this.hasUnknownOutcome &&
+      !isDeliberate(error);
     // If the step has already needed an operator, an unknown outcome blocks the run even after the last attempt.
     // Otherwise each `resume` would use up an attempt, until the last attempt throws.
-    if (isLastAttempt && hasOwnAttempts) return isOutcomeUnknown && neededOperator === true;
+    if (isLastAttempt && hasExplicitAttemptLimit) return isOutcomeUnknown && neededOperator === true;
     // Any other error of an undo is recorded, and the run then waits for `resume`.
     if (type === "undo") return isLastAttempt && isUnexpectedFailure(error) && !this.hasUnknownOutcome;
     if (isUnexpectedFailure(error)) return isLastAttempt;
@@ -248,17 +256,18 @@ export class RunningAttempt implements Carrier {
 
   #failureEntryOf(error: MuonError, customRetryDelay: () => number | undefined): JournalTaskEntry {
     const { clock, random } = this.#scope.parts.system;
-    const { type, name, retry, failures } = this.#step;
+    const { type, name, retry, failedAttemptCount } = this.#step;
     const time = Math.floor(clock.wall());
     // Make the step due immediately, so that it runs as soon as the run is resumed. The run record determines when a
     // blocked run is tried again.
     if (this.blocksRun) return { kind: "retry", type, name, time, until: time };
-    if (!isUnexpectedFailure(error) || failures + 1 >= retry.attempts) {
+    if (!isUnexpectedFailure(error) || failedAttemptCount + 1 >= retry.attempts) {
       return { kind: "error", type, name, time, value: encodeError(error) };
     }
     // Cap the attempt number, because the backoff factor overflows beyond 2 ** 1023, and a backoff of 0 would then give
     // NaN.
-    const delay = customRetryDelay() ?? retryDelay(retry, Math.min(failures + 1, 1_000), random.next());
+    const delay = customRetryDelay() ??
+      retryDelay(retry, Math.min(failedAttemptCount + 1, 1_000), random.next());
     return { kind: "retry", type, name, time, until: time + Math.ceil(delay) };
   }
 

@@ -13,7 +13,7 @@ export interface ChildTask {
    * The action. `collect` reads the results of children. `check` finds children that have ended without notifying the
    * parent.
    */
-  readonly to: "start" | "collect" | "cancel" | "check";
+  readonly action: "start" | "collect" | "cancel" | "check";
   /** The calls whose children the action applies to. */
   readonly calls: readonly ChildCall[];
 }
@@ -21,12 +21,12 @@ export interface ChildTask {
 /** The next child task, and when it is due. */
 export interface DueChildTask {
   /** What to do. */
-  readonly errand: ChildTask;
+  readonly childTask: ChildTask;
   /**
    * When the child task is due. The time may be in the past if no node was running, so that a child that ended in time
    * still wins its race.
    */
-  readonly at: number;
+  readonly dueAt: number;
 }
 
 /**
@@ -65,16 +65,22 @@ export function nextChildTask(
     const endedCalls = notices.slice(0, MAX_CHILDREN_PER_TASK).map(({ call }) =>
       startedCallsByTag.get(call)!
     );
-    return { errand: { to: "collect", calls: endedCalls }, at: Math.min(now, notices[0]!.time) };
+    return { childTask: { action: "collect", calls: endedCalls }, dueAt: Math.min(now, notices[0]!.time) };
   }
   if (unstartedCalls.length > 0) {
-    return { errand: { to: "start", calls: unstartedCalls.slice(0, MAX_CHILDREN_PER_TASK) }, at: now };
+    return {
+      childTask: { action: "start", calls: unstartedCalls.slice(0, MAX_CHILDREN_PER_TASK) },
+      dueAt: now,
+    };
   }
   const uncanceledCalls = isUndoing ? calls.filter(({ isCanceled }) => !isCanceled) : [];
   if (uncanceledCalls.length > 0) {
-    return { errand: { to: "cancel", calls: uncanceledCalls.slice(0, MAX_CHILDREN_PER_TASK) }, at: now };
+    return {
+      childTask: { action: "cancel", calls: uncanceledCalls.slice(0, MAX_CHILDREN_PER_TASK) },
+      dueAt: now,
+    };
   }
-  return { errand: { to: "check", calls }, at: nextCheckTime(calls, runRecord) };
+  return { childTask: { action: "check", calls }, dueAt: nextCheckTime(calls, runRecord) };
 }
 
 /**

@@ -43,7 +43,7 @@ export interface ParentRunContext {
   /** Whether the parent has failed or is canceled. */
   readonly isUndoing: boolean;
   /** The timeout for store operations. */
-  readonly patience: WorkflowStoreCall;
+  readonly storeCallOptions: WorkflowStoreCall;
   /** The current time, in ms since the epoch. */
   readonly now: number;
 }
@@ -56,13 +56,13 @@ export interface CallFault {
    * A journal entry to record together with the block. If it is set, the run waits for an operator.
    * @default {the run is tried again later}
    */
-  readonly fact?: JournalTaskEntry;
+  readonly journalEntry?: JournalTaskEntry;
 }
 
 /** What to commit after a child task. */
 export interface ChildTaskResult {
   /** The journal entries of the calls. */
-  readonly facts: readonly JournalTaskEntry[];
+  readonly journalEntries: readonly JournalTaskEntry[];
   /** The new list of child notifications for the run record. @default {the list is unchanged} */
   readonly notices?: readonly ChildNotification[];
   /** The commit steps that store new children. */
@@ -76,9 +76,9 @@ export interface ChildTaskResult {
 /** Performs a child task, and returns what to commit. It is safe to repeat. */
 export function performChildTask(
   parentRun: ParentRunContext,
-  { to, calls }: ChildTask,
+  { action, calls }: ChildTask,
 ): Promise<ChildTaskResult> {
-  return { start, collect: collectChildResults, cancel: cancelChildren, check: checkChildren }[to](
+  return { start, collect: collectChildResults, cancel: cancelChildren, check: checkChildren }[action](
     parentRun,
     calls,
   );
@@ -96,7 +96,7 @@ async function start(parentRun: ParentRunContext, calls: readonly ChildCall[]): 
     return startResults[0]!;
   }
   return {
-    facts: startResults.flatMap(({ facts }) => facts),
+    journalEntries: startResults.flatMap(({ journalEntries }) => journalEntries),
     steps,
     onCommit: () => startResults.forEach(({ onCommit }) => onCommit?.()),
   };
@@ -125,7 +125,7 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
     id,
     head: runRecord,
     start: { metadata, account, isCaused },
-    patience: storeCallOptions,
+    storeCallOptions,
     now,
   } = parentRun;
   const { workflow, tag } = call;
@@ -133,7 +133,7 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
     workflow: dependencies.workflow.member,
     id,
     call: tag,
-    places: dependencies.gates.permitsOf(runRecord),
+    places: dependencies.limiters.permitsOf(runRecord),
     onFault: onFaultOf(dependencies, runRecord),
   };
   const engine = dependencies.findSibling(workflow);
@@ -162,11 +162,14 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   const isLost = isChildOfThisCall && existingRun.head.ended !== undefined &&
     await readRunEnd(runs, existingRun, storeCallOptions) === undefined;
   if (existingRun?.head.deleting || isLost) await deleteRun(runs, existingRun);
-  else if (isChildOfThisCall) return { facts: [openEntry], notices: withNoticesFor(parentRun, [call]) };
-  else if (existingRun !== undefined) {
+  else if (isChildOfThisCall) {
+    return { journalEntries: [openEntry], notices: withNoticesFor(parentRun, [call]) };
+  } else if (existingRun !== undefined) {
     const text = `The run "${child.id}" of ${workflow} has been started by another caller`;
     return {
-      facts: [errorEntryOf(call, new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID }), now)],
+      journalEntries: [
+        errorEntryOf(call, new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID }), now),
+      ],
     };
   }
   const startEntry = {
@@ -180,20 +183,20 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   const newRunCommit = await prepareNewRun(engine.parts, {
     ...input,
     id: childId,
-    fact: startEntry,
+    startEntry,
     account: starterAccount,
     parent,
-    parentHead: runRecord,
+    parentRecord: runRecord,
   });
   return {
-    facts: [openEntry],
+    journalEntries: [openEntry],
     steps: [...runs.replacing({ id: childId, revision: 0 }, newRunCommit.head), ...newRunCommit.steps],
-    onCommit: () => engine.worker.expect(newRunCommit.head.due),
+    onCommit: () => engine.worker.expectDueRun(newRunCommit.head.due),
   };
 }
 
 function cannotBeginResult(call: ChildCall, reason: string): ChildTaskResult {
-  return { facts: [], fault: { reason: `Cannot begin ${taskLabelOf(call)}: ${reason}` } };
+  return { journalEntries: [], fault: { reason: `Cannot begin ${taskLabelOf(call)}: ${reason}` } };
 }
 
 /**
@@ -215,13 +218,16 @@ async function collectChildResults(
   const journalEntries = results.filter((journalEntry) => journalEntry !== undefined);
   const missingChildEntry = journalEntries.find(({ kind }) => kind === "retry");
   if (missingChildEntry !== undefined) {
-    return { facts: [], fault: { reason: missingChildEntry.reason!, fact: missingChildEntry } };
+    return {
+      journalEntries: [],
+      fault: { reason: missingChildEntry.reason!, journalEntry: missingChildEntry },
+    };
   }
   // Keep a call's notification until its journal entry is recorded, because one commit may not have capacity for all
   // entries.
   const runningTags = new Set(calls.filter((_, index) => results[index] === undefined).map(({ tag }) => tag));
   return {
-    facts: journalEntries,
+    journalEntries,
     notices: (parentRun.head.notices ?? []).filter(({ call }) => !runningTags.has(call)),
   };
 }
@@ -231,7 +237,7 @@ async function readChildResult(
   parentRun: ParentRunContext,
   call: ChildCall,
 ): Promise<JournalTaskEntry | undefined> {
-  const { parts: dependencies, isUndoing, patience: storeCallOptions, now } = parentRun;
+  const { parts: dependencies, isUndoing, storeCallOptions, now } = parentRun;
   const { workflow, id } = call.child!;
   const storedChild = await readChild(parentRun, call);
   if (storedChild !== undefined && storedChild.head.ended === undefined) return undefined;
@@ -263,7 +269,7 @@ async function cancelChildren(
   parentRun: ParentRunContext,
   calls: readonly ChildCall[],
 ): Promise<ChildTaskResult> {
-  const { parts: dependencies, patience: storeCallOptions, now } = parentRun;
+  const { parts: dependencies, storeCallOptions, now } = parentRun;
   const uncancelable: string[] = [];
   await Promise.all(calls.map(async (call) => {
     const storedChild = await readChild(parentRun, call);
@@ -279,9 +285,11 @@ async function cancelChildren(
       if (!["failed_precondition", "not_found"].includes(MuonError.from(error).status)) throw error;
     }
   }));
-  if (uncancelable.length > 0) return { facts: [], fault: { reason: `Cannot cancel ${uncancelable[0]}` } };
+  if (uncancelable.length > 0) {
+    return { journalEntries: [], fault: { reason: `Cannot cancel ${uncancelable[0]}` } };
+  }
   return {
-    facts: calls.map((call) => callEntryOf(call, "cancel", now)),
+    journalEntries: calls.map((call) => callEntryOf(call, "cancel", now)),
     notices: withNoticesFor(parentRun, calls),
   };
 }
@@ -299,7 +307,7 @@ async function checkChildren(
       }),
     );
   }
-  return { facts: [], notices: withNoticesFor(parentRun, endedOrLostCalls) };
+  return { journalEntries: [], notices: withNoticesFor(parentRun, endedOrLostCalls) };
 }
 
 /**
@@ -307,7 +315,7 @@ async function checkChildren(
  * the id after the child is deleted.
  */
 async function readChild(
-  { parts: dependencies, patience: storeCallOptions }: ParentRunContext,
+  { parts: dependencies, storeCallOptions }: ParentRunContext,
   { child, tag }: ChildCall,
 ): Promise<StoredRunRecord | undefined> {
   const storedChild = await dependencies.runs.ofSibling(child!.workflow).head(

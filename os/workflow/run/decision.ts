@@ -38,16 +38,16 @@ export interface RunSituation {
   /** How the method has ended, ready to be recorded. */
   readonly conclusion: MethodConclusion | undefined;
   /** The run record as the owner last saw it. */
-  readonly head: RunRecord;
+  readonly runRecord: RunRecord;
   /** The size of the journal. The count `facts` leaves out the entries of failed attempts that are retried. */
   readonly size: Readonly<Record<"facts" | "entries" | "bytes", number>>;
   /** The attempts that are running, or whose results are not recorded yet, by step name. */
-  readonly busy: ReadonlyMap<
+  readonly activeAttemptsByStep: ReadonlyMap<
     string,
     Pick<RunningAttempt, "blocksRun" | "needsOperator" | "hasUnknownOutcome">
   >;
   /** The journal entries of finished attempts that are not recorded yet, oldest first. */
-  readonly finished: readonly JournalTaskEntry[];
+  readonly finishedAttemptEntries: readonly JournalTaskEntry[];
   /** A problem that a child task has found, and that a deploy or an operator must fix. */
   readonly callFault: CallFault | undefined;
   /** The version of this node's code. */
@@ -79,15 +79,15 @@ export interface MethodConclusion extends RunEndFields {
  */
 export interface Decision extends EntriesToRecord {
   /** The steps to begin. */
-  readonly begin?: readonly Step[];
+  readonly stepsToBegin?: readonly Step[];
   /** The child task to perform, which produces the next journal entries. */
-  readonly errand?: ChildTask;
+  readonly childTask?: ChildTask;
   /** The run record to write when the owner releases the run, because it is parked, blocked, restarted or ended. */
-  readonly leave?: RunRecord;
+  readonly recordOnRelease?: RunRecord;
   /** Whether to block the run for the fault that its method has thrown. */
   readonly blocksForThrown?: true;
   /** The latest time at which the owner must decide again. */
-  readonly next?: number;
+  readonly nextDecisionAt?: number;
 }
 
 /**
@@ -110,15 +110,25 @@ export function journalUsageOf({ facts, bytes }: RunSituation["size"]): number {
 
 /** Returns what to do next. */
 export function decide(situation: RunSituation): Decision {
-  const { replay, conclusion, head: runRecord, busy: activeAttempts, finished: finishedEntries, now } =
-    situation;
-  if (replay.mismatch !== undefined) return { leave: blockedRunRecord(runRecord, replay.mismatch, now) };
-  if (replay.undoing !== undefined) return blockForCall(situation) ?? decideUndo(situation);
+  const {
+    replay,
+    conclusion,
+    runRecord,
+    activeAttemptsByStep: activeAttempts,
+    finishedAttemptEntries: finishedEntries,
+    now,
+  } = situation;
+  if (replay.mismatchReason !== undefined) {
+    return { recordOnRelease: blockedRunRecord(runRecord, replay.mismatchReason, now) };
+  }
+  if (replay.undoStartEntry !== undefined) return blockForCall(situation) ?? decideUndo(situation);
   // Record the `undo` entry before the results of running steps, so that the method reaches no further step.
   const failure = failureOf(situation);
   if (failure !== undefined) {
     const { value, reason, reasonFields } = failure;
-    return { facts: [{ kind: "undo", time: now, value, reason, ...reasonFields && { reasonFields } }] };
+    return {
+      journalEntries: [{ kind: "undo", time: now, value, reason, ...reasonFields && { reasonFields } }],
+    };
   }
   if (conclusion === undefined) {
     return blockForFault(situation) ?? blockForCall(situation) ?? decideOpenTasks(situation, replay.tasks());
@@ -128,15 +138,15 @@ export function decide(situation: RunSituation): Decision {
     if (finishedEntries.some(({ name }) => activeAttempts.get(name)!.needsOperator)) {
       return blockForFault(situation)!;
     }
-    if (activeAttempts.size > 0) return { facts: firstCommitBatchOf(finishedEntries) };
+    if (activeAttempts.size > 0) return { journalEntries: firstCommitBatchOf(finishedEntries) };
     return conclusion.as === "fault"
       ? { blocksForThrown: true }
-      : { leave: blockedRunRecord(runRecord, conclusion.reason!, now) };
+      : { recordOnRelease: blockedRunRecord(runRecord, conclusion.reason!, now) };
   }
   // Before the run ends, a step that the method has not awaited, such as the loser of a race, still gets its first
   // attempt, and a child may still finish.
   const remainingTasks = replay.tasks().filter((task) =>
-    task.type === "call" || (isStep(task) && (task.failures === 0 || activeAttempts.has(task.name)))
+    task.type === "call" || (isStep(task) && (task.failedAttemptCount === 0 || activeAttempts.has(task.name)))
   );
   if (remainingTasks.length > 0) return blockForCall(situation) ?? decideOpenTasks(situation, remainingTasks);
   return conclusion.as === "restarted"
@@ -145,7 +155,7 @@ export function decide(situation: RunSituation): Decision {
 }
 
 function failureOf(
-  { head: runRecord, conclusion, size, blocksWhenFull }: RunSituation,
+  { runRecord, conclusion, size, blocksWhenFull }: RunSituation,
 ): RunEndFields | undefined {
   if (runRecord.canceled) return {};
   if (conclusion?.as === "failed") return conclusion;
@@ -164,27 +174,38 @@ function failureOf(
  * otherwise be due immediately.
  */
 function blockForFault(
-  { replay, head: runRecord, size, busy: activeAttempts, finished: finishedEntries, now }: RunSituation,
+  {
+    replay,
+    runRecord,
+    size,
+    activeAttemptsByStep: activeAttempts,
+    finishedAttemptEntries: finishedEntries,
+    now,
+  }: RunSituation,
 ): Decision | undefined {
   const faults = finishedEntries.filter(({ name }) => activeAttempts.get(name)!.blocksRun);
   const [fault] = faults;
   if (fault === undefined && journalUsageOf(size) < 1) return undefined;
   if (activeAttempts.size > faults.length) {
     return {
-      facts: firstCommitBatchOf(finishedEntries.filter(({ name }) => !activeAttempts.get(name)!.blocksRun)),
+      journalEntries: firstCommitBatchOf(
+        finishedEntries.filter(({ name }) => !activeAttempts.get(name)!.blocksRun),
+      ),
     };
   }
   const activeRecord = activeRunRecord(runRecord, replay, replay.tasks());
   // A run with a full journal waits for an operator, because retrying later would not help.
   if (fault === undefined) {
-    return { leave: { ...blockedRunRecord(activeRecord, FULL_JOURNAL_MESSAGE, now), due: undefined } };
+    return {
+      recordOnRelease: { ...blockedRunRecord(activeRecord, FULL_JOURNAL_MESSAGE, now), due: undefined },
+    };
   }
   const faultsNeedingOperator = faults.filter(({ name }) => activeAttempts.get(name)!.needsOperator);
   const journalEntries = firstCommitBatchOf([
     ...faults.filter((journalEntry) => !faultsNeedingOperator.includes(journalEntry)),
     ...faultsNeedingOperator,
   ]);
-  if (journalEntries.length < faults.length) return { facts: journalEntries };
+  if (journalEntries.length < faults.length) return { journalEntries };
   if (faultsNeedingOperator[0] !== undefined) {
     const prefix = `Only resume repeats ${taskLabelOf(faultsNeedingOperator[0])}: `;
     const advice = noEffectAdvice(
@@ -196,9 +217,9 @@ function blockForFault(
       advice,
       now,
     });
-    return { facts: journalEntries, leave: { ...blockedRecord, due: undefined } };
+    return { journalEntries, recordOnRelease: { ...blockedRecord, due: undefined } };
   }
-  return { facts: journalEntries, leave: blockedByAttempt(activeRecord, fault, { now }) };
+  return { journalEntries, recordOnRelease: blockedByAttempt(activeRecord, fault, { now }) };
 }
 
 function blockedByAttempt(
@@ -216,18 +237,25 @@ function blockedByAttempt(
 
 /** Blocks a run whose child cannot be started, found or canceled, after its running steps have been recorded. */
 function blockForCall(
-  { replay, head: runRecord, callFault, busy: activeAttempts, finished: finishedEntries, now }: RunSituation,
+  {
+    replay,
+    runRecord,
+    callFault,
+    activeAttemptsByStep: activeAttempts,
+    finishedAttemptEntries: finishedEntries,
+    now,
+  }: RunSituation,
 ): Decision | undefined {
   if (callFault === undefined) return undefined;
-  if (activeAttempts.size > 0) return { facts: firstCommitBatchOf(finishedEntries) };
+  if (activeAttempts.size > 0) return { journalEntries: firstCommitBatchOf(finishedEntries) };
   const blockedRecord = blockedRunRecord(
     activeRunRecord(runRecord, replay, replay.tasks()),
     callFault.reason,
     now,
   );
-  return callFault.fact === undefined
-    ? { leave: blockedRecord }
-    : { facts: [callFault.fact], leave: { ...blockedRecord, due: undefined } };
+  return callFault.journalEntry === undefined
+    ? { recordOnRelease: blockedRecord }
+    : { journalEntries: [callFault.journalEntry], recordOnRelease: { ...blockedRecord, due: undefined } };
 }
 
 /**
@@ -235,7 +263,14 @@ function blockForCall(
  * have ended.
  */
 function decideUndo(situation: RunSituation): Decision {
-  const { replay, head: runRecord, size, busy: activeAttempts, finished: finishedEntries, now } = situation;
+  const {
+    replay,
+    runRecord,
+    size,
+    activeAttemptsByStep: activeAttempts,
+    finishedAttemptEntries: finishedEntries,
+    now,
+  } = situation;
   const [firstFinishedEntry] = finishedEntries;
   if (firstFinishedEntry?.type === "undo") {
     const { blocksRun, hasUnknownOutcome } = activeAttempts.get(firstFinishedEntry.name)!;
@@ -249,25 +284,34 @@ function decideUndo(situation: RunSituation): Decision {
         advice: hasUnknownOutcome ? noEffectAdvice(firstFinishedEntry) : "",
         now,
       });
-      return { facts: [firstFinishedEntry], leave: { ...blockedRecord, due: undefined } };
+      return { journalEntries: [firstFinishedEntry], recordOnRelease: { ...blockedRecord, due: undefined } };
     }
     if (blocksRun) {
-      return { facts: [firstFinishedEntry], leave: blockedByAttempt(runRecord, firstFinishedEntry, { now }) };
+      return {
+        journalEntries: [firstFinishedEntry],
+        recordOnRelease: blockedByAttempt(runRecord, firstFinishedEntry, { now }),
+      };
     }
   }
   const tasks = replay.tasks();
   if (activeAttempts.size > 0 && tasks[0]?.type !== "call") {
-    return { facts: firstCommitBatchOf(finishedEntries) };
+    return { journalEntries: firstCommitBatchOf(finishedEntries) };
   }
   if (tasks.length > 0) return decideOpenTasks(situation, tasks);
   return runRecord.canceled
     ? decideEnd(situation, "canceled", {})
-    : decideEnd(situation, "failed", replay.undoing!);
+    : decideEnd(situation, "failed", replay.undoStartEntry!);
 }
 
 function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decision {
-  const { replay, head: runRecord, busy: activeAttempts, finished: finishedEntries, isStopping, now } =
-    situation;
+  const {
+    replay,
+    runRecord,
+    activeAttemptsByStep: activeAttempts,
+    finishedAttemptEntries: finishedEntries,
+    isStopping,
+    now,
+  } = situation;
   const idleSteps = tasks.filter(isStep).filter(({ name }) => !activeAttempts.has(name));
   const stepsToBegin = isStopping ? [] : idleSteps.filter(({ until = now }) => until <= now);
   const pauses = tasks.filter(isSleepOrWait);
@@ -277,24 +321,25 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
   const unopenedPauses = pauses.filter((pause) => pause.until === undefined && pause !== endedPause?.pause);
   const openEntries = unopenedPauses.map((pause) => openEntryOf(pause, now));
   const calls = tasks.filter((task) => task.type === "call");
-  const isUndoing = replay.undoing !== undefined;
-  const { errand: childTask, at: childTaskAt = Infinity } =
-    nextChildTask(calls, { head: runRecord, isUndoing, now, until: endedPause?.at ?? Infinity }) ?? {};
+  const isUndoing = replay.undoStartEntry !== undefined;
+  const { childTask, dueAt: childTaskAt = Infinity } =
+    nextChildTask(calls, { head: runRecord, isUndoing, now, until: endedPause?.endedAt ?? Infinity }) ?? {};
   if (childTaskAt <= now && !isStopping && finishedEntries.every(({ time }) => time > childTaskAt)) {
     // Record new sleeps and waits before the child task, so that they begin when the method requests them, however long
     // the child tasks take.
     return openEntries.length > 0
-      ? { begin: stepsToBegin, facts: firstCommitBatchOf(openEntries) }
-      : { begin: stepsToBegin, errand: childTask! };
+      ? { stepsToBegin, journalEntries: firstCommitBatchOf(openEntries) }
+      : { stepsToBegin, childTask: childTask! };
   }
   if (
-    endedPause !== undefined && childTaskAt > now && finishedEntries.every(({ time }) => time > endedPause.at)
+    endedPause !== undefined && childTaskAt > now &&
+    finishedEntries.every(({ time }) => time > endedPause.endedAt)
   ) {
-    const { pause: { type, name }, taken: receivedSignal } = endedPause;
+    const { pause: { type, name }, receivedSignal } = endedPause;
     return {
-      begin: stepsToBegin,
-      taken: receivedSignal,
-      facts: [...firstCommitBatchOf(openEntries), {
+      stepsToBegin,
+      receivedSignal,
+      journalEntries: [...firstCommitBatchOf(openEntries), {
         kind: "ok",
         type,
         name,
@@ -311,17 +356,17 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
   if (stepsToBegin.length > 0 || activeAttempts.size > 0 || journalEntries.length < unopenedPauses.length) {
     const nextDeadline = earliestDeadlineOf(waitingTasks.filter(({ until = now }) => until > now), now);
     return {
-      begin: stepsToBegin,
-      facts: journalEntries,
-      next: childTaskAt > now ? Math.min(nextDeadline, childTaskAt) : nextDeadline,
+      stepsToBegin,
+      journalEntries,
+      nextDecisionAt: childTaskAt > now ? Math.min(nextDeadline, childTaskAt) : nextDeadline,
     };
   }
   const dueAt = Math.max(now, Math.min(earliestDeadlineOf(waitingTasks, now), childTaskAt));
   const activeRecord = activeRunRecord(runRecord, replay, [...waitingTasks, ...calls]);
   const state = activeRecord.state === "running" && dueAt > now ? "waiting" : activeRecord.state;
   return {
-    facts: journalEntries,
-    leave: {
+    journalEntries,
+    recordOnRelease: {
       ...activeRecord,
       state,
       due: toDueTime(dueAt),
@@ -337,14 +382,14 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
  * not starve the others.
  */
 function restart(
-  { replay, head: runRecord, size, version, format, now }: RunSituation,
+  { replay, runRecord, size, version, format, now }: RunSituation,
   value: Uint8Array,
 ): Decision {
   const { seed, isCaused, time, metadata, account } = replay.start!;
   const restart = { restarts: (runRecord.restarts ?? 0) + 1, started: runRecord.started, version };
   const unreadDigests = runRecord.inbox.map((signal) => signal.digest);
   return {
-    facts: [{
+    journalEntries: [{
       kind: "start",
       time: now,
       value,
@@ -355,18 +400,23 @@ function restart(
       restart,
       unread: unreadDigests,
     }],
-    leave: restartedRunRecord(runRecord, { ...restart, format, firstEntry: size.entries, due: now }),
+    recordOnRelease: restartedRunRecord(runRecord, {
+      ...restart,
+      format,
+      firstEntry: size.entries,
+      due: now,
+    }),
   };
 }
 
 function decideEnd(
-  { replay: { hasUndone }, head: runRecord, size, retention, now }: RunSituation,
+  { replay: { hasUndone }, runRecord, size, retention, now }: RunSituation,
   state: RunState,
   { value, reason, reasonFields }: RunEndFields,
 ): Decision {
   return {
-    facts: [{ kind: "end", time: now, value, reason }],
-    leave: {
+    journalEntries: [{ kind: "end", time: now, value, reason }],
+    recordOnRelease: {
       ...endedRunRecord(runRecord, {
         state,
         reason,

@@ -30,7 +30,7 @@ export interface DueScanResult {
   /** The runs to claim, oldest first. */
   readonly due: readonly DueRun[];
   /** When the next run is due, within the scanned range, or `Infinity` if none was found. */
-  readonly next: number;
+  readonly nextDueAt: number;
   /**
    * The range of due times of the ended runs that the scan has skipped, and that are due for deletion.
    * @default {there are none}
@@ -46,11 +46,11 @@ export interface DueScanOptions {
   /** The maximum number of runs to return. */
   readonly capacity: number;
   /** How far into the future to scan, in ms. */
-  readonly ahead: number;
+  readonly lookaheadMs: number;
   /** Whether to skip a run in this scan. */
-  readonly skips: (id: string) => boolean;
+  readonly shouldSkip: (id: string) => boolean;
   /** Whether this is a routine poll, because the node knows of no run that is due. @default {false} */
-  readonly poll?: boolean;
+  readonly isRoutinePoll?: boolean;
 }
 
 /**
@@ -93,7 +93,7 @@ export class DueRunScanner {
    * Makes the next scan read run records. Call it when a run has ended although its index entry does not show that,
    * because many more such runs may follow.
    */
-  suspectEnded(): void {
+  checkRecordsInNextScan(): void {
     this.#shouldReadRecords = true;
   }
 
@@ -103,14 +103,16 @@ export class DueRunScanner {
   }
 
   /** Returns the live runs that have been due for longest. */
-  async scan({ capacity, ahead, skips, poll }: DueScanOptions): Promise<DueScanResult> {
+  async scan(
+    { capacity, lookaheadMs, shouldSkip, isRoutinePoll }: DueScanOptions,
+  ): Promise<DueScanResult> {
     const { keys } = this.#runs;
     const now = this.#clock.wall();
     if (this.#clock.now() - this.#lastFullScanAt >= FULL_SCAN_INTERVAL) {
       this.#lastFullScanAt = this.#clock.now();
       this.#cursor = 0;
     }
-    const beforeKey = ahead === Infinity ? undefined : keys.due(now + ahead + 1);
+    const beforeKey = lookaheadMs === Infinity ? undefined : keys.due(now + lookaheadMs + 1);
     let afterKey = keys.due(Math.min(this.#cursor, now) - SCAN_OVERLAP);
     let oldestDueTime = now;
     let nextDueAt = Infinity;
@@ -120,7 +122,12 @@ export class DueRunScanner {
     this.#shouldReadRecords = false;
     const dueRuns: DueRun[] = [];
     for (let limit = Math.min(MAX_PAGE_SIZE, capacity + 1);; limit = Math.min(MAX_PAGE_SIZE, 4 * limit)) {
-      const page = await this.#runs.list(keys.of("due"), { after: afterKey, before: beforeKey, limit, poll });
+      const page = await this.#runs.list(keys.of("due"), {
+        after: afterKey,
+        before: beforeKey,
+        limit,
+        poll: isRoutinePoll,
+      });
       const supportedEntries = page.filter(({ value }) => versionOfIndexValue(value) <= this.#version);
       const endedEntries = shouldReadRecords
         ? await findUnmarkedEndedRuns(
@@ -141,7 +148,7 @@ export class DueRunScanner {
           continue;
         }
         oldestDueTime = Math.min(oldestDueTime, run.time);
-        if (run.time <= now && skips(run.id)) continue;
+        if (run.time <= now && shouldSkip(run.id)) continue;
         if (run.time <= now && dueRuns.length < capacity) dueRuns.push(run);
         else nextDueAt = Math.min(nextDueAt, run.time);
       }
@@ -151,7 +158,7 @@ export class DueRunScanner {
     }
     // Move the cursor past a live run only when its key is gone, because claiming the run may fail.
     this.#cursor = oldestDueTime;
-    return { due: dueRuns, next: Math.min(nextDueAt, nextExpiry), expired: expiredRange };
+    return { due: dueRuns, nextDueAt: Math.min(nextDueAt, nextExpiry), expired: expiredRange };
   }
 }
 

@@ -90,19 +90,19 @@ export class Execution {
       journal,
     );
     this.#unappliedEntries = parked?.unapplied.concat(journal.facts) ?? journal.facts;
-    this.#areEntriesNew = journal.skipped === 0 && journal.facts.length === 1;
+    this.#areEntriesNew = journal.skippedEntryCount === 0 && journal.facts.length === 1;
     const log = this.#log;
     this.#replay = parked?.replay ?? new Replay({
       workflow: dependencies.workflow,
       method: host.method,
       id: publicId(claim.id),
       version: claim.head.version,
-      begun: claim.head.begun,
+      firstClaimedAt: claim.head.begun,
       log,
-      inTurn: createMethodTickRunner(dependencies, log),
+      runInOwnTick: createMethodTickRunner(dependencies, log),
     });
     this.#replay.onLateBug = (reason) => void this.#blockForLateBug(reason);
-    this.#replay.mismatch = journal.damage;
+    this.#replay.mismatchReason = journal.damage;
   }
 
   /** Resolves when the journal has been replayed, or this node has released the run. */
@@ -111,7 +111,7 @@ export class Execution {
   }
 
   /** The run record as this node last saw it. */
-  get head(): RunRecord {
+  get runRecord(): RunRecord {
     return this.#ownership.head;
   }
 
@@ -120,7 +120,7 @@ export class Execution {
    * run.
    */
   get parked(): ParkedRun | undefined {
-    const { owner, state, firstEntry = 0, rewrites } = this.head;
+    const { owner, state, firstEntry = 0, rewrites } = this.runRecord;
     // Do not cache a run that is undoing, because a retry may remove the journal entry that began the undos.
     if (owner !== undefined || (state !== "running" && state !== "waiting") || this.restart !== undefined) {
       return undefined;
@@ -138,7 +138,7 @@ export class Execution {
   openTasks(): RunRecord["open"] {
     return this.#unappliedEntries.length > 0
       ? undefined
-      : activeRunRecord(this.head, this.#replay, this.#replay.tasks()).open;
+      : activeRunRecord(this.runRecord, this.#replay, this.#replay.tasks()).open;
   }
 
   /** Makes the execution read the run record again immediately, because a call to this node has changed it. */
@@ -162,7 +162,7 @@ export class Execution {
   /** Executes the run, and resolves when this node has released it. Never rejects. */
   async run(): Promise<void> {
     try {
-      while (this.head.owner !== undefined && !this.#isAbandoned) await this.#runRound();
+      while (this.runRecord.owner !== undefined && !this.#isAbandoned) await this.#runRound();
     } catch (error) {
       if (error instanceof LostRun) this.#reportLoss();
       else if (!this.#isAbandoned) {
@@ -215,7 +215,7 @@ export class Execution {
     }
     if (replay.outcome !== undefined) this.#conclusion ??= await this.#concludeMethod(replay.outcome);
     if (this.#isAbandoned) return;
-    if (this.head.canceled && replay.undoing === undefined) {
+    if (this.runRecord.canceled && replay.undoStartEntry === undefined) {
       const reason = new MuonError("canceled", "The run is canceled", { id: WORKFLOW_ERROR_ID });
       for (const attempt of this.#activeAttempts.values()) attempt.abort(reason);
     }
@@ -223,26 +223,29 @@ export class Execution {
     const decision = decide({
       replay,
       conclusion: this.#conclusion,
-      head: this.head,
+      runRecord: this.runRecord,
       size: ownership.size,
-      busy: this.#activeAttempts,
-      finished: this.#finishedEntries,
+      activeAttemptsByStep: this.#activeAttempts,
+      finishedAttemptEntries: this.#finishedEntries,
       callFault: this.#callFault,
       version: workflow.settings.version,
-      format: getsFormat3(dependencies, this.head) ? 3 : 2,
+      format: getsFormat3(dependencies, this.runRecord) ? 3 : 2,
       isStopping: isStopping(),
       retention: workflow.settings.retention,
-      blocksWhenFull: onFaultOf(dependencies, this.head) === "block",
+      blocksWhenFull: onFaultOf(dependencies, this.runRecord) === "block",
       now,
     });
-    for (const step of decision.begin ?? []) if (ownership.isSure()) this.#beginStep(step);
-    if (decision.errand !== undefined) return await this.#runChildTask(decision.errand, now);
+    for (const step of decision.stepsToBegin ?? []) if (ownership.isSure()) this.#beginStep(step);
+    if (decision.childTask !== undefined) return await this.#runChildTask(decision.childTask, now);
     if (decision.blocksForThrown) return await this.#blockForThrown(now);
-    const mustWriteRecord = changesRunRecord(this.head, replay, decision) || ownership.untilRenewal() <= 0;
-    const runRecord = decision.leave ??
-      (mustWriteRecord ? runRecordAfter(this.head, replay, decision) : undefined);
-    if (runRecord !== undefined || decision.facts?.length) return await this.#record(decision, runRecord);
-    const delay = Math.min(ownership.untilRenewal(), (decision.next ?? Infinity) - now);
+    const mustWriteRecord = changesRunRecord(this.runRecord, replay, decision) ||
+      ownership.untilRenewal() <= 0;
+    const runRecord = decision.recordOnRelease ??
+      (mustWriteRecord ? runRecordAfter(this.runRecord, replay, decision) : undefined);
+    if (runRecord !== undefined || decision.journalEntries?.length) {
+      return await this.#record(decision, runRecord);
+    }
+    const delay = Math.min(ownership.untilRenewal(), (decision.nextDecisionAt ?? Infinity) - now);
     await this.#wakeup.wait((raise) => clock.after(Math.max(0, Math.ceil(delay)), raise));
   }
 
@@ -254,7 +257,7 @@ export class Execution {
     for (const [index, journalEntry] of this.#unappliedEntries.entries()) {
       if (this.#isAbandoned) return;
       if (index > 0 && this.#ownership.untilRenewal() <= 0) {
-        await this.#ownership.commit({ facts: [], head: this.head });
+        await this.#ownership.commit({ facts: [], head: this.runRecord });
       }
       await this.#replay.apply(journalEntry, this.#areEntriesNew);
     }
@@ -264,22 +267,29 @@ export class Execution {
 
   async #concludeMethod(outcome: MethodOutcome): Promise<MethodConclusion> {
     const { parts: dependencies, host } = this.#options;
-    const isFault = outcome.as === "failed" && requiresDeliberateErrors(dependencies, this.head) &&
-      !this.#replay.thrown.every(({ error }) => isDeliberate(error));
+    const isFault = outcome.as === "failed" && requiresDeliberateErrors(dependencies, this.runRecord) &&
+      !this.#replay.thrownErrors.every(({ error }) => isDeliberate(error));
     return isFault ? { as: "fault" } : await conclusionOf(outcome, dependencies.workflow, host.service);
   }
 
   async #blockForThrown(now: number): Promise<void> {
     const { parts: dependencies, host: { method } } = this.#options;
-    const run = { parts: dependencies, method, id: this.#id, head: this.head, replay: this.#replay, now };
+    const run = {
+      parts: dependencies,
+      method,
+      id: this.#id,
+      head: this.runRecord,
+      replay: this.#replay,
+      now,
+    };
     const journal = await this.#ownership.retryWhileStoreIsDown(() =>
       dependencies.runs.journal(run.id, run.head)
     );
-    const { entries, head: runRecord } = await planRunBlock(run, journal);
+    const { entries, runRecord } = await planRunBlock(run, journal);
     for (const replacedBatch of entries.slice(0, -1)) {
-      if (!await this.#ownership.commit({ facts: [], replaced: replacedBatch })) return;
+      if (!await this.#ownership.commit({ facts: [], replacedBatch })) return;
     }
-    if (!await this.#ownership.commit({ facts: [], replaced: entries.at(-1), head: runRecord })) return;
+    if (!await this.#ownership.commit({ facts: [], replacedBatch: entries.at(-1), head: runRecord })) return;
     logRunRelease(this.#log, runRecord, this.#replay.outcome);
   }
 
@@ -290,9 +300,9 @@ export class Execution {
       host,
       id: this.#id,
       start: this.#replay.start!,
-      onFault: onFaultOf(dependencies, this.head),
-      judgesErrors: requiresDeliberateErrors(dependencies, this.head),
-      newKeys: this.head.newKeys,
+      onFault: onFaultOf(dependencies, this.runRecord),
+      failsOnlyOnDeliberateErrors: requiresDeliberateErrors(dependencies, this.runRecord),
+      newKeys: this.runRecord.newKeys,
     }, step);
     this.#activeAttempts.set(step.name, attempt);
     // Run the step in a copy of the async context. The copy has the scopes that the method has entered, and scopes that
@@ -306,22 +316,22 @@ export class Execution {
   }
 
   async #runChildTask(childTask: ChildTask, now: number): Promise<void> {
-    const { head: runRecord } = this;
-    const { start, undoing } = this.#replay;
+    const { runRecord } = this;
+    const { start, undoStartEntry } = this.#replay;
     const parentRun = {
       parts: this.#options.parts,
       id: this.#id,
       head: runRecord,
       start: start!,
-      isUndoing: undoing !== undefined,
+      isUndoing: undoStartEntry !== undefined,
       now,
     };
     const childTaskResult = await this.#ownership.retryWhileStoreIsDown(async (storeCallOptions) =>
-      await performChildTask({ ...parentRun, patience: storeCallOptions }, childTask)
+      await performChildTask({ ...parentRun, storeCallOptions }, childTask)
     );
     this.#callFault = childTaskResult.fault;
     if (childTaskResult.fault !== undefined) return;
-    const journalEntries = firstCommitBatchOf(childTaskResult.facts);
+    const journalEntries = firstCommitBatchOf(childTaskResult.journalEntries);
     const recordWithNotices: RunRecord = {
       ...runRecord,
       format: runRecord.format ?? 2,
@@ -329,19 +339,19 @@ export class Execution {
       checked: now,
     };
     await this.#record(
-      { facts: journalEntries },
-      runRecordAfter(recordWithNotices, this.#replay, { facts: journalEntries }),
+      { journalEntries },
+      runRecordAfter(recordWithNotices, this.#replay, { journalEntries }),
       childTaskResult.steps,
     );
     if (this.#unappliedEntries.length > 0) childTaskResult.onCommit?.();
   }
 
   async #record(
-    { facts: decidedEntries = [], taken: receivedSignal }: Decision,
+    { journalEntries: decidedEntries = [], receivedSignal }: Decision,
     runRecord: RunRecord | undefined,
     extraSteps: readonly KvStep[] = [],
   ): Promise<void> {
-    const { endings, workflow: { settings: { retention } } } = this.#options.parts;
+    const { endNotifier, workflow: { settings: { retention } } } = this.#options.parts;
     const { entries } = this.#ownership.size;
     const journalEntries = [...decidedEntries];
     const steps = [...extraSteps];
@@ -349,11 +359,12 @@ export class Execution {
       const entry = await this.#readSignalEntry(receivedSignal);
       const value = entry && decode<StoredSignal>(entry.value).value;
       if (value === undefined) {
-        this.#replay.mismatch = `The data of the signal "${receivedSignal.signal}" is missing in the store`;
+        this.#replay.mismatchReason =
+          `The data of the signal "${receivedSignal.signal}" is missing in the store`;
         return;
       }
       journalEntries.push({ ...journalEntries.pop()!, value });
-      if (this.head.restarts !== undefined) {
+      if (this.runRecord.restarts !== undefined) {
         steps.push(dropSignalDataStep(entry!, { spentBy: entries, retention }));
       }
     }
@@ -381,7 +392,7 @@ export class Execution {
     if (runRecord === undefined || runRecord.owner !== undefined) return;
     logRunRelease(this.#log, runRecord, this.#replay.outcome);
     if (runRecord.ended !== undefined) {
-      endings.ended(this.#id, { state: runRecord.state, value: journalEntries.at(-1)?.value });
+      endNotifier.notifyEnded(this.#id, { state: runRecord.state, value: journalEntries.at(-1)?.value });
     }
   }
 
@@ -407,7 +418,7 @@ export class Execution {
    * method that awaits a timer looks like a waiting method.
    */
   async #blockForLateBug(reason: string): Promise<void> {
-    if (this.#replay.undoing !== undefined) {
+    if (this.#replay.undoStartEntry !== undefined) {
       return this.#log.error(
         "a run that undoes cannot use flow; an undo that does so waits until its timeout",
         { reason },
@@ -417,8 +428,8 @@ export class Execution {
     this.#abandonAttempts(reason);
     this.#wakeup.raise();
     await this.#releaseCompletion.promise;
-    if (this.head.state !== "waiting") return;
-    const runRecord = blockedRunRecord(this.head, reason, this.#options.parts.system.clock.wall());
+    if (this.runRecord.state !== "waiting") return;
+    const runRecord = blockedRunRecord(this.runRecord, reason, this.#options.parts.system.clock.wall());
     await this.#record({}, runRecord).catch((error) =>
       this.#log.error("a run cannot go on", { reason, error })
     );

@@ -89,8 +89,8 @@ export class ExpiredRunSweeper {
   }
 
   async #sweepRange({ from, to }: TimeRange, stopping: AbortSignal): Promise<void> {
-    const { runs, endings, workflow: { settings: { version } }, system: { clock } } = this.#dependencies;
-    const countEnded = (): number => [...endings.counts.values()].reduce((sum, count) => sum + count);
+    const { runs, endNotifier, workflow: { settings: { version } }, system: { clock } } = this.#dependencies;
+    const countEnded = (): number => [...endNotifier.counts.values()].reduce((sum, count) => sum + count);
     const endedBefore = countEnded();
     const beforeKey = runs.keys.due(to + 1);
     let failure: { readonly error: unknown } | undefined;

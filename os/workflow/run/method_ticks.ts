@@ -16,7 +16,7 @@ import type { ReplayOptions } from "../replay/replay.ts";
 export function createMethodTickRunner(
   { system: { platform }, nextTurn }: EngineDependencies,
   log: Logger,
-): ReplayOptions["inTurn"] {
+): ReplayOptions["runInOwnTick"] {
   const reportRejection = (error: unknown): void =>
     log.warn("a promise was rejected before it was awaited", { error });
   return (continueMethod) => {

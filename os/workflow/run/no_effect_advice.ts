@@ -21,7 +21,9 @@ export function otherFailedSteps(
   open: readonly Task[],
   failed: readonly JournalTaskEntry[],
 ): string[] {
-  const labels = [...failed, ...open.filter((task) => isStep(task) && task.failures > 0)].map(taskLabelOf);
+  const labels = [...failed, ...open.filter((task) => isStep(task) && task.failedAttemptCount > 0)].map(
+    taskLabelOf,
+  );
   return [...new Set(labels)].filter((label) => label !== taskLabelOf(blockingAttempt));
 }
 

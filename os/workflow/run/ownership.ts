@@ -29,7 +29,7 @@ export interface OwnerCommit {
   /** The new run record. If it has an owner, the lease is renewed. @default {the run record is unchanged} */
   readonly head?: RunRecord | undefined;
   /** An existing journal batch to overwrite. Such a commit adds no journal entries. */
-  readonly replaced?: JournalBatch | undefined;
+  readonly replacedBatch?: JournalBatch | undefined;
   /** Further steps of the commit. */
   readonly steps?: readonly KvStep[] | undefined;
 }
@@ -82,7 +82,7 @@ export class RunOwnership {
     this.#storedRun = claim;
     this.#renewedAt = claim.sentAt;
     this.#size = {
-      facts: journal.skipped + countLimitedEntries(journal.facts),
+      facts: journal.skippedEntryCount + countLimitedEntries(journal.facts),
       entries: journal.entries,
       bytes: journal.bytes,
     };
@@ -147,7 +147,7 @@ export class RunOwnership {
    * @throws {LostRun}
    */
   commit(change: OwnerCommit): Promise<boolean> {
-    const { gates } = this.#options.parts;
+    const { limiters } = this.#options.parts;
     const { gate, parent } = this.head;
     const { head: runRecord } = change;
     if (runRecord?.ended === undefined) return this.#commit(change, change.steps ?? []);
@@ -155,11 +155,11 @@ export class RunOwnership {
       await this.#commit(
         change,
         await this.retryWhileStoreIsDown(async (storeCallOptions) => [
-          ...await gates.prepareExit(this.head),
+          ...await limiters.prepareExit(this.head),
           ...await parentNotificationSteps(this.#runs, runRecord, storeCallOptions),
         ]),
       );
-    if (gate !== undefined) return gates.commitExclusively(gate, commitEnd);
+    if (gate !== undefined) return limiters.commitExclusively(gate, commitEnd);
     if (parent === undefined) return this.#commit(change, []);
     return this.#runs.store.keyMutexes.run(
       this.#runs.keys.ofSibling(parent.workflow).of("run", parent.id),
@@ -205,8 +205,9 @@ export class RunOwnership {
       due: Math.ceil(this.#clock.wall() + leaseDurationOf(recordWithSize, this.#configuredLease)),
     };
     const lastKey = runs.keys.log(id, entries - 1);
-    const { replaced } = change;
-    const rewriteStep = replaced && { key: runs.keys.log(id, replaced.index), value: encode(replaced.facts) };
+    const { replacedBatch } = change;
+    const rewriteStep = replacedBatch &&
+      { key: runs.keys.log(id, replacedBatch.index), value: encode(replacedBatch.facts) };
     const lastRewrite = rewriteStep?.key === lastKey ? rewriteStep : undefined;
     const steps = [
       ...runRecord === undefined

@@ -13,9 +13,9 @@ export interface EndedSleepOrWait {
   /** The task that ends. */
   readonly pause: SleepOrWait;
   /** When the sleep or wait was over. That may be long ago, if no node was running. */
-  readonly at: number;
+  readonly endedAt: number;
   /** The signal that the wait receives. @default {the deadline has passed} */
-  readonly taken?: UnreadSignal;
+  readonly receivedSignal?: UnreadSignal;
 }
 
 /**
@@ -36,13 +36,13 @@ export function endedSleepsAndWaits(
     const deadline = pause.until ?? pause.deadlineFrom(now);
     if (index >= 0) {
       const [receivedSignal] = unreadSignals.splice(index, 1);
-      endedPauses.push({ pause, at: receivedSignal!.time, taken: receivedSignal });
-    } else if (deadline <= now) endedPauses.push({ pause, at: deadline });
+      endedPauses.push({ pause, endedAt: receivedSignal!.time, receivedSignal });
+    } else if (deadline <= now) endedPauses.push({ pause, endedAt: deadline });
   }
   // Signals that were sent in the same millisecond keep their order in the inbox.
-  const rankOf = ({ taken: receivedSignal }: EndedSleepOrWait): number =>
+  const rankOf = ({ receivedSignal }: EndedSleepOrWait): number =>
     receivedSignal === undefined ? inbox.length : inbox.indexOf(receivedSignal);
-  return endedPauses.sort((a, b) => a.at - b.at || rankOf(a) - rankOf(b));
+  return endedPauses.sort((a, b) => a.endedAt - b.endedAt || rankOf(a) - rankOf(b));
 }
 
 /** Returns the journal entry that begins a sleep or wait. */

@@ -21,7 +21,7 @@ export class RunEndNotifier {
   readonly #listenersByRunId = new Map<string, Set<(end: RunEnd) => void>>();
 
   /** Records that this node has committed the end of a run, and calls the run's listeners. */
-  ended(id: string, end: RunEnd): void {
+  notifyEnded(id: string, end: RunEnd): void {
     this.counts.set(end.state, this.counts.get(end.state)! + 1);
     for (const listener of this.#listenersByRunId.get(id) ?? []) listener(end);
   }

@@ -12,9 +12,9 @@ import { type RunRecord, toDueTime, type UnreadSignal } from "../store/run_recor
 /** The journal entries that one commit records. */
 export interface EntriesToRecord {
   /** The journal entries to record. @default {none} */
-  readonly facts?: readonly JournalEntry[];
+  readonly journalEntries?: readonly JournalEntry[];
   /** The signal that the wait in the last journal entry receives. Its data has not been read yet. */
-  readonly taken?: UnreadSignal | undefined;
+  readonly receivedSignal?: UnreadSignal | undefined;
 }
 
 /** The maximum number of open tasks that a run record lists. */
@@ -42,13 +42,13 @@ export function blockedRunRecord(runRecord: RunRecord, reason: string, now: numb
 /** Returns the record of a run that is running or undoing, with its open tasks. */
 export function activeRunRecord(
   runRecord: RunRecord,
-  { undoing }: Replay,
+  { undoStartEntry }: Replay,
   tasks: readonly Task[],
 ): RunRecord {
   return {
     ...runRecord,
-    state: undoing === undefined ? "running" : "undoing",
-    reason: undoing?.reason,
+    state: undoStartEntry === undefined ? "running" : "undoing",
+    reason: undoStartEntry?.reason,
     reasonFields: undefined,
     open: tasks.slice(0, MAX_LISTED_OPEN_TASKS).map(describeTask),
   };
@@ -83,9 +83,9 @@ export function restartedRunRecord(
 export function changesRunRecord(
   runRecord: RunRecord,
   replay: Replay,
-  { facts = [], taken: receivedSignal }: EntriesToRecord,
+  { journalEntries = [], receivedSignal }: EntriesToRecord,
 ): boolean {
-  const { state, takeovers, blocks } = progressFieldsAfter(runRecord, replay, facts);
+  const { state, takeovers, blocks } = progressFieldsAfter(runRecord, replay, journalEntries);
   return receivedSignal !== undefined || state !== runRecord.state || takeovers !== runRecord.takeovers ||
     blocks !== runRecord.blocks;
 }
@@ -94,10 +94,10 @@ export function changesRunRecord(
 export function runRecordAfter(
   runRecord: RunRecord,
   replay: Replay,
-  { facts = [], taken: receivedSignal }: EntriesToRecord,
+  { journalEntries = [], receivedSignal }: EntriesToRecord,
 ): RunRecord {
   const endedTaskNames = new Set(
-    facts.map((journalEntry) =>
+    journalEntries.map((journalEntry) =>
       journalEntry.kind === "ok" || journalEntry.kind === "error" ? journalEntry.name : undefined
     ),
   );
@@ -106,8 +106,8 @@ export function runRecordAfter(
     new Set(tasks.map((task) => task.type === "call" ? task.tag : undefined));
   return {
     ...activeRunRecord(runRecord, replay, tasks),
-    ...progressFieldsAfter(runRecord, replay, facts),
-    ...facts[0]?.kind === "undo" && { reason: facts[0].reason, open: undefined },
+    ...progressFieldsAfter(runRecord, replay, journalEntries),
+    ...journalEntries[0]?.kind === "undo" && { reason: journalEntries[0].reason, open: undefined },
     inbox: runRecord.inbox.filter((signal) => signal !== receivedSignal),
     notices: runRecord.notices?.filter(({ call }) => openCallTags!.has(call)),
   };
@@ -115,11 +115,11 @@ export function runRecordAfter(
 
 function progressFieldsAfter(
   { takeovers, blocks }: RunRecord,
-  { undoing }: Replay,
+  { undoStartEntry }: Replay,
   facts: readonly JournalEntry[],
 ): Pick<RunRecord, "state" | "takeovers" | "blocks"> {
   return {
-    state: undoing === undefined && facts[0]?.kind !== "undo" ? "running" : "undoing",
+    state: undoStartEntry === undefined && facts[0]?.kind !== "undo" ? "running" : "undoing",
     takeovers: facts.length === 0 ? takeovers : undefined,
     // Do not reset `blocks` after a failed attempt. The attempt shows that the node is alive, but not that the cause of
     // the block is gone.

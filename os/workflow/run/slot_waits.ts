@@ -48,7 +48,9 @@ export class SlotWaitMonitor {
       this.#dependencies;
     // Ignore errors here, because the worker already reports a store that is down.
     const scan = slots.freeSlots > 0 ? undefined : await new DueRunScanner(runs, clock, version)
-      .scan({ capacity: 1, ahead: 0, skips: (id) => slots.skips(id) }).catch((): undefined => undefined);
+      .scan({ capacity: 1, lookaheadMs: 0, shouldSkip: (id) => slots.shouldSkip(id) }).catch((): undefined =>
+        undefined
+      );
     const waitedMs = clock.wall() - (scan?.due[0]?.time ?? Infinity);
     this.#timer = undefined;
     if (waitedMs < SLOT_WAIT_WARNING_THRESHOLD || this.#isStopped) return this.watch(slots);

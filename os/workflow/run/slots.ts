@@ -40,7 +40,7 @@ interface Slot {
    */
   isTouched?: boolean;
   /** When to scan for due runs again after the slot is freed. */
-  due?: number | undefined;
+  nextScanAt?: number | undefined;
   /** Frees the capacity that the run's journal takes in the replay budget. */
   endReplay?: () => void;
   readonly freed: Promise<void>;
@@ -90,7 +90,7 @@ export class RunSlots {
   }
 
   /** Whether this node would not claim a run now, even if a slot were free. */
-  skips(id: string): boolean {
+  shouldSkip(id: string): boolean {
     return this.#slotsByRunId.has(id) || (this.#otherSuspects.has(id) && this.#hasSuspect());
   }
 
@@ -139,13 +139,13 @@ export class RunSlots {
   wake(storedRun: StoredRunRecord): boolean {
     const { system: { clock }, workflow } = this.#options.parts;
     const { owner, due = Infinity, version } = storedRun.head;
-    if (this.touch(storedRun.id)) return true;
+    if (this.notifyRecordChanged(storedRun.id)) return true;
     if (owner !== undefined || due > clock.wall() || version > workflow.settings.version) return true;
     return this.#occupySlot(storedRun.id, (freeSlot) => this.#claimRun(freeSlot, storedRun));
   }
 
   /** Notifies a run's slot that this node has changed the run record. Returns `false` if the run has no slot here. */
-  touch(id: string): boolean {
+  notifyRecordChanged(id: string): boolean {
     const slot = this.#slotsByRunId.get(id);
     if (slot === undefined) return false;
     slot.isTouched = true;
@@ -156,7 +156,9 @@ export class RunSlots {
   /** Returns the execution of a run, if its record names this node as the owner. */
   executionOf({ id, head: runRecord }: StoredRunRecord): Execution | undefined {
     const execution = this.#slotsByRunId.get(id)?.execution;
-    return runRecord.owner !== undefined && execution?.head.owner === runRecord.owner ? execution : undefined;
+    return runRecord.owner !== undefined && execution?.runRecord.owner === runRecord.owner
+      ? execution
+      : undefined;
   }
 
   /** Resolves when all runs that have a slot now have been released. */
@@ -204,13 +206,13 @@ export class RunSlots {
       }
       this.#slotsByRunId.delete(id);
       resolve();
-      onFree(slot.isTouched || wasSuspect ? clock.wall() : slot.due);
+      onFree(slot.isTouched || wasSuspect ? clock.wall() : slot.nextScanAt);
     });
     return true;
   }
 
   async #claimRun(slot: Slot, storedRun: StoredRunRecord): Promise<void> {
-    const { runs, gates, log, system: { clock } } = this.#options.parts;
+    const { runs, limiters, log, system: { clock } } = this.#options.parts;
     if (storedRun.head.ended !== undefined) return this.#options.onEnded();
     // Put a queued run back to sleep. A node of the release preview 4 has woken it, because that release does not know
     // that a retried run can be queued.
@@ -223,7 +225,7 @@ export class RunSlots {
     // Wait out the grace period. If the owner renews its lease meanwhile, the store refuses this claim.
     const graceLeft = storedRun.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
     if (graceLeft > 0) await sleep(clock, graceLeft);
-    if (await gates.admitNextOnBegin(storedRun.head)) this.#options.onAdmitted();
+    if (await limiters.admitNextOnBegin(storedRun.head)) this.#options.onAdmitted();
     const runRecord = this.withNewClaim(storedRun.head);
     const { takeovers = 0 } = runRecord;
     if (takeovers >= MAX_TAKEOVERS) {
@@ -297,9 +299,9 @@ export class RunSlots {
     const { parked } = execution;
     if (parked !== undefined) this.#parkedRuns.keep(claim.id, parked);
     // If a run that held a permit of the limit has ended, scan again now, because another run may have been admitted.
-    const hasFreedPermit = claim.head.gate !== undefined && execution.head.ended !== undefined;
-    slot.due = hasFreedPermit ? execution.head.ended : execution.head.due;
-    if (execution.head.ended !== undefined) wakeParent(this.#options.parts, execution.head);
+    const hasFreedPermit = claim.head.gate !== undefined && execution.runRecord.ended !== undefined;
+    slot.nextScanAt = hasFreedPermit ? execution.runRecord.ended : execution.runRecord.due;
+    if (execution.runRecord.ended !== undefined) wakeParent(this.#options.parts, execution.runRecord);
     const { restart } = execution;
     const { runs, workflow: { settings: { retention } } } = this.#options.parts;
     if (restart !== undefined) await cleanUpAfterRestart(runs, claim.id, { ...restart, retention });
@@ -309,6 +311,6 @@ export class RunSlots {
   #hasSuspect(): boolean {
     const execution = this.#suspectSlot?.execution;
     return this.#suspectSlot !== undefined &&
-      (execution === undefined || execution.head.takeovers !== undefined);
+      (execution === undefined || execution.runRecord.takeovers !== undefined);
   }
 }

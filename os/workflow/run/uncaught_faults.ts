@@ -38,7 +38,7 @@ export interface RunBlockPlan {
   /** The journal batches to replace, one per commit, in this order. */
   readonly entries: readonly JournalBatch[];
   /** The run record for the last commit. */
-  readonly head: RunRecord;
+  readonly runRecord: RunRecord;
 }
 
 const HOW_TO_UNDO_HINT =
@@ -55,7 +55,7 @@ export function isDeliberate(error: MuonError): boolean {
  */
 export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<RunBlockPlan> {
   const { head: runRecord, replay, now } = run;
-  const faults = [...replay.thrown, ...replay.lateErrors].filter(({ error }) => !isDeliberate(error));
+  const faults = [...replay.thrownErrors, ...replay.lateErrors].filter(({ error }) => !isDeliberate(error));
   const [{ error, task }] = faults as [UncaughtError];
   const batches = journalBatchesOf(journal, runRecord);
   const errorEntriesByName = new Map(
@@ -73,7 +73,7 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
     const prefix = task === undefined
       ? "The method has thrown an error that is not deliberate: "
       : `The method has not caught the error of ${taskLabelOf(task)}: `;
-    return { entries: [], head: blockedRecordOf(replay, explain(prefix, HOW_TO_UNDO_HINT)) };
+    return { entries: [], runRecord: blockedRecordOf(replay, explain(prefix, HOW_TO_UNDO_HINT)) };
   }
 
   const stepErrorEntriesOf = (errors: readonly UncaughtError[]): Set<JournalTaskEntry> =>
@@ -88,11 +88,11 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
     run,
     batches.flatMap((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry).facts),
   );
-  if (trialResult.mismatch !== undefined) {
+  if (trialResult.mismatchReason !== undefined) {
     const prefix = `The method has gone on after the error of ${taskLabelOf(failedTaskEntry)} ` +
       "with another task, as in catch or finally. " +
       "So resume cannot repeat the failed step. Deploy a method that handles the error, or cancel the run: ";
-    return { entries: [], head: blockedRecordOf(replay, explain(prefix)) };
+    return { entries: [], runRecord: blockedRecordOf(replay, explain(prefix)) };
   }
 
   const errorsNeedingOperator = stepErrorEntriesOf(faults.filter(needsOperator));
@@ -126,7 +126,7 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
     );
   return {
     entries: orderedBatches.map((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry)),
-    head: {
+    runRecord: {
       ...blockedRecordOf(trialResult, explanation),
       ...firstErrorNeedingOperator !== undefined && { due: undefined },
       rewrites: (runRecord.rewrites ?? 0) + 1,
@@ -140,6 +140,6 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
  */
 function needsOperator({ error, task }: UncaughtError): boolean {
   if (hasUnknownOutcome(error)) return true;
-  return task !== undefined && isStep(task) && task.hasOwnAttempts &&
-    task.failures + 1 >= task.retry.attempts;
+  return task !== undefined && isStep(task) && task.hasExplicitAttemptLimit &&
+    task.failedAttemptCount + 1 >= task.retry.attempts;
 }

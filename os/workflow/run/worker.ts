@@ -62,7 +62,7 @@ export class WorkflowWorker {
       isBusy: () => this.#slots?.isEmpty === false,
       onDue: (time) => {
         if (time <= dependencies.system.clock.wall()) this.#dueRuns.rewind();
-        this.expect(time);
+        this.expectDueRun(time);
       },
     });
   }
@@ -94,7 +94,7 @@ export class WorkflowWorker {
   }
 
   /** Notifies the worker that a run is due at a time, so that the run need not wait for the next poll. */
-  readonly expect = (time: number = Infinity): void => {
+  readonly expectDueRun = (time: number = Infinity): void => {
     if (time >= this.#nextDueAt) return;
     this.#nextDueAt = time;
     this.#wakeup.raise();
@@ -102,7 +102,7 @@ export class WorkflowWorker {
 
   /** Notifies the worker that this node has changed the record of a run, which may now be due. */
   onRunChanged(id: string): void {
-    if (!this.#slots?.touch(id)) this.expect(this.#dependencies.system.clock.wall());
+    if (!this.#slots?.notifyRecordChanged(id)) this.expectDueRun(this.#dependencies.system.clock.wall());
   }
 
   /** Works until the service stops, and then until its runs are parked. */
@@ -122,10 +122,10 @@ export class WorkflowWorker {
     await this.#runWorkLoop(job, { stopping: timeLimit.signal, endsWhenIdle: true });
     timer.cancel();
     this.#dueRuns.rewind();
-    const { next: nextDueAt, expired } = await this.#dueRuns.scan({
+    const { nextDueAt, expired } = await this.#dueRuns.scan({
       capacity: 0,
-      ahead: Infinity,
-      skips: () => false,
+      lookaheadMs: Infinity,
+      shouldSkip: () => false,
     });
     return Math.min(nextDueAt, expired?.from ?? Infinity);
   }
@@ -140,12 +140,12 @@ export class WorkflowWorker {
    * earlier code keep assigning time slots until the deploy is over.
    */
   async #applyLimit(stopping: AbortSignal): Promise<void> {
-    const { gates, log, system: { clock } } = this.#dependencies;
+    const { limiters, log, system: { clock } } = this.#dependencies;
     let isFailing = false;
     while (!stopping.aborted) {
       let pageCount = 0;
       try {
-        pageCount = await gates.admitAfterDeploy(stopping);
+        pageCount = await limiters.admitAfterDeploy(stopping);
         isFailing = false;
       } catch (error) {
         if (!isFailing && !stopping.aborted) {
@@ -158,7 +158,7 @@ export class WorkflowWorker {
         }
         isFailing = true;
       }
-      if (!gates.hasRate) return;
+      if (!limiters.hasRate) return;
       const delay = timeUntilPollTick(
         clock,
         Math.max(LIMITER_CHECK_INTERVAL.least, pageCount * LIMITER_CHECK_INTERVAL.page),
@@ -177,13 +177,13 @@ export class WorkflowWorker {
       parts: this.#dependencies,
       host: job.host,
       isStopping: () => stopping.aborted,
-      onAdmitted: () => this.expect(clock.wall()),
+      onAdmitted: () => this.expectDueRun(clock.wall()),
       onEnded: () => {
-        this.#dueRuns.suspectEnded();
-        this.expect(clock.wall());
+        this.#dueRuns.checkRecordsInNextScan();
+        this.expectDueRun(clock.wall());
       },
       onFree: (due) => {
-        this.expect(due);
+        this.expectDueRun(due);
         if (endsWhenIdle || this.#nextDueAt <= clock.wall()) wakeup.raise();
       },
     });
@@ -255,9 +255,9 @@ export class WorkflowWorker {
     try {
       const scan = await this.#dueRuns.scan({
         capacity: slots.freeSlots,
-        ahead,
-        poll: isRoutinePoll,
-        skips: (id) => slots.skips(id),
+        lookaheadMs: ahead,
+        isRoutinePoll,
+        shouldSkip: (id) => slots.shouldSkip(id),
       });
       if (this.#isFailing) slots.onOutageEnded();
       this.#isFailing = false;
@@ -265,7 +265,7 @@ export class WorkflowWorker {
         if (scan.expired !== undefined) this.#expiredRunSweeper.sweep(scan.expired, stopping);
         // New runs may have taken the free slots during the scan.
         const unclaimedRuns = scan.due.filter((run) => !slots.take(run));
-        nextDueAt = unclaimedRuns[0]?.time ?? scan.next;
+        nextDueAt = unclaimedRuns[0]?.time ?? scan.nextDueAt;
       }
     } catch (error) {
       if (!this.#isFailing && !job.stopping.aborted) {

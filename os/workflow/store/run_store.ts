@@ -34,7 +34,7 @@ export interface Journal {
   /** How many journal entries each batch has. */
   readonly lengths: readonly number[];
   /** The count {@link JournalEnd.facts} of the earlier batches, which were not read because the reader already had them. */
-  readonly skipped: number;
+  readonly skippedEntryCount: number;
   /** The index of the next batch. Each batch has the journal entries of one commit. */
   readonly entries: number;
   /** The total size of all batches, in bytes. */
@@ -204,7 +204,13 @@ export class RunStore {
 
   /** Reads the journal of a run, from its start or its last restart. */
   journal(id: string, { firstEntry: entries = 0 }: Pick<RunRecord, "firstEntry"> = {}): Promise<Journal> {
-    return this.#journalFrom(id, { skipped: 0, entries, bytes: 0, revision: 0, last: new Uint8Array() });
+    return this.#journalFrom(id, {
+      skippedEntryCount: 0,
+      entries,
+      bytes: 0,
+      revision: 0,
+      last: new Uint8Array(),
+    });
   }
 
   /**
@@ -215,7 +221,13 @@ export class RunStore {
   async journalAfter(id: string, { facts, entries, bytes, last }: JournalEnd): Promise<Journal | undefined> {
     const entry = await this.get(this.keys.log(id, entries - 1));
     if (entry?.value.length !== last.length || !hasAt(entry.value, 0, last, last.length)) return undefined;
-    return await this.#journalFrom(id, { skipped: facts, entries, bytes, revision: entry.revision, last });
+    return await this.#journalFrom(id, {
+      skippedEntryCount: facts,
+      entries,
+      bytes,
+      revision: entry.revision,
+      last,
+    });
   }
 
   async #journalFrom(id: string, knownEnd: Omit<Journal, "facts" | "lengths" | "damage">): Promise<Journal> {

@@ -29,7 +29,7 @@ export interface GroupMessage {
   /** The timeout window of the first request. Each further request starts later, and gets its own window. */
   readonly window: PostWindow;
   /** Called for each subscriber that a request is sent to. */
-  readonly asking?: (subscriber: Subscriber) => void;
+  readonly onRequest?: (subscriber: Subscriber) => void;
 }
 
 /** Groups subscriptions by queue. A subscription without a queue forms a group of its own. */
@@ -85,10 +85,12 @@ export class FanOut {
       const isGroupSilent = group.every(({ id }) => this.#sender.isSilent(id));
       if (isGroupSilent && !this.#sender.mayProbe(group[0]!.id)) return undefined;
       const onAskingSubscriber = (subscriber: Subscriber) => pendingSubscribers[i] = subscriber;
-      const delivery = this.toOne(group, { ...groupMessage, asking: onAskingSubscriber }).then((outcome) => {
-        outcomes[i] = outcome;
-        pendingSubscribers[i] = undefined;
-      });
+      const delivery = this.toOne(group, { ...groupMessage, onRequest: onAskingSubscriber }).then(
+        (outcome) => {
+          outcomes[i] = outcome;
+          pendingSubscribers[i] = undefined;
+        },
+      );
       if (isGroupSilent) delivery.catch(() => {});
       else awaitedDeliveries.push(delivery);
       return delivery;
@@ -117,7 +119,7 @@ export class FanOut {
     let postCount = 0;
     for (const subscriber of this.#orderForDelivery(group)) {
       const localInbox = this.#inboxes.get(subscriber.id);
-      if (localInbox === undefined) groupMessage.asking?.(subscriber);
+      if (localInbox === undefined) groupMessage.onRequest?.(subscriber);
       const nextOutcome: Outcome = localInbox === undefined
         ? await (postCount++ === 0
           ? this.#sender.post(subscriber, groupMessage.window)

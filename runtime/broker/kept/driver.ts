@@ -55,12 +55,12 @@ function createStoringDriver(options: StoringDriverOptions): QueueDriver {
     async *read(name, { from = "first", follow = false, signal }) {
       const topic = events.topic(name);
       for (let position = topic.start(from); !signal.aborted;) {
-        const seenChangeCount = topic.changes.count;
-        const messages = topic.after(position);
+        const seenChangeCount = topic.changeNotifier.count;
+        const messages = topic.messagesAfter(position);
         if (messages.length === 0 && !follow) return;
         position += messages.length;
         yield* messages;
-        if (follow) await topic.changes.after(seenChangeCount, { signal });
+        if (follow) await topic.changeNotifier.after(seenChangeCount, { signal });
       }
     },
 
@@ -82,10 +82,10 @@ function join(
   const topic = events.topic(name);
   const queue = topic.queue(joinOptions.queue) ?? new StoredMemoryQueue(joinOptions.queue, clock);
   if (!topic.queues.has(queue)) {
-    for (const storedMessage of topic.after(topic.start(joinOptions.from))) queue.add(storedMessage);
+    for (const storedMessage of topic.messagesAfter(topic.start(joinOptions.from))) queue.add(storedMessage);
     topic.queues.add(queue);
   }
-  queue.members++;
+  queue.consumerCount++;
   // From now on, a virtual clock lets a handler run to its end, however many microtasks that takes.
   void clock.nextTurn?.();
 
@@ -124,21 +124,21 @@ function join(
     async take(count, signal) {
       // Distribute messages evenly: with several consumers, each takes one message at a time, and the consumer that
       // took the last message lets the others poll first.
-      if (queue.lastTaker === this && queue.members > 1) await (clock.nextTurn?.() ?? sleep(clock, 0));
-      const takenEntries = queue.take(queue.members > 1 ? 1 : count);
+      if (queue.lastTaker === this && queue.consumerCount > 1) await (clock.nextTurn?.() ?? sleep(clock, 0));
+      const takenEntries = queue.take(queue.consumerCount > 1 ? 1 : count);
       if (takenEntries.length > 0) queue.lastTaker = this;
       else if (topic.queues.has(queue)) {
-        await queue.changes.after(queue.changes.count, { within: queue.untilNext, signal });
+        await queue.changeNotifier.after(queue.changeNotifier.count, { within: queue.untilNext, signal });
       }
       return takenEntries.map(reserve);
     },
     retire() {
       topic.queues.delete(queue);
-      queue.changes.wake();
+      queue.changeNotifier.wake();
       return Promise.resolve();
     },
     leave() {
-      queue.members--;
+      queue.consumerCount--;
       if (queue.name !== undefined) return;
       topic.queues.delete(queue);
       return queue.backlog.waiting;

@@ -21,7 +21,7 @@ export class StoredMemoryTopic {
   /** The queues that get each new message. */
   readonly queues: Set<StoredMemoryQueue> = new Set();
   /** Reports each new message. */
-  readonly changes: ChangeNotifier;
+  readonly changeNotifier: ChangeNotifier;
   readonly #name: string;
   readonly #clock: Clock;
   readonly #history: StoredMessage[] = [];
@@ -32,7 +32,7 @@ export class StoredMemoryTopic {
   constructor(name: string, clock: Clock) {
     this.#name = name;
     this.#clock = clock;
-    this.changes = new ChangeNotifier(clock, MAX_CHANGE_WAIT);
+    this.changeNotifier = new ChangeNotifier(clock, MAX_CHANGE_WAIT);
   }
 
   /** Returns the queue with this name, if it exists. */
@@ -51,7 +51,7 @@ export class StoredMemoryTopic {
       this.#lastDropped = { position: Number(oldestMessage.position), time: oldestMessage.time };
     }
     for (const queue of this.queues) queue.add(storedMessage);
-    this.changes.wake();
+    this.changeNotifier.wake();
   }
 
   /**
@@ -74,7 +74,7 @@ export class StoredMemoryTopic {
    *
    * @throws {MuonError} `out_of_range`, if some of them were dropped.
    */
-  after(position: number): StoredMessage[] {
+  messagesAfter(position: number): StoredMessage[] {
     if (position < this.#lastDropped.position) throw this.#eventsDroppedError();
     return this.#history.slice(position - this.#lastDropped.position);
   }
@@ -98,8 +98,8 @@ export class KeptEvents {
   /** The states of all named queues. */
   get queues(): readonly QueueState[] {
     return [...this.#topicsByName].flatMap(([topic, { queues }]) =>
-      [...queues].flatMap(({ name, members, backlog }) =>
-        name === undefined ? [] : [{ topic, queue: name, members, ...backlog }]
+      [...queues].flatMap(({ name, consumerCount, backlog }) =>
+        name === undefined ? [] : [{ topic, queue: name, members: consumerCount, ...backlog }]
       )
     );
   }

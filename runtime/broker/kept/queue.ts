@@ -34,9 +34,9 @@ export class StoredMemoryQueue {
   /** The name of the queue. If `undefined`, the queue belongs to one subscription and ends with that subscription. */
   readonly name: string | undefined;
   /** Reports that a message may have become due. */
-  readonly changes: ChangeNotifier;
+  readonly changeNotifier: ChangeNotifier;
   /** Number of consumers of the queue. */
-  members = 0;
+  consumerCount = 0;
   /** The consumer that took the last message. */
   lastTaker: object | undefined;
   readonly #clock: Clock;
@@ -55,7 +55,7 @@ export class StoredMemoryQueue {
 
   constructor(name: string | undefined, clock: Clock) {
     this.name = name;
-    this.changes = new ChangeNotifier(clock, MAX_CHANGE_WAIT);
+    this.changeNotifier = new ChangeNotifier(clock, MAX_CHANGE_WAIT);
     this.#clock = clock;
   }
 
@@ -136,6 +136,6 @@ export class StoredMemoryQueue {
       order: this.#offerCount++,
       index: -1,
     });
-    this.changes.wake();
+    this.changeNotifier.wake();
   }
 }

@@ -24,7 +24,7 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
     const pageStatement = sql(`SELECT count(*) AS n, min(position) AS first, max(position) AS last
       FROM (SELECT position FROM ${tableAndColumn}=? AND position>? ORDER BY position LIMIT ${COUNT_PAGE_SIZE})`);
     for (let total = 0, oldest = Infinity;; await file.nextTick()) {
-      const { n, first: firstPosition, last } = file.try(() => pageStatement.get(value, after)!);
+      const { n, first: firstPosition, last } = file.repairAndRead(() => pageStatement.get(value, after)!);
       total += Number(n);
       oldest = Math.min(oldest, Number(firstPosition ?? Infinity));
       if (Number(n) < COUNT_PAGE_SIZE) return [total, oldest];
@@ -32,13 +32,13 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
     }
   }
 
-  const queues = file.try(() =>
+  const queues = file.repairAndRead(() =>
     sql(`SELECT id, topic, name, (SELECT count(*) FROM member WHERE queue=q.id AND until>?) AS members
       FROM queue q WHERE name IS NOT NULL ORDER BY topic, name`).all(now)
   );
   const states: QueueState[] = [];
   for (const { id, topic, name, members } of queues) {
-    const nextPosition = file.try(() => sql("SELECT next FROM queue WHERE id=?").get(id!)?.next);
+    const nextPosition = file.repairAndRead(() => sql("SELECT next FROM queue WHERE id=?").get(id!)?.next);
     if (nextPosition === undefined) continue;
     const [startedCount, firstStarted] = await countRows("work WHERE queue", Number(id), 0);
     const [unreadCount, firstUnread] = await countRows(
@@ -49,7 +49,7 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
     const firstPosition = Math.min(firstStarted, firstUnread);
     const time = firstPosition === Infinity
       ? undefined
-      : file.try(() => sql("SELECT time FROM event WHERE position=?").get(firstPosition)?.time);
+      : file.repairAndRead(() => sql("SELECT time FROM event WHERE position=?").get(firstPosition)?.time);
     states.push({
       topic: String(topic),
       queue: String(name),

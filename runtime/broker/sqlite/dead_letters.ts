@@ -31,13 +31,13 @@ export class SqliteDeadLetters implements LetterStore {
   /** Number of dead letters. It is 0 until the file is opened. */
   get size(): number {
     const { opened } = this.#file;
-    return opened === undefined ? 0 : this.#file.try(() => opened.store.lettersCount);
+    return opened === undefined ? 0 : this.#file.repairAndRead(() => opened.store.lettersCount);
   }
 
   async remove(id: string): Promise<boolean> {
     const { number, writer, store } = await this.#file.open();
     const [fileNumber, rowId] = id.split(":").map(Number);
-    return fileNumber === number && await writer.write(() => store.removeLetter(rowId!));
+    return fileNumber === number && await writer.write(() => store.removeDeadLetter(rowId!));
   }
 
   async redrive(id: string): Promise<"delivered" | "missing" | "closed"> {
@@ -92,7 +92,7 @@ export class SqliteDeadLetters implements LetterStore {
 
   *#readPages({ number, store }: OpenFile): Generator<StoredLetter[], void> {
     for (let after = 0;;) {
-      const deadLetters = this.#file.try(() => store.letters(after));
+      const deadLetters = this.#file.repairAndRead(() => store.listDeadLetters(after));
       if (deadLetters.length === 0) return;
       after = deadLetters.at(-1)!.id;
       yield deadLetters.map(({ id, letter }) => ({ id: `${number}:${id}`, letter }));

@@ -35,7 +35,7 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
       const { sql } = await file.current();
       const matchingRowsSql =
         "FROM later WHERE topic=coalesce(?, topic) AND id=coalesce(?, id) ORDER BY at, number LIMIT ?";
-      const rows = file.try(() => {
+      const rows = file.repairAndRead(() => {
         const sizes = sql(`SELECT length(body) AS size ${matchingRowsSql}`).all(topic, id, limit);
         return sql(`SELECT * ${matchingRowsSql}`).all(
           topic,
@@ -54,7 +54,9 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
 
     async release() {
       const { sql, writer } = await file.current();
-      const nextDueAt = file.try(() => Number(sql("SELECT min(at) AS at FROM later").get()!.at ?? Infinity));
+      const nextDueAt = file.repairAndRead(() =>
+        Number(sql("SELECT min(at) AS at FROM later").get()!.at ?? Infinity)
+      );
       if (nextDueAt > clock.wall()) return Math.min(POLL_INTERVAL, nextDueAt - clock.wall());
       await writer.write(() => {
         const now = clock.wall();
@@ -79,7 +81,7 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
         "SELECT topic, id, at FROM later WHERE (topic, id)>(?, ?) ORDER BY topic, id LIMIT ?",
       );
       for (let afterTopicAndId = ["", ""];; await file.nextTick()) {
-        const rows = file.try(() => pageStatement.all(...afterTopicAndId, COUNT_PAGE_SIZE / 10));
+        const rows = file.repairAndRead(() => pageStatement.all(...afterTopicAndId, COUNT_PAGE_SIZE / 10));
         if (rows.length === 0) return [...statesByTopic.values()];
         for (const row of rows) {
           const topic = String(row.topic);

@@ -71,7 +71,7 @@ export interface OpenFile {
 /** Opens, watches and cleans up the events file, and wakes the subscribers that wait for changes in it. */
 export class EventsFile implements AsyncDisposable {
   /** Reports changes of the file, made by this process or by other processes. */
-  readonly changes: ChangeNotifier;
+  readonly changeNotifier: ChangeNotifier;
   readonly #options: EventsFileOptions;
   readonly #mayDeleteQueues: () => boolean;
   #pendingOpen: Promise<OpenFile> | undefined;
@@ -96,7 +96,7 @@ export class EventsFile implements AsyncDisposable {
     }
     this.#options = options;
     this.#mayDeleteQueues = startQueueDeletionGrace(options.system.clock);
-    this.changes = new ChangeNotifier(options.system.clock, POLL_INTERVAL);
+    this.changeNotifier = new ChangeNotifier(options.system.clock, POLL_INTERVAL);
   }
 
   /** Path of the file. */
@@ -186,7 +186,7 @@ export class EventsFile implements AsyncDisposable {
   }
 
   /** Repairs the file if necessary, and then runs `read`. SQLite errors are converted to errors that users understand. */
-  try<T>(read: () => T): T {
+  repairAndRead<T>(read: () => T): T {
     try {
       this.#openedFile?.repairs.runUnlessLocked();
       return read();
@@ -197,7 +197,7 @@ export class EventsFile implements AsyncDisposable {
 
   /** Starts to watch for changes by other processes. */
   listen(): void {
-    this.#watcher ??= this.#database?.watch(() => this.changes.wake());
+    this.#watcher ??= this.#database?.watch(() => this.changeNotifier.wake());
   }
 
   #dropReplacedFile({ writer }: OpenFile): void {
@@ -216,13 +216,13 @@ export class EventsFile implements AsyncDisposable {
       this.#watcher =
         undefined;
     void writer.idle().then(() => database.close());
-    this.changes.wake();
+    this.changeNotifier.wake();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
     this.#sweepTimer?.cancel();
-    this.changes.close();
+    this.changeNotifier.close();
     const openedFile = await this.#pendingOpen?.catch((): undefined => undefined);
     await openedFile?.writer.idle();
     this.#watcher?.[Symbol.dispose]();
@@ -264,7 +264,7 @@ export class EventsFile implements AsyncDisposable {
           store.begin();
         },
         committed: () => {
-          this.changes.wake();
+          this.changeNotifier.wake();
           try {
             database.notify();
           } catch (error) {

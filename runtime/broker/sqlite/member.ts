@@ -57,7 +57,7 @@ export async function subscribeInEventsFile(
     // Compute the start position outside the transaction, because the computation may throw. An existing queue needs no
     // start position. Limit the position to the newest event, because a position from tables that were lost may be
     // ahead of all events.
-    const start = file.try(() =>
+    const start = file.repairAndRead(() =>
       openedFile.store.hasQueue(topic, queue)
         ? 0
         : Math.min(findStart(openedFile.history), openedFile.history.head)
@@ -88,9 +88,9 @@ export async function subscribeInEventsFile(
 
     async take(count, signal) {
       if (!file.isCurrent(joinedFile)) await rejoin();
-      const seenChangeCount = file.changes.count;
+      const seenChangeCount = file.changeNotifier.count;
       const { store, writer } = joinedFile;
-      const status = file.try(() => store.look(consumer, clock.wall()));
+      const status = file.repairAndRead(() => store.pollQueue(consumer, clock.wall()));
       if (status.next === undefined) {
         await rejoin();
         return [];
@@ -105,18 +105,18 @@ export async function subscribeInEventsFile(
               count: maxCount,
               now: clock.wall(),
               lease,
-              last: lastPositionToTake,
+              maxPosition: lastPositionToTake,
               share: retryShare,
             })
           );
           if (taken.claims.length > 0) {
             return taken.claims.map((claim) => new Reservation(claim, reservations));
           }
-          hasMore = taken.more;
+          hasMore = taken.hasMore;
         }
       }
       if (lastPositionToTake === Infinity) {
-        await file.changes.after(seenChangeCount, { within: status.due - clock.wall(), signal });
+        await file.changeNotifier.after(seenChangeCount, { within: status.due - clock.wall(), signal });
       }
       return [];
     },
@@ -137,7 +137,7 @@ export async function subscribeInEventsFile(
 
     async retire() {
       lastPositionToTake = await joinedFile.writer.write(() => joinedFile.store.retire(consumer));
-      file.changes.wake();
+      file.changeNotifier.wake();
     },
 
     async leave() {

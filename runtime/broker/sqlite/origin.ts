@@ -10,7 +10,7 @@ import type { EventsFile, OpenFile } from "./file.ts";
 /** Returns the id that is stored in the file. If the file has no id yet, generates and stores one. */
 export async function storedIdOf(file: EventsFile): Promise<string | undefined> {
   const openedFile = await file.current();
-  return file.try(() => readId(openedFile)) ?? await file.writeDurably((current) => {
+  return file.repairAndRead(() => readId(openedFile)) ?? await file.writeDurably((current) => {
     current.sql("CREATE TABLE IF NOT EXISTS origin(id TEXT NOT NULL)").run();
     if (readId(current) === undefined) current.sql("INSERT INTO origin VALUES (hex(randomblob(16)))").run();
     return readId(current);

@@ -48,7 +48,7 @@ export class Reservations {
    */
   async settle(work: (store: EventStore, consumer: SqliteConsumerRef, now: number) => void): Promise<void> {
     await this.write(work);
-    this.file.changes.wake();
+    this.file.changeNotifier.wake();
   }
 
   /** Acknowledges an event without a key. All acknowledgements in one transaction share a single SQL statement. */
@@ -60,7 +60,7 @@ export class Reservations {
       };
       const pendingWrite = this.write((store, consumer) => {
         closeBatch();
-        store.allDone(consumer, positions);
+        store.markAllHandled(consumer, positions);
       });
       this.#pendingAcks = { positions, written: pendingWrite.finally(closeBatch) };
     }
@@ -94,12 +94,12 @@ export class Reservation implements Reserved {
   done(): Promise<void> {
     const { position } = this.claim;
     if (this.message.key === undefined) return this.reservations.acknowledge(position);
-    return this.reservations.settle((store, consumer, now) => store.done(consumer, position, now));
+    return this.reservations.settle((store, consumer, now) => store.markHandled(consumer, position, now));
   }
 
   retry(delay: number): Promise<void> {
     return this.reservations.write(
-      (store, consumer, now) => store.again(consumer, this.claim.position, { due: now + delay }),
+      (store, consumer, now) => store.scheduleRedelivery(consumer, this.claim.position, { due: now + delay }),
       true,
     );
   }
@@ -107,14 +107,14 @@ export class Reservation implements Reserved {
   postpone(delay: number): Promise<void> {
     return this.reservations.write(
       (store, consumer, now) =>
-        store.again(consumer, this.claim.position, { due: now + delay, uncounted: true }),
+        store.scheduleRedelivery(consumer, this.claim.position, { due: now + delay, uncounted: true }),
       true,
     );
   }
 
   giveUp(reason: string, attempt: number = this.claim.attempt): Promise<void> {
     return this.reservations.settle((store, consumer, now) =>
-      store.bury(consumer, { ...this.claim, attempt }, { reason, now })
+      store.moveToDeadLetters(consumer, { ...this.claim, attempt }, { reason, now })
     );
   }
 
@@ -125,7 +125,7 @@ export class Reservation implements Reserved {
       interrupted: !this.#isCounted,
     };
     return this.reservations.write(
-      (store, consumer) => store.again(consumer, this.claim.position, redelivery),
+      (store, consumer) => store.scheduleRedelivery(consumer, this.claim.position, redelivery),
       true,
     );
   }

@@ -117,20 +117,26 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
       checkSequencePosition(from, "sqlite");
       const openedFile = await file.open();
       if (follow) file.listen();
-      let progress = { position: file.try(() => openedFile.history.start(topic, from)), time: Infinity };
+      let progress = {
+        position: file.repairAndRead(() => openedFile.history.start(topic, from)),
+        time: Infinity,
+      };
       while (!signal.aborted) {
-        const seenChangeCount = file.changes.count;
+        const seenChangeCount = file.changeNotifier.count;
         if (!file.isCurrent(openedFile)) throw file.replacedError();
-        const afterPosition = file.try(() => openedFile.history.resume(topic, progress));
-        const messages = file.try(() => openedFile.history.read(topic, afterPosition));
+        const afterPosition = file.repairAndRead(() => openedFile.history.resume(topic, progress));
+        const messages = file.repairAndRead(() => openedFile.history.read(topic, afterPosition));
         if (messages.length === 0 && !follow) return;
         const position = Number(messages.at(-1)?.position ?? afterPosition);
         progress = {
           position,
-          time: messages.at(-1)?.time ?? file.try(() => openedFile.history.timeUpTo(topic, position)),
+          time: messages.at(-1)?.time ??
+            file.repairAndRead(() => openedFile.history.timeUpTo(topic, position)),
         };
         yield* messages;
-        await (messages.length > 0 ? file.nextTick() : file.changes.after(seenChangeCount, { signal }));
+        await (messages.length > 0
+          ? file.nextTick()
+          : file.changeNotifier.after(seenChangeCount, { signal }));
       }
     },
 

@@ -52,7 +52,7 @@ export interface TakeOptions {
   /** How long the events stay reserved, in ms. */
   readonly lease: number;
   /** Events after this position are not reserved. */
-  readonly last: number;
+  readonly maxPosition: number;
   /** Divides `count` between retries and new events. */
   readonly share: RetryShare;
 }
@@ -65,7 +65,7 @@ export interface TakeResult {
    * Whether there may be more events to scan. The scan can stop at the limit of one step without a result, if it has
    * found only events that wait for their keys.
    */
-  readonly more: boolean;
+  readonly hasMore: boolean;
 }
 
 /** A dead letter and its id in the file. */
@@ -180,7 +180,7 @@ export class EventStore {
   }
 
   /** Checks whether a queue has events to deliver now (`ready`), and when its next event becomes due (`due`). */
-  look({ queue, topic, id }: SqliteConsumerRef, now: number): {
+  pollQueue({ queue, topic, id }: SqliteConsumerRef, now: number): {
     readonly ready: boolean;
     readonly due: number;
     /** Position of the last event that the queue has started on; `undefined` if the queue no longer exists. */
@@ -206,14 +206,14 @@ export class EventStore {
   take(consumer: SqliteConsumerRef, options: TakeOptions): TakeResult {
     const { count, now, share } = options;
     const queueRow = this.#statements.byId.get(consumer.queue);
-    if (queueRow === undefined) return { claims: [], more: false };
+    if (queueRow === undefined) return { claims: [], hasMore: false };
     const takeDue = (from: number, to: number, count: number): Claim[] =>
       count > 0 ? this.#takeDue(consumer, { ...options, count, from, to }) : [];
     const maxRetries = share.retrySlotsOf(count);
     const retryClaims = takeDue(0, now, maxRetries);
     const unblockedClaims = takeDue(-UNBLOCKED_OFFSET, -1, count - retryClaims.length);
     const freeSlots = count - retryClaims.length - unblockedClaims.length;
-    const { claims: unread, next, more } = this.#takeUnread(consumer, Number(queueRow.next), {
+    const { claims: unread, next, hasMore } = this.#takeUnread(consumer, Number(queueRow.next), {
       ...options,
       count: freeSlots,
     });
@@ -225,7 +225,7 @@ export class EventStore {
     if (claims.length > 0 || next !== queueRow.next) {
       this.#statements.advance.run(next, consumer.id, consumer.queue);
     }
-    return { claims, more };
+    return { claims, hasMore };
   }
 
   /** Reserves events that the queue has started on, and whose due time is within a range. */
@@ -240,7 +240,7 @@ export class EventStore {
       const wasInterrupted = owner !== 0;
       sql.claim.run(now + lease, id, wasInterrupted ? 0 : 1, queue, position!);
       const event = sql.event.get(position!);
-      if (event === undefined) this.done(consumer, Number(position), now);
+      if (event === undefined) this.markHandled(consumer, Number(position), now);
       else claims.push(claimOf(event, Number(attempt) + 1, wasInterrupted));
     }
     return claims;
@@ -250,7 +250,7 @@ export class EventStore {
   #takeUnread(
     { id, queue, topic }: SqliteConsumerRef,
     start: number,
-    { count, now, lease, last }: TakeOptions,
+    { count, now, lease, maxPosition }: TakeOptions,
   ): TakeResult & { readonly next: number } {
     const sql = this.#statements;
     const claims: Claim[] = [];
@@ -261,7 +261,7 @@ export class EventStore {
       hasMore && claims.length < count && scannedCount < STEP_LIMITS.rows && bytes < STEP_LIMITS.bytes;
     ) {
       const rows = sql.after.all(topic, nextPosition, count - claims.length).filter(({ position }) =>
-        Number(position) <= last
+        Number(position) <= maxPosition
       );
       const afterPosition = nextPosition;
       for (const row of rows) {
@@ -281,7 +281,7 @@ export class EventStore {
       scannedCount += rows.length;
       hasMore = rows.length > 0;
     }
-    return { claims, next: nextPosition, more: hasMore };
+    return { claims, next: nextPosition, hasMore };
   }
 
   /** Counts the current delivery as an attempt, for an event whose previous delivery was interrupted. */
@@ -290,13 +290,13 @@ export class EventStore {
   }
 
   /** Marks an event as handled, even if another subscriber has taken the event over in the meantime. */
-  done({ queue }: SqliteConsumerRef, position: number, now: number): void {
+  markHandled({ queue }: SqliteConsumerRef, position: number, now: number): void {
     const key = this.#statements.done.get(queue, position)?.key ?? null;
     if (key !== null) this.#statements.unblock.run(now - UNBLOCKED_OFFSET, queue, queue, key);
   }
 
-  /** Like {@link done}, but for several events without keys. */
-  allDone({ queue }: SqliteConsumerRef, positions: readonly number[]): void {
+  /** Like {@link markHandled}, but for several events without keys. */
+  markAllHandled({ queue }: SqliteConsumerRef, positions: readonly number[]): void {
     this.#statements.allDone.run(queue, JSON.stringify(positions));
   }
 
@@ -304,7 +304,7 @@ export class EventStore {
    * Schedules another delivery of an event. With `uncounted`, the last delivery does not count as an attempt. With
    * `interrupted`, the event stays marked as interrupted.
    */
-  again(
+  scheduleRedelivery(
     { id, queue }: SqliteConsumerRef,
     position: number,
     options: { readonly due: number; readonly uncounted?: boolean; readonly interrupted?: boolean },
@@ -320,14 +320,14 @@ export class EventStore {
   }
 
   /** Turns an event into a dead letter, unless another subscriber has taken it over. */
-  bury(
+  moveToDeadLetters(
     consumer: SqliteConsumerRef,
     { position, attempt }: Claim,
     { reason, now }: { readonly reason: string; readonly now: number },
   ): void {
     const { id, queue, topic } = consumer;
     if (this.#statements.owned.get(queue, position, id) === undefined) return;
-    this.done(consumer, position, now);
+    this.markHandled(consumer, position, now);
     this.#statements.bury.run(
       queue,
       topic,
@@ -340,7 +340,7 @@ export class EventStore {
   }
 
   /** Returns a page of the dead letters whose ids are above `after`. */
-  letters(after: number): NumberedDeadLetter[] {
+  listDeadLetters(after: number): NumberedDeadLetter[] {
     const sizes = this.#statements.letterSizes.all(after).map(({ size }) => Number(size));
     return this.#statements.letters.all(after, countToReachBytes(sizes, STEP_LIMITS.bytes)).map((row) => ({
       id: Number(row.dead),
@@ -361,7 +361,7 @@ export class EventStore {
   }
 
   /** Deletes a dead letter. Returns whether it existed. */
-  removeLetter(id: number): boolean {
+  removeDeadLetter(id: number): boolean {
     return Number(this.#statements.removeDead.run(id).changes) > 0;
   }
 

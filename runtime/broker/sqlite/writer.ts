@@ -21,7 +21,7 @@ interface QueuedWrite {
   readonly durable: boolean;
   readonly notify: boolean;
   /** When to stop waiting for another process's lock on the file. */
-  readonly until: number;
+  readonly lockDeadline: number;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -108,7 +108,7 @@ export class SqliteWriter {
         signal,
         durable,
         notify,
-        until: lockDeadline,
+        lockDeadline,
         resolve: resolve as QueuedWrite["resolve"],
         reject,
       });
@@ -144,8 +144,8 @@ export class SqliteWriter {
     } catch (error) {
       if (sqlFailure(error) !== "locked") return this.#failWrites(this.#waitingWrites.splice(0), error);
       const now = clock.now();
-      const hasTimedOut = ({ until }: QueuedWrite): boolean =>
-        Math.max(until, this.#lastTransactionAt + LOCK_TIMEOUT) <= now;
+      const hasTimedOut = ({ lockDeadline }: QueuedWrite): boolean =>
+        Math.max(lockDeadline, this.#lastTransactionAt + LOCK_TIMEOUT) <= now;
       const timedOutWrites = this.#waitingWrites.filter(hasTimedOut);
       this.#waitingWrites = this.#waitingWrites.filter((write) => !hasTimedOut(write));
       this.#failWrites(timedOutWrites, error);

@@ -66,7 +66,7 @@ class PackedMarshal implements Marshal {
     }
     const { maxDepth } = this.#cbor;
     return this.#cbor.encodeData(
-      serializable(data, { format: "CBOR", maxDepth, known: writer.converted }),
+      serializable(data, { format: "CBOR", maxDepth, convertedByValue: writer.converted }),
     );
   }
 

@@ -62,7 +62,7 @@ type JsonItem = string | Fields | readonly unknown[];
 interface Shape {
   readonly keys: readonly string[];
   /** The byte that begins the next object with these keys. */
-  mark: number;
+  markerByte: number;
   /** The size of the list of keys in CBOR, in bytes; 0 until the list has been written. */
   size: number;
 }
@@ -245,7 +245,7 @@ export class PackedWriter implements ContainerWriter {
     if (existingShape !== undefined || shapes.length === MAX_SHAPES) return existingShape;
     const keys = Object.keys(first);
     if (!canBeShape(keys) || !hasKeys(second, keys)) return undefined;
-    shapes.push({ keys, mark: NEW_SHAPE_MARK, size: 0 });
+    shapes.push({ keys, markerByte: NEW_SHAPE_MARK, size: 0 });
     return shapes.at(-1);
   }
 
@@ -262,12 +262,12 @@ export class PackedWriter implements ContainerWriter {
 
   /** Writes the marker byte of a shape, followed by its keys if the shape is new. */
   #writeShape(shape: Shape): boolean {
-    if (!writeByte(shape.mark) || (this.keyBytes += shape.size) > LONGEST) return false;
-    if (shape.mark !== NEW_SHAPE_MARK) return true;
+    if (!writeByte(shape.markerByte) || (this.keyBytes += shape.size) > LONGEST) return false;
+    if (shape.markerByte !== NEW_SHAPE_MARK) return true;
     const startOffset = writtenBytes();
     writeHead(0x80, shape.keys.length);
     for (const key of shape.keys) if (!writeText(key)) return false;
-    shape.mark = FIRST_SHAPE_MARK + this.#writtenShapes++;
+    shape.markerByte = FIRST_SHAPE_MARK + this.#writtenShapes++;
     shape.size = writtenBytes() - startOffset;
     return true;
   }

@@ -43,7 +43,7 @@ export interface ExternalBrokerOptions extends Destination {
    * Whether a topic is routed to this broker. It is needed to filter queues, because the server also has the queues of
    * other topics.
    */
-  readonly carries: (topic: string) => boolean;
+  readonly carriesTopic: (topic: string) => boolean;
   /**
    * Whether the process's own broker uses the same server. Some of the queues that the driver lists then belong to the
    * process's own broker.
@@ -92,7 +92,7 @@ export class ExternalBroker implements Broker {
 
   async #listQueues(): Promise<readonly ExternalQueueState[]> {
     return (await (await this.connect()).queues?.() ?? []).filter(({ topic }) =>
-      this.#options.carries(topic)
+      this.#options.carriesTopic(topic)
     );
   }
 

@@ -41,7 +41,7 @@ export function routeTopics(
     table.destinations.map((destination): [Destination | undefined, ExternalBroker] => [
       destination,
       new ExternalBroker({
-        carries: (topic) => table.find(topic) === destination,
+        carriesTopic: (topic) => table.find(topic) === destination,
         sharesServer: connect === undefined || brokerServerOf(destination) === brokerServerOf(ownBroker),
         firstTopic: Object.keys(urls).find((topic) => table.find(topic) === destination)!,
         ...connect === undefined

@@ -137,7 +137,9 @@ export function validateEvent(schema: AnySchema, event: Decoded, valueLabel: str
  * interceptors may have changed it.
  */
 export function validateDelivered(schema: AnySchema, value: unknown, valueLabel: string): unknown {
-  const savedCopy = inputShapeOf(schema).contains(NATIVE_TYPE_REPLACEMENT.where) ? copyOf(value) : undefined;
+  const savedCopy = inputShapeOf(schema).contains(NATIVE_TYPE_REPLACEMENT.appliesTo)
+    ? copyOf(value)
+    : undefined;
   return validateEvent(schema, { value, again: () => savedCopy ?? copyOf(value) }, valueLabel);
 }
 
@@ -184,9 +186,9 @@ function validateThenConvert(
       return isWrite ? secondResult : validResultOr(secondResult, first);
     }
     let [convertedValue, hasChanged] = [again(), false];
-    for (const { where, replace } of replacements) {
+    for (const { appliesTo, replace } of replacements) {
       convertedValue = replaceScalars(inputShapeOf(schema), convertedValue, {
-        where,
+        appliesTo,
         replace(part, at): unknown {
           const replacedPart = replace(part, at);
           hasChanged ||= replacedPart !== part;

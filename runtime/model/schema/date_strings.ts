@@ -91,7 +91,7 @@ function dateShapesFor(schema: AnySchema, value: unknown): DateShapes | undefine
     return cachedShapes;
   }
   const declaredShape = inputShapeOf(schema);
-  const isExact = dateUseOf(schema).isExact || !declaredShape.contains(DATE_REPLACEMENT.where);
+  const isExact = dateUseOf(schema).isExact || !declaredShape.contains(DATE_REPLACEMENT.appliesTo);
   dateShapesCache.set(schema, {
     declared: declaredShape,
     accepted: isExact ? declaredShape : acceptedShapeOf(schema),
@@ -182,7 +182,7 @@ export interface WithDates {
  */
 export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
   const rootShapes = dateShapesFor(schema, rootValue);
-  if (rootShapes?.declared.contains(DATE_REPLACEMENT.where) !== true) {
+  if (rootShapes?.declared.contains(DATE_REPLACEMENT.appliesTo) !== true) {
     return { value: rootValue, hasAmbiguousStrings: false };
   }
   let hasDoubts = false;
@@ -208,7 +208,7 @@ export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
       const innerShape = typeof key === "number"
         ? narrowedDeclaredShape.item(key)
         : narrowedDeclaredShape.field(key) ?? narrowedDeclaredShape.others;
-      if (innerShape === undefined || !innerShape.contains(DATE_REPLACEMENT.where)) continue;
+      if (innerShape === undefined || !innerShape.contains(DATE_REPLACEMENT.appliesTo)) continue;
       const convertedPart = convertDates(container[key], innerShape, narrowedAcceptedShape.part(key));
       if (convertedPart === container[key]) continue;
       if (container === value) container = Object(isList ? [...value] : { ...container });
@@ -222,7 +222,7 @@ export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
 }
 
 function dateAt(shape: Shape, text: string): unknown {
-  return DATE_REPLACEMENT.where(shape) ? dateOrText(shape, text) : text;
+  return DATE_REPLACEMENT.appliesTo(shape) ? dateOrText(shape, text) : text;
 }
 
 /** Whether a value is an object as `JSON.parse` creates it. */

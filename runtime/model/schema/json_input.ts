@@ -21,7 +21,7 @@ export function inputShapeOf(schema: AnySchema): Shape {
 /** A conversion that {@link replaceScalars} applies to the strings and numbers of a value. */
 export interface Replacement {
   /** Returns whether to convert the values at a position with this shape. */
-  readonly where: (shape: Shape) => boolean;
+  readonly appliesTo: (shape: Shape) => boolean;
   /**
    * Returns the replacement for a string or a number. `path` returns its position in the whole value, such as
    * `items[2].data`.
@@ -36,15 +36,19 @@ export interface Replacement {
  * Replaces the strings and numbers at the selected positions of a value that was parsed from JSON. Changes the value in
  * place, and returns it.
  */
-export function replaceScalars(root: Shape, rootValue: unknown, { where, replace }: Replacement): unknown {
+export function replaceScalars(
+  root: Shape,
+  rootValue: unknown,
+  { appliesTo, replace }: Replacement,
+): unknown {
   const keys: (string | number)[] = [];
   const path = () =>
     keys.map((key, at) => typeof key === "number" ? `[${key}]` : at === 0 ? key : `.${key}`).join("")
       .slice(0, 200) || "the input";
   const replaceIn = (shape: Shape | undefined, value: unknown): unknown => {
-    if (shape === undefined || !shape.contains(where)) return value;
+    if (shape === undefined || !shape.contains(appliesTo)) return value;
     if (typeof value === "string" || typeof value === "number" || typeof value === "bigint") {
-      return where(shape) ? replace(value, { shape, path }) : value;
+      return appliesTo(shape) ? replace(value, { shape, path }) : value;
     }
     if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
     const container = value as Record<string | number, unknown>;
@@ -74,7 +78,7 @@ const ISO_TIME =
 /** Converts strings and numbers to bytes, dates and bigints where the schema expects those types. */
 export const NATIVE_TYPE_REPLACEMENT: Replacement = {
   // Skip schemas that coerce, because they convert values by their own rules.
-  where: ({ types, isAny, members }) =>
+  appliesTo: ({ types, isAny, members }) =>
     !isAny && NATIVE_TYPE_NAMES.some((type) => types.has(type)) &&
     !members.some((member) => member["x-coerce"] === true),
   replace(value, { shape: { types }, path }) {
@@ -97,7 +101,7 @@ export const NATIVE_TYPE_REPLACEMENT: Replacement = {
 
 /** Converts strings to dates where the schema expects a date, and changes nothing else. */
 export const DATE_REPLACEMENT: Replacement = {
-  where: (shape) => shape.types.has("Date") && NATIVE_TYPE_REPLACEMENT.where(shape),
+  appliesTo: (shape) => shape.types.has("Date") && NATIVE_TYPE_REPLACEMENT.appliesTo(shape),
   replace: (value, { shape }) => typeof value === "string" ? dateOrText(shape, value) : value,
 };
 
@@ -119,7 +123,7 @@ export function dateOrText({ members }: Shape, text: string): Date | string {
  * are parsed as a bigint. A bigint stays a bigint if the conversion would change its digits.
  */
 export const LARGE_NUMBER_REPLACEMENT: Replacement = {
-  where: ({ types, isAny }) => !isAny && types.has("number") && !types.has("bigint"),
+  appliesTo: ({ types, isAny }) => !isAny && types.has("number") && !types.has("bigint"),
   replace: (value) =>
     typeof value === "bigint" && String(Number(value)) === String(value) ? Number(value) : value,
 };
@@ -160,7 +164,8 @@ export function hasNativeValueForScalar(shape: Shape, value: unknown): boolean {
 
 /** Whether {@link withNativeTypes} changes any value of this shape. */
 export function needsNativeTypes(shape: Shape): boolean {
-  return shape.contains(NATIVE_TYPE_REPLACEMENT.where) || shape.contains(LARGE_NUMBER_REPLACEMENT.where);
+  return shape.contains(NATIVE_TYPE_REPLACEMENT.appliesTo) ||
+    shape.contains(LARGE_NUMBER_REPLACEMENT.appliesTo);
 }
 
 /**
@@ -171,7 +176,7 @@ export function needsNativeTypes(shape: Shape): boolean {
  * @throws {MuonError} `invalid_argument` if a text for bytes is not base64.
  */
 export function withNativeTypes(shape: Shape, value: unknown, mayHaveBigints = true): unknown {
-  const typedValue = shape.contains(NATIVE_TYPE_REPLACEMENT.where)
+  const typedValue = shape.contains(NATIVE_TYPE_REPLACEMENT.appliesTo)
     ? replaceScalars(shape, value, NATIVE_TYPE_REPLACEMENT)
     : value;
   return mayHaveBigints ? replaceScalars(shape, typedValue, LARGE_NUMBER_REPLACEMENT) : typedValue;

@@ -188,24 +188,24 @@ function patchToLimitIssues(schema: ZodSchema): void {
 /** A large list, set, map or record. */
 interface Collection {
   /** The items or entries of the collection. */
-  readonly parts: readonly unknown[];
+  readonly items: readonly unknown[];
   /** Builds a collection of the same type from some of the items or entries. */
-  readonly of: (parts: unknown[]) => unknown;
+  readonly withItems: (items: unknown[]) => unknown;
 }
 
 function collectionOf({ _zod: { def } }: ZodSchema, value: unknown): Collection | undefined {
   type Entries = [string, unknown][];
-  const collectionIfLarge = (of: Collection["of"]) =>
-    weightOf(value) > LARGE_VALUE_SIZE ? { parts: entriesOf(value as object), of } : undefined;
-  if (def.type === "array" && Array.isArray(value)) return collectionIfLarge((parts) => parts);
-  if (def.type === "set" && value instanceof Set) return collectionIfLarge((parts) => new Set(parts));
+  const collectionIfLarge = (withItems: Collection["withItems"]) =>
+    weightOf(value) > LARGE_VALUE_SIZE ? { items: entriesOf(value as object), withItems } : undefined;
+  if (def.type === "array" && Array.isArray(value)) return collectionIfLarge((items) => items);
+  if (def.type === "set" && value instanceof Set) return collectionIfLarge((items) => new Set(items));
   if (def.type === "map" && value instanceof Map) {
-    return collectionIfLarge((parts) => new Map(parts as Entries));
+    return collectionIfLarge((items) => new Map(items as Entries));
   }
   // Do not slice a record with a fixed set of keys, because its schema needs all keys at once.
   const isRecord = def.type === "record" && (def.keyType as ZodSchema)._zod.values === undefined &&
     isContainer(value) && Object.getPrototypeOf(value) === Object.prototype;
-  return isRecord ? collectionIfLarge((parts) => Object.fromEntries(parts as Entries)) : undefined;
+  return isRecord ? collectionIfLarge((items) => Object.fromEntries(items as Entries)) : undefined;
 }
 
 function entriesOf(value: object): readonly unknown[] {
@@ -219,7 +219,7 @@ function entriesOf(value: object): readonly unknown[] {
  */
 async function runInSlices(
   { _zod: zod }: ZodSchema,
-  { collection: { parts, of }, run, payload, context }: {
+  { collection: { items, withItems }, run, payload, context }: {
     readonly collection: Collection;
     readonly run: ZodRun;
     readonly payload: ZodPayload;
@@ -229,7 +229,7 @@ async function runInSlices(
   const checks = (zod.def.checks ?? []) as readonly ZodCheck[];
   // If the collection is too long, fail without checking any item, as zod does.
   const exceededCheck = checks.find(({ _zod: { def } }) =>
-    parts.length > (def.maximum ?? def.length ?? def.size ?? Infinity)
+    items.length > (def.maximum ?? def.length ?? def.size ?? Infinity)
   );
   if (exceededCheck !== undefined) {
     exceededCheck._zod.check(payload);
@@ -237,12 +237,12 @@ async function runInSlices(
     return payload;
   }
   const parsedItems: unknown[] = [];
-  for (let sliceStart = 0, sliceEnd = 0; sliceStart < parts.length; sliceStart = sliceEnd) {
-    for (let weight = 0; sliceEnd < parts.length && weight < LARGE_VALUE_SIZE; sliceEnd++) {
-      weight += 1 + weightOf(parts[sliceEnd]);
+  for (let sliceStart = 0, sliceEnd = 0; sliceStart < items.length; sliceStart = sliceEnd) {
+    for (let weight = 0; sliceEnd < items.length && weight < LARGE_VALUE_SIZE; sliceEnd++) {
+      weight += 1 + weightOf(items[sliceEnd]);
     }
     const parsedSlice = await zod.parse(
-      { value: of(parts.slice(sliceStart, sliceEnd)), issues: [] },
+      { value: withItems(items.slice(sliceStart, sliceEnd)), issues: [] },
       context,
     );
     for (const issue of parsedSlice.issues as { path?: unknown[] }[]) {
@@ -251,7 +251,7 @@ async function runInSlices(
     }
     for (const part of entriesOf(parsedSlice.value as object)) parsedItems.push(part);
   }
-  payload.value = of(parsedItems);
+  payload.value = withItems(parsedItems);
   if (checks.length === 0) return payload;
   // Call `run` for the checks of the whole collection, which cannot be reached in any other way. Replace `parse` for
   // that one call, so that the items are not parsed again.

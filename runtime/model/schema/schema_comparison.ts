@@ -424,29 +424,33 @@ function narrowedLimits(from: JsonSchemaObject, to: JsonSchemaObject): SchemaDif
 
 interface Range {
   /** The suffix of the keywords after `min` and `max`, such as `Length` for `minLength`. */
-  readonly of: string;
+  readonly keywordSuffix: string;
   readonly verb: string;
   readonly unit: string;
 }
 
 const RANGES: readonly Range[] = [
-  { of: "imum", verb: "be", unit: "" },
-  { of: "Length", verb: "have", unit: " characters" },
-  { of: "Items", verb: "have", unit: " items" },
+  { keywordSuffix: "imum", verb: "be", unit: "" },
+  { keywordSuffix: "Length", verb: "have", unit: " characters" },
+  { keywordSuffix: "Items", verb: "have", unit: " items" },
 ];
 
 /**
  * Returns one end of a range, and whether that value itself is excluded. `sign` is 1 for the minimum and -1 for the
  * maximum. `at` is multiplied by `sign`, so that a higher `at` is always narrower.
  */
-function boundOf(schema: JsonSchemaObject, { of }: Range, sign: 1 | -1): { at: number; excluded: boolean } {
-  const keyword = `${sign > 0 ? "min" : "max"}${of}`;
+function boundOf(
+  schema: JsonSchemaObject,
+  { keywordSuffix }: Range,
+  sign: 1 | -1,
+): { at: number; excluded: boolean } {
+  const keyword = `${sign > 0 ? "min" : "max"}${keywordSuffix}`;
   const inclusiveBound = schema[keyword];
   const exclusiveBound = schema[`exclusive${keyword[0]!.toUpperCase()}${keyword.slice(1)}`];
   // Ignore what zod always adds: the limits of safe integers, and the length of a tuple.
   const isRealBound = (end: unknown): end is number =>
     typeof end === "number" && Math.abs(end) < Number.MAX_SAFE_INTEGER &&
-    !(of === "Items" && schema.prefixItems);
+    !(keywordSuffix === "Items" && schema.prefixItems);
   const signedBound = isRealBound(inclusiveBound) ? sign * inclusiveBound : -Infinity;
   if (!isRealBound(exclusiveBound) || sign * exclusiveBound < signedBound) {
     return { at: signedBound, excluded: false };

@@ -50,7 +50,7 @@ interface DefaultLocation {
   /** Name of the registry. */
   readonly name: string;
   /** A parent directory to use instead of the platform's runtime directory. */
-  readonly below?: string | undefined;
+  readonly parentDirectory?: string | undefined;
 }
 
 /** Returns the object through which a registry accesses its store, and the store's address for messages. */
@@ -81,7 +81,7 @@ export function accessOf(
 /** Returns the address of the store, and what must be done before the store is opened. */
 function locateStore(
   { system: { platform }, kv, address }: DenoKvRegistryOptions,
-  { name, below, log }: DefaultLocation & { readonly log: Logger },
+  { name, parentDirectory, log }: DefaultLocation & { readonly log: Logger },
 ): Pick<KvAccessOptions, "address" | "identify"> & { readonly prepare?: () => Promise<unknown> } {
   const { inodeOf } = platform as Inodes;
   // Detect replaced files only for the platform's own open function and an absolute path. A user's function is called
@@ -95,7 +95,7 @@ function locateStore(
   }
   if (address !== undefined || typeof kv !== "function") return { address: address ?? "(given)" };
   const { files, uid } = platform;
-  const runtimeDirectory = below ?? platform.runtimeDirectory;
+  const runtimeDirectory = parentDirectory ?? platform.runtimeDirectory;
   if (files === undefined) {
     throw new TypeError(
       `The ${name} registry wants an address here: ${platform.runtime} has no files, so give the URL of a remote KV`,

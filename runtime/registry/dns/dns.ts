@@ -146,7 +146,7 @@ class DnsBackend implements FollowedBackend {
     }));
     signal.throwIfAborted();
     if (failures.length > 0 && failures.length === services.length) throw failures[0]!.error;
-    for (const { service, error } of failures) this.#skippedRecordLog.note(`service ${service}`, error);
+    for (const { service, error } of failures) this.#skippedRecordLog.logOnce(`service ${service}`, error);
     return [...this.#lastRecordsByService.values()].flat();
   }
 

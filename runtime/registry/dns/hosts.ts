@@ -109,7 +109,7 @@ export class HostFinder {
       } catch (error) {
         signal.throwIfAborted();
         failure ??= error;
-        skipped.note(`target ${target} of ${name}`, error);
+        skipped.logOnce(`target ${target} of ${name}`, error);
         return previousHosts.filter((host) => host.target === target && host.port === port);
       }
     };

@@ -28,7 +28,7 @@ interface FileObservation {
   /** Identifies the file's version. It changes whenever the file is rewritten. */
   readonly stamp: string;
   /** When this version of the file was first seen, on the monotonic clock. */
-  readonly since: number;
+  readonly firstSeenAt: number;
 }
 
 /**
@@ -104,9 +104,11 @@ export class Sweeper {
     const stamp = `${info.identity} ${info.modified}`;
     const now = clock.now();
     const previousObservation = previousObservations.get(file);
-    const observation = previousObservation?.stamp === stamp ? previousObservation : { stamp, since: now };
+    const observation = previousObservation?.stamp === stamp
+      ? previousObservation
+      : { stamp, firstSeenAt: now };
     this.#observations.set(file, observation);
-    return now - observation.since;
+    return now - observation.firstSeenAt;
   }
 
   async #removeFile(file: string): Promise<void> {

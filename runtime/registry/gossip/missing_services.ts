@@ -35,7 +35,7 @@ export class MissingServiceExplainer {
   }
 
   /** Records that a member has been declared dead. */
-  died(member: string): void {
+  recordDeath(member: string): void {
     if (this.#deadMemberByService.size >= MAX_REMEMBERED_SERVICES) this.#deadMemberByService.clear();
     for (const { name } of this.#catalogue.get(member).records) this.#deadMemberByService.set(name, member);
   }

@@ -123,18 +123,18 @@ export class RingRegistry implements GossipRegistry {
       network: port,
       takesUserMessages: (member) => revisionOf(member) !== undefined,
       changed: (change, member) => this.#memberChanged(change, member),
-      full: (member) => port.reject(`the ring is full: it has ${MAX_MEMBERS} members`, member),
+      onRingFull: (member) => port.reject(`the ring is full: it has ${MAX_MEMBERS} members`, member),
       withoutUdp: (member) => this.#warnOfUdp(member),
     });
     this.#missingServices = new MissingServiceExplainer(swim, catalogue);
     const replicator = this.#replicator = new Replicator({ swim, catalogue, port, clock, random });
-    this.#seedPort = defaultPort && new SeedPort({ swim, port, wanted: defaultPort, clock, log });
+    this.#seedPort = defaultPort && new SeedPort({ swim, port, defaultAddress: defaultPort, clock, log });
     const beganAt = clock.now();
     const foundSelf = (): void => {
-      this.#seedPort?.lend();
+      this.#seedPort?.announceTakeoverAllowed();
       if (source.remove === undefined) this.#awaitRingUntil = beganAt + TIMEOUTS.start;
     };
-    this.#seeds = new Seeds({ ...options, swim, clock, random, foundSelf });
+    this.#seeds = new Seeds({ ...options, swim, clock, random, onSelfIsSeed: foundSelf });
     if (options.currentIp !== undefined) this.#watchOwnAddress();
     port.handler = {
       receive: (message, from) =>
@@ -279,7 +279,7 @@ export class RingRegistry implements GossipRegistry {
     if (change === "removed") return this.#catalogue.delete(member.name);
     if (change === "joined" || change === "updated") this.#replicator.check();
     if (change === "updated") return;
-    if (change === "dead") this.#missingServices.died(member.name);
+    if (change === "dead") this.#missingServices.recordDeath(member.name);
     for (const { name } of this.#catalogue.get(member.name).records) this.#markChanged(name);
     this.#options.log.debug(`gossip member ${change}`, { member: member.name, address: formatPeer(member) });
   }

@@ -22,7 +22,7 @@ export interface SeedPortOptions {
   /** This member's gossip port. */
   readonly port: Pick<GossipPort, "openAlso">;
   /** The default address that this member tried to listen on first, although no setting requires that port. */
-  readonly wanted: PeerAddress;
+  readonly defaultAddress: PeerAddress;
   /** Times the retries. */
   readonly clock: Clock;
   /** Logs that the port is taken over. */
@@ -56,30 +56,32 @@ export class SeedPort {
    * Announces that other members may take over the port when this member ends. Call this method when the member has
    * found that it is a seed.
    */
-  lend(): void {
+  announceTakeoverAllowed(): void {
     const { swim } = this.#options;
     if (!lendsPort(swim.self)) swim.change({ meta: encodeMemberMeta(revisionOf(swim.self)!, true) });
   }
 
   /** Takes over the port if its holder has ended. Call this method for each change of another member. */
   memberChanged(change: MemberChange, member: MemberInfo): void {
-    const { swim: { self }, wanted } = this.#options;
+    const { swim: { self }, defaultAddress } = this.#options;
     if (change !== "left" && change !== "dead" || member.ip !== self.ip) return;
-    if (!lendsPort(member)) this.#isReserved ||= member.port === wanted.port;
-    else if (!this.#isTakingOver && self.port !== wanted.port && !lendsPort(self)) this.#takeOver();
+    if (!lendsPort(member)) this.#isReserved ||= member.port === defaultAddress.port;
+    else if (!this.#isTakingOver && self.port !== defaultAddress.port && !lendsPort(self)) this.#takeOver();
   }
 
   #takeOver(): void {
-    const { swim, port, wanted, clock, log } = this.#options;
+    const { swim, port, defaultAddress, clock, log } = this.#options;
     this.#isTakingOver = !this.#isReserved &&
       !swim.members.ring.some((member) =>
         isLive(member) && member.info.ip === swim.self.ip &&
-        (member.info.port === wanted.port || lendsPort(member.info))
+        (member.info.port === defaultAddress.port || lendsPort(member.info))
       );
     if (!this.#isTakingOver) return;
-    port.openAlso(wanted).then(() => {
-      log.info("this process has taken over the gossip port of its host's seed", { port: wanted.port });
-      this.lend();
+    port.openAlso(defaultAddress).then(() => {
+      log.info("this process has taken over the gossip port of its host's seed", {
+        port: defaultAddress.port,
+      });
+      this.announceTakeoverAllowed();
     }, () => clock.after(RETRY_DELAY, () => this.#takeOver()));
   }
 }

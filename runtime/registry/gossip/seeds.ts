@@ -38,7 +38,7 @@ export interface SeedsOptions {
   /** Logs when no seed responds, and when a seed responds again. */
   readonly log: Logger;
   /** Called once, when this member finds that it is a seed itself. */
-  readonly foundSelf: () => void;
+  readonly onSelfIsSeed: () => void;
 }
 
 /**
@@ -141,7 +141,7 @@ export class Seeds {
   }
 
   #foundSelf(): void {
-    if (!this.#isSeed) this.#options.foundSelf();
+    if (!this.#isSeed) this.#options.onSelfIsSeed();
     this.#isSeed = true;
   }
 

@@ -76,15 +76,15 @@ interface CachedRecord {
   /** Why the record is skipped. */
   readonly problem: string | undefined;
   /** Whether the record is skipped because a later muon release wrote it. */
-  readonly newer?: boolean;
+  readonly isFromNewerRelease?: boolean;
   /** The latest renewal, or the record itself. */
   renewal: Renewal | undefined;
   /** When the record's renewal was last read, on the monotonic clock. */
-  checked: number;
+  renewalReadAt: number;
   /** Until when the node counts as alive, on the monotonic clock. */
   deadline: number;
   /** Whether the node's process has ended. */
-  ended: boolean;
+  hasProcessEnded: boolean;
 }
 
 /** A record that this process has written. */
@@ -92,8 +92,9 @@ interface OwnRecord {
   /** The node's address. It is set to an empty string once another process is found to use the same node id. */
   readonly address: string;
   readonly bytes: Uint8Array;
-  /** When the record was written: `since` is on the monotonic clock, and `written` is on the wall clock. */
-  readonly since: number;
+  /** When the record was written, on the monotonic clock. */
+  readonly monotonicWrittenAt: number;
+  /** When the record was written, on the wall clock. */
   readonly written: number;
   /** When the record was last renewed: `renewed` is on the monotonic clock, and `renewedWall` is on the wall clock. */
   renewed: number;
@@ -166,8 +167,8 @@ export class StoredRecords implements PolledBackend {
     this.anew = this.#store.replaced?.() ?? false;
     const now = clock.now();
     const liveRecords: ServiceRecord[] = [];
-    for (const { record, deadline, ended } of nodes.values()) {
-      if (!ended && deadline > now) liveRecords.push(record!);
+    for (const { record, deadline, hasProcessEnded } of nodes.values()) {
+      if (!hasProcessEnded && deadline > now) liveRecords.push(record!);
     }
     return liveRecords;
   }
@@ -177,8 +178,8 @@ export class StoredRecords implements PolledBackend {
     const now = clock.now();
     let count = 0;
     let latest = -Infinity;
-    for (const { record, renewal, deadline, ended } of this.#cache.values()) {
-      if (record?.name !== service || ended || deadline > now) continue;
+    for (const { record, renewal, deadline, hasProcessEnded } of this.#cache.values()) {
+      if (record?.name !== service || hasProcessEnded || deadline > now) continue;
       count++;
       latest = Math.max(latest, renewal!.written);
     }
@@ -186,8 +187,8 @@ export class StoredRecords implements PolledBackend {
   }
 
   unreadable(service?: string): string | undefined {
-    for (const [name, { newer, problem }] of this.#cache) {
-      if (newer && (service === undefined || groupOfName(name) === groupOf(service))) {
+    for (const [name, { isFromNewerRelease, problem }] of this.#cache) {
+      if (isFromNewerRelease && (service === undefined || groupOfName(name) === groupOf(service))) {
         return `${this.#store.locate(name)}: ${problem}`;
       }
     }
@@ -221,7 +222,7 @@ export class StoredRecords implements PolledBackend {
       this.#ownRecords.set(name, {
         address,
         bytes,
-        since,
+        monotonicWrittenAt: since,
         written: writtenAt,
         renewed: since,
         renewedWall: writtenAt,
@@ -238,7 +239,7 @@ export class StoredRecords implements PolledBackend {
     for (const { id } of record.nodes) {
       const name = recordName(record.name, record.version, id);
       const ownRecord = this.#ownRecords.get(name);
-      if (ownRecord === undefined || now - ownRecord.since >= REWRITE_INTERVAL) return false;
+      if (ownRecord === undefined || now - ownRecord.monotonicWrittenAt >= REWRITE_INTERVAL) return false;
       // Require a new registration if the renewal is late. Watchers may already consider the node dead, and they do not
       // notice renewals of dead nodes immediately.
       if (Math.max(now - ownRecord.renewed, writtenAt - ownRecord.renewedWall) > ttl * 0.75) return false;
@@ -362,13 +363,13 @@ export class StoredRecords implements PolledBackend {
       this.#cache.set(name, {
         stamp,
         problem,
-        newer: hasNewerFormat,
+        isFromNewerRelease: hasNewerFormat,
         record: undefined,
         stored: storedRecord,
         renewal: undefined,
-        checked: -Infinity,
+        renewalReadAt: -Infinity,
         deadline: -Infinity,
-        ended: false,
+        hasProcessEnded: false,
       });
       return;
     }
@@ -397,9 +398,9 @@ export class StoredRecords implements PolledBackend {
       stored: storedRecord,
       renewal: storedRecord,
       // A record that was written just now has no renewal yet, so its renewal counts as already checked.
-      checked: age >= 0 && age < storedRecord.ttl / 4 ? times.now : lastPollAt,
+      renewalReadAt: age >= 0 && age < storedRecord.ttl / 4 ? times.now : lastPollAt,
       deadline: deadlineOf(storedRecord, times),
-      ended: false,
+      hasProcessEnded: false,
     });
   }
 
@@ -421,11 +422,11 @@ export class StoredRecords implements PolledBackend {
     const hasEndedByProcess = new Map<string, boolean>();
     for (const [name, cached] of nodes) {
       const id = cached.stored!.process;
-      if (cached.ended || id === undefined) continue;
+      if (cached.hasProcessEnded || id === undefined) continue;
       let hasEnded = hasEndedByProcess.get(id);
       if (hasEnded === undefined) hasEndedByProcess.set(id, hasEnded = processes.hasEnded(id));
       if (!hasEnded) continue;
-      cached.ended = true;
+      cached.hasProcessEnded = true;
       try {
         const bytes = await this.#store.read("record", name);
         // Remove the record only if it still belongs to the ended process. A successor may have registered with the
@@ -449,9 +450,11 @@ export class StoredRecords implements PolledBackend {
     const { clock } = this.#options;
     const now = clock.now();
     const dueNames: string[] = [];
-    for (const [name, { renewal, checked, deadline, ended }] of nodes) {
-      if (ended) continue;
-      if (now >= checked + renewal!.ttl / 4 || (deadline <= now && checked < deadline)) dueNames.push(name);
+    for (const [name, { renewal, renewalReadAt, deadline, hasProcessEnded }] of nodes) {
+      if (hasProcessEnded) continue;
+      if (now >= renewalReadAt + renewal!.ttl / 4 || (deadline <= now && renewalReadAt < deadline)) {
+        dueNames.push(name);
+      }
     }
     if (dueNames.length === 0) return;
     const renewalBytes = await this.#store.renewals(dueNames);
@@ -461,9 +464,9 @@ export class StoredRecords implements PolledBackend {
       const renewal = decodeRenewal(renewalBytes.get(name));
       if (renewal?.registered === cached.stored!.written && !sameRenewal(renewal, cached.renewal!)) {
         cached.renewal = renewal;
-        cached.deadline = deadlineOf(renewal, { now, wall: wallTime, lastLook: cached.checked });
+        cached.deadline = deadlineOf(renewal, { now, wall: wallTime, lastLook: cached.renewalReadAt });
       }
-      cached.checked = now;
+      cached.renewalReadAt = now;
     }
   }
 

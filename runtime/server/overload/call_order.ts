@@ -107,9 +107,9 @@ export class CallOrder {
  * Whether a call is the newest on its connection, and all earlier calls there are canceled. Running those calls first
  * then delays no other caller on that connection.
  */
-function isOnlyLiveCall({ connectionOrderLink: turn }: WaitingCall): boolean {
-  if (turn === undefined || turn.next !== undefined) return false;
-  for (let link = turn.previous; link !== undefined; link = link.previous) {
+function isOnlyLiveCall({ connectionOrderLink }: WaitingCall): boolean {
+  if (connectionOrderLink === undefined || connectionOrderLink.next !== undefined) return false;
+  for (let link = connectionOrderLink.previous; link !== undefined; link = link.previous) {
     if (!link.value.isOrphan && !isCanceled(link.value.call)) return false;
   }
   return true;

@@ -54,7 +54,7 @@ interface Lane {
   readonly order: CallOrder | undefined;
   readonly pacer: Pacer;
   /** How much thread time the method's calls have used, in ms. Only the differences between methods matter. */
-  served: number;
+  usedThreadTime: number;
 }
 
 /** The calls of a node that wait for its thread. */
@@ -205,9 +205,9 @@ export class CallQueue implements SlicedWork {
 
   returned(began: number, now: number): void {
     this.#isStarting = false;
-    this.#loopWatch.excuse(began, now);
+    this.#loopWatch.excludePeriod(began, now);
     this.#lastServedLane!.waiting.returned(began, now);
-    if (this.#sharesThreadFairly) this.#lastServedLane!.served += now - began;
+    if (this.#sharesThreadFairly) this.#lastServedLane!.usedThreadTime += now - began;
   }
 
   #addLane(method: QueuedMethod): Lane {
@@ -216,7 +216,7 @@ export class CallQueue implements SlicedWork {
       orphans: new LinkedList(),
       order: method.readOnly ? undefined : new CallOrder(),
       pacer: new Pacer(method),
-      served: 0,
+      usedThreadTime: 0,
     };
     this.#lanesByMethod.set(method, lane);
     return lane;
@@ -226,7 +226,7 @@ export class CallQueue implements SlicedWork {
     // Raise the thread time of a method that was idle to that of the lane served last, so that it builds up no credit
     // while it has no calls.
     if (!this.#lanesWithCalls.has(lane)) {
-      lane.served = Math.max(lane.served, this.#lastServedLane?.served ?? 0);
+      lane.usedThreadTime = Math.max(lane.usedThreadTime, this.#lastServedLane?.usedThreadTime ?? 0);
     }
     this.#lanesWithCalls.add(lane);
     const arrivedAt = this.#clock.now();
@@ -349,7 +349,7 @@ export class CallQueue implements SlicedWork {
     } finally {
       this.#isStarting = wasStarting;
     }
-    if (!wasStarting) this.#loopWatch.excuse(now, this.#clock.now());
+    if (!wasStarting) this.#loopWatch.excludePeriod(now, this.#clock.now());
   }
 
   /** Passes a sample of the event loop to the pacers. Returns whether the event loop should still be monitored. */
@@ -368,7 +368,9 @@ export class CallQueue implements SlicedWork {
   #leastServedLane(now: number): Lane | undefined {
     let bestLane: Lane | undefined;
     for (const lane of this.#lanesWithCalls) {
-      if (lane.pacer.admits(now) && (bestLane === undefined || lane.served < bestLane.served)) {
+      if (
+        lane.pacer.admits(now) && (bestLane === undefined || lane.usedThreadTime < bestLane.usedThreadTime)
+      ) {
         bestLane = lane;
       }
     }

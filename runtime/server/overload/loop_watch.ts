@@ -79,7 +79,7 @@ export class LoopWatch<Method> {
   }
 
   /** Reports a period that must not be attributed to any method. */
-  excuse(from: number, to: number): void {
+  excludePeriod(from: number, to: number): void {
     this.#excusedTime += Math.max(0, to - Math.max(from, this.#dueAt));
     this.#accountedUntil = to;
   }

@@ -77,9 +77,9 @@ export class Pacer {
    * show whether this method was the cause. If all waiting calls started, that tick could last many timeouts.
    */
   get #isWithinGrowthLimit(): boolean {
-    const { lastLongTick: lastTurn, started } = this.#cost;
-    if (lastTurn === undefined) return true;
-    const limit = Math.max(MIN_BATCH_SIZE, BATCH_GROWTH_FACTOR * lastTurn.calls);
+    const { lastLongTick, started } = this.#cost;
+    if (lastLongTick === undefined) return true;
+    const limit = Math.max(MIN_BATCH_SIZE, BATCH_GROWTH_FACTOR * lastLongTick.calls);
     return Math.min(this.#recentRunningCalls, started + this.#startedCalls) < limit;
   }
 

@@ -36,11 +36,11 @@ export interface SlicedWork {
 /** A tick of the event loop in which waiting calls start. */
 interface SliceTick {
   /** Number of tasks that are scheduled and have not run. */
-  tasks: number;
+  pendingTaskCount: number;
   /** When the first task of this tick ran. */
-  began: number | undefined;
+  startedAt: number | undefined;
   /** When the previous task started a call; `undefined` if it started none. */
-  callBegan: number | undefined;
+  callStartedAt: number | undefined;
   started: number;
   /** Whether calls are waiting, but none of them may start. */
   isBlocked: boolean;
@@ -116,33 +116,43 @@ export class Slices {
   }
 
   #scheduleTick(): void {
-    this.#state = { tasks: 0, began: undefined, callBegan: undefined, started: 0, isBlocked: false };
+    this.#state = {
+      pendingTaskCount: 0,
+      startedAt: undefined,
+      callStartedAt: undefined,
+      started: 0,
+      isBlocked: false,
+    };
     this.#addTasks(this.#state);
   }
 
   /** Schedules a task for each waiting call, and a final task that ends the tick. */
   #addTasks(tick: SliceTick): void {
-    if (tick.began !== undefined) return;
-    for (; tick.tasks <= Math.min(this.#work.size, this.#maxCallsPerTick); tick.tasks++) {
+    if (tick.startedAt !== undefined) return;
+    for (
+      ;
+      tick.pendingTaskCount <= Math.min(this.#work.size, this.#maxCallsPerTick);
+      tick.pendingTaskCount++
+    ) {
       this.#platform.endOfTurn(() => this.#runTask(tick));
     }
   }
 
   #runTask(tick: SliceTick): void {
-    if (tick.began === undefined) this.#beginTick(tick);
+    if (tick.startedAt === undefined) this.#beginTick(tick);
     const now = this.#clock.now();
-    if (tick.callBegan !== undefined) this.#work.returned(tick.callBegan, now);
-    tick.callBegan = undefined;
-    if (--tick.tasks === 0) return this.#finishTick(tick, now);
+    if (tick.callStartedAt !== undefined) this.#work.returned(tick.callStartedAt, now);
+    tick.callStartedAt = undefined;
+    if (--tick.pendingTaskCount === 0) return this.#finishTick(tick, now);
     if (tick.isBlocked || (now >= this.#sliceEndsAt && tick.started > 0)) return;
     tick.isBlocked = !this.#work.next(now);
     if (tick.isBlocked) return;
-    tick.callBegan = now;
+    tick.callStartedAt = now;
     tick.started++;
   }
 
   #beginTick(tick: SliceTick): void {
-    const now = tick.began = this.#clock.now();
+    const now = tick.startedAt = this.#clock.now();
     this.#work.prepare(now);
     if (this.#pause === undefined) return;
     const sliceLength = Math.min(
@@ -153,16 +163,19 @@ export class Slices {
     this.#pause = undefined;
   }
 
-  #finishTick({ began, started, isBlocked }: SliceTick, now: number): void {
+  #finishTick({ startedAt, started, isBlocked }: SliceTick, now: number): void {
     const { size } = this.#work;
     const { fewest, most } = CALLS_PER_TICK;
     this.#maxCallsPerTick = size === 0 ? most : Math.min(most, Math.max(fewest, 2 * started));
     const isProbe = now - this.#lastProbeAt >= BACKLOG_PROBE_TIMES.every;
     if (isProbe) this.#lastProbeAt = now;
     const hasMore = size > 0 && !isBlocked;
-    if (hasMore ? now >= this.#sliceEndsAt : isProbe && now - began! >= BACKLOG_PROBE_TIMES.costly) {
+    if (hasMore ? now >= this.#sliceEndsAt : isProbe && now - startedAt! >= BACKLOG_PROBE_TIMES.costly) {
       this.#pause = { turnEnded: now, otherWork: 0 };
-      const sliceCount = Math.max(1, Math.floor(Math.min(now - began!, MAX_SLICE_DURATION) / SLICE_DURATION));
+      const sliceCount = Math.max(
+        1,
+        Math.floor(Math.min(now - startedAt!, MAX_SLICE_DURATION) / SLICE_DURATION),
+      );
       this.#yieldToSockets(sliceCount * SOCKET_READING_TICKS, now + MAX_SOCKET_READING_TIME);
     } else if (hasMore) {
       this.#scheduleTick();

@@ -127,11 +127,11 @@ export class GrpcConnection implements Connection, CallCarrier {
    * that the connection has reached its maximum age.
    */
   get renewed(): boolean {
-    return this.peerIsMuon ? this.#http2.aged : this.#http2.retired;
+    return this.peerIsMuon ? this.#http2.hasReachedMaxAge : this.#http2.isClosedGracefully;
   }
 
   get peerStops(): boolean {
-    return this.#http2.retired && !this.renewed;
+    return this.#http2.isClosedGracefully && !this.renewed;
   }
 
   #closingError(): MuonError {
@@ -182,7 +182,7 @@ export class GrpcConnection implements Connection, CallCarrier {
       return;
     }
     this.#isSilent = true;
-    this.#http2.leave();
+    this.#http2.closeAfterLastStream();
   }
 
   finished(call: OutboundCall): void {

@@ -43,7 +43,7 @@ export interface CallOwner {
   /** Handles the calls. */
   readonly accept: CallHandler;
   /** The running calls whose input or output is a stream. */
-  readonly streaming: Set<InboundCall>;
+  readonly streamingCalls: Set<InboundCall>;
   /** Called once for each call, when it is over. */
   finished(): void;
 }
@@ -83,13 +83,13 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   /** Passes the call to the handler: at once if the input is a stream, otherwise when the input has arrived. */
   start(): void {
     const { error, timeout, client, inputStream, service, endpoint } = this.head;
-    const { accept, context, streaming } = this.#owner;
+    const { accept, context, streamingCalls } = this.#owner;
     if (error !== undefined) return this.stop(error);
     if (timeout > 0) this.deadline = this.arrived + timeout;
     // Treat an unknown endpoint as taking a stream, so that the call fails at once. Its caller may wait for a response
     // before it ends the input.
     if (client === "muon" ? inputStream : accept.takesStream?.(service, endpoint) ?? true) {
-      streaming.add(this);
+      streamingCalls.add(this);
       this.#passToHandler(undefined);
     } else this.readable();
     if (!this.over && this.deadline !== undefined) context.wheel.set(this, this.deadline);
@@ -187,7 +187,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   }
 
   begin(): void {
-    if (!this.over) this.#owner.streaming.add(this);
+    if (!this.over) this.#owner.streamingCalls.add(this);
   }
 
   send(body: Uint8Array): Promise<void> | undefined {
@@ -216,7 +216,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
     if (this.over) return;
-    const { client, format: { plain } } = this.head;
+    const { client, format: { standardResponseHeaders } } = this.head;
     // For Go Micro's client, put the error as Go Micro's JSON into the message and send no details. That client panics
     // on details of other types.
     const status = client === "go-micro"
@@ -224,8 +224,8 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
       : client === "muon"
       ? statusFields(error, MAX_ERROR_LENGTH, givenReason(error))
       : statusFields(this.head.mentionsMuon ? error : withProtobufDetails(error), MAX_ERROR_LENGTH);
-    if (this.#header.size > 0) this.#sendHeaders(plain);
-    const fields = appendPairs(this.#headersSent ? [] : [...plain], status);
+    if (this.#header.size > 0) this.#sendHeaders(standardResponseHeaders);
+    const fields = appendPairs(this.#headersSent ? [] : [...standardResponseHeaders], status);
     // Leave out a trailer that cannot be sent, so that the caller still gets the original error.
     this.#finishCall(this.#metadataError(trailer) === undefined ? withFields(fields, trailer) : fields);
   }
@@ -287,7 +287,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     if (this.#headersSent) return;
     this.#headersSent = true;
     const { client, format, gzip } = this.head;
-    const fields = client === "muon" ? headersForMuonClient : format.plain;
+    const fields = client === "muon" ? headersForMuonClient : format.standardResponseHeaders;
     this.#stream.writeHeaders(
       withFields(gzip ? [...fields, GZIP_ENCODING_FIELD] : fields, this.#header),
       false,
@@ -301,7 +301,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     this.#writer.end(trailers);
     this.#messages?.wake();
     owner.context.wheel.cancel(this);
-    owner.streaming.delete(this);
+    owner.streamingCalls.delete(this);
     owner.finished();
   }
 }

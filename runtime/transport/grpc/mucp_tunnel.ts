@@ -46,7 +46,7 @@ export function isTunnel({ service, endpoint }: RequestHeader): boolean {
 export class TunnelServer implements CallOwner {
   readonly context: GrpcContext;
   readonly reader: MessageReader;
-  readonly streaming: Set<InboundCall> = new Set();
+  readonly streamingCalls: Set<InboundCall> = new Set();
   readonly accept: CallHandler = (call) => {
     this.#serveCall(call).catch((error) =>
       call.fail(MuonError.from(error, { status: "invalid_argument", id: GRPC_ERROR_ID }))
@@ -81,7 +81,7 @@ export class TunnelServer implements CallOwner {
   /** Waits until no more calls arrive, or until the signal is aborted. Then ends the tunnel streams. */
   async drain(signal: AbortSignal): Promise<void> {
     await this.#mucpServer.drain(signal);
-    for (const call of this.streaming) {
+    for (const call of this.streamingCalls) {
       call.stop(new MuonError("unavailable", "the service stops", { id: GRPC_ERROR_ID }));
     }
   }

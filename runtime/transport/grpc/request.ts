@@ -29,7 +29,7 @@ interface Format {
   /** Content type of the messages. */
   readonly contentType: string;
   /** The response headers for clients other than muon's. */
-  readonly plain: readonly HeaderField[];
+  readonly standardResponseHeaders: readonly HeaderField[];
   /** The response headers for muon's client if the output is a single value. */
   readonly value: readonly HeaderField[];
   /** The response headers for muon's client if the output is a stream. */
@@ -48,7 +48,7 @@ function formatOf(header: string): Format {
   const contentType = parseContentType(header)?.contentType ?? header;
   format = {
     contentType,
-    plain: plainHeaders,
+    standardResponseHeaders: plainHeaders,
     value: [...plainHeaders, OUTPUT_VALUE],
     stream: [...plainHeaders, OUTPUT_STREAM],
   };

@@ -25,7 +25,7 @@ export class GrpcServer implements CallOwner {
   readonly context: GrpcContext;
   readonly reader: MessageReader;
   readonly accept: CallHandler;
-  readonly streaming: Set<InboundCall> = new Set();
+  readonly streamingCalls: Set<InboundCall> = new Set();
   #runningCalls = 0;
   /** The parsed headers of the last request. They are cached because consecutive calls often have the same headers. */
   #lastRequest: GrpcRequest | undefined;
@@ -65,7 +65,7 @@ export class GrpcServer implements CallOwner {
       untilAborted(this.#whenIdle.promise, signal).catch(() => {}),
       this.#tunnelServer?.drain(signal),
     ]);
-    for (const call of this.streaming) {
+    for (const call of this.streamingCalls) {
       call.stop(new MuonError("unavailable", STOPPED, { id: GRPC_ERROR_ID }));
     }
   }

@@ -1532,6 +1532,10 @@ export const RENAMED: Renames = {
     WITH_REQUESTS: "HANDOVER_WITH_REQUESTS",
     HANDOVER: "API_HANDOVER_VARIABLE",
   },
+  "toolkit/cli/auth_flags.ts": {
+    apiAuthorize: "createApiAuthorizer",
+    serverIdentify: "createCallerIdentifier",
+  },
   "toolkit/cli/change_runs.ts": {
     DONE: "ACTION_PAST_TENSE",
     changeMany: "changeManyRuns",
@@ -1540,18 +1544,25 @@ export const RENAMED: Renames = {
     checkKeptEvents: "checkStoredEvents",
     checkDefaults: "checkSingleHostDefaults",
   },
+  "toolkit/cli/check_records.ts": { registryFailure: "registryFailureFinding" },
   "toolkit/cli/command.ts": { interrupted: "untilInterrupted" },
   "toolkit/cli/commands/completion.ts": { candidates: "completionCandidates" },
   "toolkit/cli/commands/help.ts": { showCommand: "showCommandHelp" },
   "toolkit/cli/commands/logs.ts": { textOf: "formatNodeLogLine" },
   "toolkit/cli/config_effect.ts": { noteEffect: "reportConfigEffect" },
   "toolkit/cli/dev/entries.ts": { NAME_ENTRIES: "NAME_ENTRIES_ADVICE" },
-  "toolkit/cli/dev/import_graph.ts": { SCRIPT: "SCRIPT_FILE" },
+  "toolkit/cli/dev/import_graph.ts": { SCRIPT: "SCRIPT_FILE_PATTERN" },
   "toolkit/cli/dev/pages.ts": {
     withoutPages: "withoutFrontEndFiles",
-    PAGE_MARKER: "FRONT_END_MARKER",
+    PAGE_MARKER: "FRONT_END_MARKER_PATTERN",
+  },
+  "toolkit/cli/dev/paths.ts": {
+    packageOf: "packageFolderOf",
+    isInstalled: "isInNodeModules",
+    linkedPackages: "linkedPackageFoldersOf",
   },
   "toolkit/cli/dev/program.ts": { argumentsFor: "runtimeArgumentsFor" },
+  "toolkit/cli/dev/registered.ts": { untilNodes: "waitForRegisteredNodes" },
   "toolkit/cli/dev/sources.ts": {
     readStamps: "readFileStats",
     runsService: "filesThatRunServices",
@@ -1564,12 +1575,20 @@ export const RENAMED: Renames = {
     discard: "discardAction",
     reassign: "reassignAction",
   },
+  "toolkit/cli/global_flags.ts": {
+    unusedVariables: "unusedVariableNotices",
+    globalTakesValue: "globalFlagTakesValue",
+  },
   "toolkit/cli/guest.ts": {
     runAsGuest: "runAsRemoteUser",
     writeGuestFailure: "writeRemoteUserFailure",
     allowChange: "checkChangeAllowed",
   },
-  "toolkit/cli/input.ts": { textOf: "readAllText" },
+  "toolkit/cli/input.ts": {
+    textOf: "readAllText",
+    readItems: "readStreamInputItems",
+    noStdin: "throwNoStdinError",
+  },
   "toolkit/cli/later_events.ts": {
     printLater: "printDelayedEvents",
     deliverChosen: "deliverDelayedEvent",
@@ -1590,7 +1609,11 @@ export const RENAMED: Renames = {
     VENDOR: "VENDOR_FOLDER",
     nameDeclarationsInFull: "useFullDeclarationNames",
   },
-  "toolkit/cli/project.ts": { namespaceHere: "currentProjectNamespace" },
+  "toolkit/cli/project.ts": {
+    namespaceHere: "currentProjectNamespace",
+    projectEntry: "readProjectFileValue",
+  },
+  "toolkit/cli/project_image.ts": { imageFilesOf: "dockerFilesOf" },
   "toolkit/cli/project_template.ts": { sourcesOf: "projectSourcesOf" },
   "toolkit/cli/proxy.ts": {
     KEEP_ALIVE: "KEEP_ALIVE_INTERVAL",
@@ -1604,6 +1627,7 @@ export const RENAMED: Renames = {
   "toolkit/cli/run_command.ts": {
     fail: "reportFailure",
     withLine: "withCommandLine",
+    run: "runCommandEntry",
   },
   "toolkit/cli/saved_services.ts": { stableForm: "toStableFormat" },
   "toolkit/cli/services.ts": {
@@ -1611,7 +1635,14 @@ export const RENAMED: Renames = {
     nothingIn: "emptyRegistryText",
     unreadableIn: "unreadableRecordText",
     withoutWord: "withoutLeadingWord",
+    memberOf: "methodNameOf",
+    memberOfEndpoint: "methodNameOfEndpoint",
+    noSuchMethod: "noSuchMethodError",
+    servicesOf: "selectedServiceRecordsOf",
+    shortIds: "shortNodeIdsOf",
   },
+  "toolkit/cli/terminal.ts": { terminal: "createTerminalIo" },
+  "toolkit/cli/view/backlog.ts": { eventCount: "eventCountText" },
   "toolkit/cli/view/duration.ts": {
     ago: "formatDuration",
     millis: "formatMillis",
@@ -1621,10 +1652,20 @@ export const RENAMED: Renames = {
     clean: "sanitize",
     cut: "truncateToWidth",
   },
+  "toolkit/cli/view/table.ts": { table: "formatTable" },
+  "toolkit/cli/view/type.ts": { valueText: "valueRecordTypeText" },
+  "toolkit/cli/view/workflows.ts": {
+    countText: "cappedRunCountText",
+    runsText: "runPageText",
+    runText: "runDetailsText",
+    showCommand: "showRunCommandOf",
+    retryCommand: "retryCommandOf",
+  },
   "toolkit/cli/workflow_arguments.ts": {
     FLAGS: "WORKFLOW_FLAGS",
     readWords: "readWorkflowArguments",
     checkGuest: "checkRemoteUserAction",
+    isBulk: "isBulkAction",
   },
   "toolkit/codegen/buf.ts": {
     FOUND_PROBLEMS: "BUF_PROBLEMS_EXIT_CODE",

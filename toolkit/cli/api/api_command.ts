@@ -29,11 +29,11 @@ export interface ApiCommandOptions extends Pick<ServeOptions, "web" | "withScope
    * Called once the gateway listens. Returns the extra time that the process may need to shut down after the command
    * has ended, in ms.
    */
-  readonly started?: (commandLine: Pick<CommandLine, "log" | "system">) => number;
+  readonly onStarted?: (commandLine: Pick<CommandLine, "log" | "system">) => number;
 }
 
 /** Returns the `muon api` command. */
-export function apiCommand({ web, withScope, started: onStarted }: ApiCommandOptions = {}): Command {
+export function apiCommand({ web, withScope, onStarted }: ApiCommandOptions = {}): Command {
   const { api_web: _, ...flagsWithoutWeb } = API_FLAGS;
   return defineCommand({
     summary: "Serves methods as a REST API to browsers, phones and partners",
@@ -71,8 +71,8 @@ export function apiCommand({ web, withScope, started: onStarted }: ApiCommandOpt
       await using apiServer = await serveApi({ ...commandLine, log: errorReporter?.log ?? commandLine.log }, {
         web,
         withScope,
-        claimPort,
-        record: handoverEnvValue === HANDOVER_WITH_REQUESTS
+        requestPortRelease: claimPort,
+        recordRequest: handoverEnvValue === HANDOVER_WITH_REQUESTS
           ? (request) => io.out(gatewayMessageLine({ state: "request", request }))
           : undefined,
       });
@@ -91,7 +91,7 @@ export function apiCommand({ web, withScope, started: onStarted }: ApiCommandOpt
       }
       const extraShutdownMs = (errorReporter === undefined ? 0 : REPORT_TIMEOUT) +
         (onStarted?.(commandLine) ?? 0);
-      io.endWithin?.(DRAIN_TIMEOUT + extraShutdownMs + 1_000);
+      io.setExitTimeout?.(DRAIN_TIMEOUT + extraShutdownMs + 1_000);
       if (isRunByDevCommand) io.out(gatewayMessageLine({ state: "ready", paths: gateway.paths }));
       else printRoutes(io, { url: apiServer.url, gateway, isWaiting: missingServiceNames.length > 0 });
       await untilInterrupted(io).catch(() => {});

@@ -22,8 +22,8 @@ import { checkWeb, type Web } from "../../../runtime/rest/web.ts";
 import { withoutNull } from "../../../runtime/util/without_null.ts";
 import { asksForHelp } from "../../../runtime/config/command_line.ts";
 import { type CommandLine, meshFlagsHelpText } from "../../process/command_line.ts";
-import { reportFailure, run } from "../run_command.ts";
-import { terminal } from "../terminal.ts";
+import { reportFailure, runCommandEntry } from "../run_command.ts";
+import { createTerminalIo } from "../terminal.ts";
 import { commandFlagLines } from "../view/flag_lines.ts";
 import { apiCommand } from "./api_command.ts";
 
@@ -64,8 +64,8 @@ export async function runGateway(
     new AbortController(),
     Promise.withResolvers<void>(),
   ];
-  const io = terminal(hotReloadAbortController.signal);
-  const [command, args] = [apiCommand({ web, withScope, started: onStarted }), process.argv.slice(2)];
+  const io = createTerminalIo(hotReloadAbortController.signal);
+  const [command, args] = [apiCommand({ web, withScope, onStarted }), process.argv.slice(2)];
   if (asksForHelp(args)) {
     const flagsHelp = commandFlagLines(command).map((flagLine) => `  ${flagLine}\n`).join("");
     io.out(`${command.summary}.\n\n${flagsHelp}\n${await meshFlagsHelpText()}`);
@@ -91,7 +91,9 @@ export async function runGateway(
   // process.
   const sigintListener = reloadsInPlace ? currentSystem.platform.onSignal("SIGINT", () => {}) : undefined;
   if (reloadsInPlace) await replaceEarlierRuns(currentSystem, hotReloadRegistration);
-  const exitCode = await run(commandEntry, args, io, runOptions).catch((error) => reportFailure(io, error));
+  const exitCode = await runCommandEntry(commandEntry, args, io, runOptions).catch((error) =>
+    reportFailure(io, error)
+  );
   const stopHookErrors: unknown[] = [];
   if (startedCommandLine !== undefined) {
     using deadline = deadlineIn(startedCommandLine.system.clock, stopTimeout);

@@ -29,7 +29,7 @@ import { createRouteNamer } from "../../../web/gateway/route_name.ts";
 import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps } from "../../serving/ops.ts";
-import { apiAuthorize } from "../auth_flags.ts";
+import { createApiAuthorizer } from "../auth_flags.ts";
 import { checked, type COMMON_FLAGS, listOf, wrongUse } from "../command.ts";
 import { type GatewayHandler, withPaths } from "../../../web/routing/handler.ts";
 import { serverNeedsOf, webOptionsOf } from "../../../web/site/define.ts";
@@ -54,9 +54,9 @@ export interface ServeOptions {
    * Asks another process to release the port. The gateway then waits until the port is free.
    * @default {a port that is taken is an error}
    */
-  readonly claimPort?: (() => void) | undefined;
+  readonly requestPortRelease?: (() => void) | undefined;
   /** Called with each handled request, so that the dashboard can show it. @default {nothing is recorded} */
-  readonly record?: ((request: RecordedRequest) => void) | undefined;
+  readonly recordRequest?: ((request: RecordedRequest) => void) | undefined;
 }
 
 /** A gateway together with its listening server. Disposing this object closes both. */
@@ -89,8 +89,8 @@ async function startGateway(
     web: webDefinitionFromCode,
     withScope,
     isPrivate = false,
-    claimPort,
-    record: recordRequest,
+    requestPortRelease,
+    recordRequest,
   }: ServeOptions,
   openedResources: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
@@ -164,7 +164,7 @@ async function startGateway(
         mesh,
         expose: exposePatterns ?? "",
         expect: listOf(flags.api_expect),
-        authorize: await apiAuthorize(commandLine, mesh),
+        authorize: await createApiAuthorizer(commandLine, mesh),
         cors: corsOrigins,
         corsFlag: "--api_cors",
         reconnectStreams: flags.api_reconnect_streams || undefined,
@@ -237,11 +237,11 @@ async function startGateway(
       isReady: () => routeNameOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
       ops: opsEndpoints,
     });
-  claimPort?.();
-  const server = await (claimPort === undefined ? startListening() : whenPortIsFree(startListening));
+  requestPortRelease?.();
+  const server = await (requestPortRelease === undefined ? startListening() : whenPortIsFree(startListening));
   openedResources.push(server);
   const drain = async (signal: AbortSignal): Promise<void> => {
-    await server.handOver?.(signal, claimPort === undefined);
+    await server.handOver?.(signal, requestPortRelease === undefined);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
     // Drain the gateway again, because the last requests may have started calls or left background work.
     await gateway.drain(signal);

@@ -57,12 +57,12 @@ export default defineCommand({
     const createBot = (exposePatterns: string | undefined, allowsChanges: boolean, isOutsideCaller = false) =>
       new Bot(
         {
-          line: commandLine,
+          commandLine,
           exposure: exposureOf(exposePatterns),
-          changes: allowsChanges,
-          outside: isOutsideCaller,
+          mayMakeChanges: allowsChanges,
+          isOutsideCaller,
           callsAreChanges: true,
-          report: (error) => reportBug(io, error),
+          reportBug: (error) => reportBug(io, error),
         },
         flags.bot_namespace,
       );

@@ -12,7 +12,7 @@ import { withNativeTypes } from "../../../runtime/model/schema/json_input.ts";
 import { Shape } from "../../../runtime/model/schema/json_shape.ts";
 import { describeAt } from "../../inspect/describe_record.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
-import { readInput, readItems } from "../input.ts";
+import { readInput, readStreamInputItems } from "../input.ts";
 import { describeRecord, pinToNodeOptions, withAllMethods } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
@@ -88,7 +88,7 @@ export default defineCommand({
     const toNativeTypes = (value: unknown) =>
       inputSchema ? withNativeTypes(Shape.of(inputSchema), value) : value;
     let input = methodKind === "client" || methodKind === "bidi"
-      ? mapAsync(readItems(inputArgs, inputOptions), toNativeTypes)
+      ? mapAsync(readStreamInputItems(inputArgs, inputOptions), toNativeTypes)
       : toNativeTypes(await readInput(inputArgs, inputOptions));
     const fieldNames = endpoint?.request?.values?.map(({ name }) => name);
     if (fieldNames !== undefined && (input === undefined || unknownFields(input, fieldNames).length > 0)) {

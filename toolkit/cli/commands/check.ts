@@ -66,7 +66,7 @@ export default defineCommand({
   async run(io, commandLine) {
     const { save: savePath, against: baselinePath } = commandLine.flags;
     const isOffline = (savePath ?? baselinePath) !== undefined;
-    const { pairs: versionPairs, alone: unpairedServices, checked: checkedServices } =
+    const { versionPairs, unpairedServices, checkedServices } =
       await (isOffline ? pairsWithSaved(io, commandLine, baselinePath) : pairsWithRunning(io, commandLine));
     const acceptedNames = commandLine.flags.accept?.split(",").map((name) => name.trim()) ?? [];
     const findings = [
@@ -81,8 +81,8 @@ export default defineCommand({
         }
       }
     } else {printReport(io, {
-        pairs: versionPairs,
-        alone: unpairedServices,
+        versionPairs,
+        unpairedServices,
         findings,
         accepted: acceptedNames,
         against: baselinePath,
@@ -103,14 +103,14 @@ export default defineCommand({
 });
 
 /**
- * The input of the comparison: `pairs` are the versions to compare, and `alone` are the services that have no other
+ * The input of the comparison: `versionPairs` are the versions to compare, and `unpairedServices` are the services that have no other
  * version to compare with.
  */
 interface Comparison {
-  readonly pairs: readonly VersionPair[];
-  readonly alone: readonly ServiceDescription[];
+  readonly versionPairs: readonly VersionPair[];
+  readonly unpairedServices: readonly ServiceDescription[];
   /** The services of the file, or the newest running version of the service. */
-  readonly checked: readonly ServiceDescription[];
+  readonly checkedServices: readonly ServiceDescription[];
 }
 
 async function pairsWithRunning(io: Io, commandLine: CheckCommandLine): Promise<Comparison> {
@@ -148,7 +148,9 @@ async function pairsWithSaved(
   for (const file of await requireEntries(entryPaths, ({ message }) => writeNote(io, message))) {
     checkedServices.push(...await servicesOfEntry(file, describeOptionsOf(io, commandLine)));
   }
-  if (savedServices === undefined) return { pairs: [], alone: [], checked: checkedServices };
+  if (savedServices === undefined) {
+    return { versionPairs: [], unpairedServices: [], checkedServices };
+  }
   const services = toStableFormat(checkedServices);
   const versionPairs = savedServices.flatMap((oldDescription): VersionPair | VersionPair[] => {
     const { name, version } = oldDescription;
@@ -174,9 +176,11 @@ async function pairsWithSaved(
     }));
   });
   return {
-    pairs: versionPairs,
-    alone: services.filter(({ name }) => !savedServices.some((savedService) => savedService.name === name)),
-    checked: checkedServices,
+    versionPairs,
+    unpairedServices: services.filter(({ name }) =>
+      !savedServices.some((savedService) => savedService.name === name)
+    ),
+    checkedServices,
   };
 }
 
@@ -237,7 +241,7 @@ async function pairWithRunningVersions(
       });
     }
   }
-  return { pairs: versionPairs, alone: unpairedServices, checked: services };
+  return { versionPairs, unpairedServices, checkedServices: services };
 }
 
 /**
@@ -267,9 +271,9 @@ async function pairsOfService(
     after: newDescription,
   }));
   return {
-    pairs: versionPairs,
-    alone: versionDescriptions.length === 1 ? versionDescriptions : [],
-    checked: versionDescriptions.slice(-1),
+    versionPairs,
+    unpairedServices: versionDescriptions.length === 1 ? versionDescriptions : [],
+    checkedServices: versionDescriptions.slice(-1),
   };
 }
 
@@ -471,8 +475,8 @@ async function callersOf(
 
 function printReport(
   io: Io,
-  { pairs: versionPairs, alone: unpairedServices, findings, accepted: acceptedNames, against: baselinePath }:
-    & Omit<Comparison, "checked">
+  { versionPairs, unpairedServices, findings, accepted: acceptedNames, against: baselinePath }:
+    & Omit<Comparison, "checkedServices">
     & {
       readonly against: string | undefined;
       readonly findings: readonly BreakingChangeFinding[];

@@ -3,7 +3,7 @@ import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { type ArgumentKind, COMMON_FLAGS, defineCommand, wrongUse } from "../command.ts";
 import { COMMANDS, findCommand } from "../commands.ts";
-import { allServices, memberOf, methodsOf } from "../services.ts";
+import { allServices, methodNameOf, methodsOf } from "../services.ts";
 import { sanitize } from "../view/style.ts";
 
 /** The command that the shell scripts run to get completions for the words after `--`. */
@@ -124,7 +124,7 @@ async function completionsOfKind(
       return (await allServices(await commandLine.registry())).map(({ name }) => sanitize(name));
     case "method": {
       const records = await (await commandLine.registry()).getService(commandArgs[0]!);
-      return methodsOf(records).map((method) => sanitize(memberOf(method)));
+      return methodsOf(records).map((method) => sanitize(methodNameOf(method)));
     }
     case "topic": {
       const services = await allServices(await commandLine.registry());

@@ -17,7 +17,7 @@ import { writeNote } from "../errors.ts";
 import { readInput } from "../input.ts";
 import { warnOfOtherStores } from "../other_backends.ts";
 import { jsonLine } from "../view/json.ts";
-import { table } from "../view/table.ts";
+import { formatTable } from "../view/table.ts";
 
 const HELP_COMMAND = "muon help config";
 /** The most configs or audit log entries that one request fetches. */
@@ -102,11 +102,11 @@ export default defineCommand({
       });
       const storedPaths = [...leaves(config.values).keys()];
       await reportConfigEffect(io, commandLine, {
-        layer: configName,
+        layerName: configName,
         version: config.version,
-        paths: settingPaths,
-        stored: storedPaths,
-        elsewhere: servicesWithOtherStore,
+        changedPaths: settingPaths,
+        storedPaths,
+        servicesWithOtherStore,
       });
     }, HELP_COMMAND);
     return 0;
@@ -216,7 +216,7 @@ function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
     title,
     flexible: title === "VALUE",
   }));
-  io.out(tableRows.length === 0 ? "No settings in the store\n" : table(columns, tableRows, { io }));
+  io.out(tableRows.length === 0 ? "No settings in the store\n" : formatTable(columns, tableRows, { io }));
 }
 
 async function printAuditLog(io: Io, store: ConfigStore, configName: string): Promise<void> {
@@ -241,5 +241,5 @@ async function printAuditLog(io: Io, store: ConfigStore, configName: string): Pr
     title,
     flexible: title === "CHANGE",
   }));
-  io.out(tableRows.length === 0 ? `No changes of ${configName}\n` : table(columns, tableRows, { io }));
+  io.out(tableRows.length === 0 ? `No changes of ${configName}\n` : formatTable(columns, tableRows, { io }));
 }

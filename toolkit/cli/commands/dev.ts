@@ -87,11 +87,11 @@ export default defineCommand({
       env: commandLine.variables,
       runtimes: fileRuntimes,
       runtimeArgs: commandLine.afterDashes,
-      output: io.json ? 2 : 1,
-      brokenFile: (file) => workspace.brokenFile(file),
+      stdoutTarget: io.json ? 2 : 1,
+      findBrokenFile: (file) => workspace.brokenFile(file),
       report(event) {
         reportDevEvent(io, event, { isGuess: entryPaths.length === 0 });
-        if (event.event === "ready") editionHint.consider(event);
+        if (event.event === "ready") editionHint.checkProcess(event);
       },
     });
     await Promise.all([
@@ -105,11 +105,11 @@ export default defineCommand({
       : await (await import("../dev/servers.ts")).startDevServers(commandLine, {
         web: addressByServer.web,
         runtimes: fileRuntimes,
-        note: (noticeText) => writeNote(io, noticeText),
-        write: (outputText) => io.json ? io.err(outputText) : io.out(outputText),
+        warn: (noticeText) => writeNote(io, noticeText),
+        writeSiteOutput: (outputText) => io.json ? io.err(outputText) : io.out(outputText),
         report: (event) => void (io.signal.aborted || reportDevEvent(io, event, { isGuess: false })),
       });
-    const siteProcess = servers?.site;
+    const siteProcess = servers?.siteProcess;
     if (siteProcess !== undefined) {
       await Promise.race([
         Promise.all([siteProcess.start(), workspace.track([siteProcess.file])]),
@@ -145,7 +145,7 @@ export default defineCommand({
 });
 
 /** Prints the URLs of the dashboard and the API. */
-function reportServers(io: Io, { web: dashboardUrl, api: apiUrl, paths: servedRoutes }: DevServers): void {
+function reportServers(io: Io, { web: dashboardUrl, api: apiUrl, servedRoutes }: DevServers): void {
   if (io.json) {
     return io.out(
       `${

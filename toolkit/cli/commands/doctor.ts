@@ -2,13 +2,13 @@
 import type { ServiceRecord } from "../../../plugin.ts";
 import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
 import { readStats } from "../../dashboard/stats.ts";
-import { registryFailure } from "../check_records.ts";
+import { registryFailureFinding } from "../check_records.ts";
 import { CHECKS } from "../checks.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { withCauses } from "../finding_causes.ts";
 import type { Finding, MeshSnapshot } from "../findings.ts";
 import { callEachNode, isAlive } from "../nodes.ts";
-import { allServices, shortIds, unreadableRecordText } from "../services.ts";
+import { allServices, shortNodeIdsOf, unreadableRecordText } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 
@@ -60,7 +60,7 @@ export default defineCommand({
       );
     } catch (error) {
       io.signal.throwIfAborted();
-      findings.push(registryFailure(registry, error));
+      findings.push(registryFailureFinding(registry, error));
     }
     const statsResponses =
       (await callEachNode(commandLine, records, { endpoint: "Debug.Stats", signal: io.signal }))
@@ -70,17 +70,17 @@ export default defineCommand({
             : responseWithoutValue
         );
     const snapshot: MeshSnapshot = {
-      line: commandLine,
+      commandLine,
       registry,
-      registered: records,
+      registeredRecords: records,
       records: statsResponses.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] })),
       answers: statsResponses,
-      ids: shortIds(records),
+      shortIdByNode: shortNodeIdsOf(records),
       signal: io.signal,
       timeout: commandLine.flags.timeout,
     };
-    for (const { find: runCheck } of CHECKS) findings.push(...await runCheck(snapshot));
-    const findingsWithCauses = await withCauses(findings, { ...snapshot, line: commandLine });
+    for (const { findProblems: runCheck } of CHECKS) findings.push(...await runCheck(snapshot));
+    const findingsWithCauses = await withCauses(findings, { ...snapshot, commandLine });
     if (io.json) {
       io.out(
         `${

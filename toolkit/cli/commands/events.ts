@@ -18,7 +18,7 @@ import { allServices } from "../services.ts";
 import { backlogJson, backlogText } from "../view/backlog.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
-import { table } from "../view/table.ts";
+import { formatTable } from "../view/table.ts";
 
 /** The most dead letters that are listed without `--json`. */
 const MAX_SHOWN_DEAD_LETTERS = 20;
@@ -200,11 +200,11 @@ function subscribersByTopicOf(records: readonly ServiceRecord[]): ReadonlyMap<st
 
 /** The services that publish on a topic, and how many events they publish. */
 interface TopicPublishers {
-  readonly services: Set<string>;
+  readonly serviceNames: Set<string>;
   /** Number of events published since the services started. */
-  events: number;
+  eventCount: number;
   /** Average number of events per second since the services started. */
-  rate: number;
+  eventsPerSecond: number;
 }
 
 /** Returns the publishers of each topic. A process that runs several services is queried only once. */
@@ -225,10 +225,11 @@ async function publishersOf(
       const { topic, requests: publishedCount, from: publisherName = record.name } of readStats(nodeStats)
         .published
     ) {
-      const topicPublishers = publishersByTopic.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
-      topicPublishers.services.add(publisherName);
-      topicPublishers.events += publishedCount;
-      topicPublishers.rate += publishedCount / Math.max(1, nodeStats!.uptime);
+      const topicPublishers = publishersByTopic.get(topic) ??
+        { serviceNames: new Set(), eventCount: 0, eventsPerSecond: 0 };
+      topicPublishers.serviceNames.add(publisherName);
+      topicPublishers.eventCount += publishedCount;
+      topicPublishers.eventsPerSecond += publishedCount / Math.max(1, nodeStats!.uptime);
       publishersByTopic.set(topic, topicPublishers);
     }
   }
@@ -264,9 +265,9 @@ function printTopics(
   ]);
   const topicSummaries = [...topicNames].sort().map((topic) => ({
     topic,
-    publishedBy: [...publishersByTopic.get(topic)?.services ?? []],
-    events: publishersByTopic.get(topic)?.events ?? 0,
-    perSecond: publishersByTopic.get(topic)?.rate ?? 0,
+    publishedBy: [...publishersByTopic.get(topic)?.serviceNames ?? []],
+    events: publishersByTopic.get(topic)?.eventCount ?? 0,
+    perSecond: publishersByTopic.get(topic)?.eventsPerSecond ?? 0,
     handledBy: [...subscribersByTopic.get(topic) ?? []],
     deadLetters: deadLetterList === undefined || !hasDeadLetterCountFor(topic)
       ? null
@@ -297,7 +298,7 @@ function printTopics(
       topicSummary.perSecond.toFixed(1),
       String(topicSummary.deadLetters ?? "?"),
     ]);
-    io.out(table(columns, tableRows, { io }));
+    io.out(formatTable(columns, tableRows, { io }));
   }
   io.out(backlogText(backlog, { io, now }));
   if (deadLetterList === undefined) return;
@@ -313,7 +314,7 @@ function printTopics(
     // Fall back to the event's id, because a node of an earlier release reports no id for the dead letter itself.
     return [letterId ?? uniqueId ?? id, topic, queue, reason];
   });
-  io.out(`\n${table(columns, tableRows, { io })}`);
+  io.out(`\n${formatTable(columns, tableRows, { io })}`);
   if (deadLetterCount > MAX_SHOWN_DEAD_LETTERS) {
     io.out(`The latest ${MAX_SHOWN_DEAD_LETTERS} of ${deadLetterCount}; --json has more.\n`);
   }

@@ -8,17 +8,17 @@ import { type DescribedRecord, describeRecord, withAllMethods } from "../nodes.t
 import {
   findMethod,
   findService,
-  memberOf,
+  methodNameOf,
   methodsOf,
-  noSuchMethod,
-  shortIds,
+  noSuchMethodError,
+  shortNodeIdsOf,
   withoutLeadingWord,
 } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { OS_SIGNATURES } from "../view/os_signatures.ts";
 import { sanitize, type Style, styleOf, truncateToWidth, widthOf } from "../view/style.ts";
-import { table } from "../view/table.ts";
-import { typeText, valueText } from "../view/type.ts";
+import { formatTable } from "../view/table.ts";
+import { typeText, valueRecordTypeText } from "../view/type.ts";
 
 /**
  * Keys of node metadata that are not shown as labels, because other columns show them, or because they mean nothing to
@@ -58,7 +58,7 @@ export default defineCommand({
       ? registeredRecords
       : await withAllMethods(commandLine, registeredRecords, io.signal);
     const endpoint = methodName === undefined ? undefined : findMethod(records, methodName);
-    if (methodName !== undefined && endpoint === undefined) throw noSuchMethod(records, methodName);
+    if (methodName !== undefined && endpoint === undefined) throw noSuchMethodError(records, methodName);
     const describedRecords = await Promise.all(records.map(async (record) => {
       const [describedRecord, resourceUsage] = await Promise.all([
         describeRecord(commandLine, record, io.signal),
@@ -83,7 +83,7 @@ function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): 
   const { name, version, metadata, nodes } = record;
   const ownerText = metadata.owner === undefined ? "" : style.dim(`  owner ${sanitize(metadata.owner)}`);
   io.out(`${needsSeparator ? "\n" : ""}${style.bold(sanitize(name))} ${sanitize(version)}${ownerText}\n\n`);
-  const shortIdByNode = shortIds([record]);
+  const shortIdByNode = shortNodeIdsOf([record]);
   const tableRows = nodes.map((node) => [
     shortIdByNode.get(node)!,
     node.address,
@@ -99,19 +99,19 @@ function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): 
     "SPEAKS",
     { title: "LABELS", flexible: true },
   ];
-  io.out(`${table(columns, tableRows, { io, indent: "  " })}\n`);
+  io.out(`${formatTable(columns, tableRows, { io, indent: "  " })}\n`);
   if (isUnlisted(record) && record.describe === null) {
     io.out(`  ${style.dim(sanitize(unlistedReasonOf(record)))}\n`);
   }
   for (const endpoint of methodsOf([record])) {
     const { signature, description, notes: idempotentNote } = methodTextPartsOf(record, endpoint, style);
     // Truncate a long signature instead of wrapping it, because `muon get SERVICE METHOD` shows it in full.
-    const signatureLine = `  ${memberOf(endpoint)}${
-      truncateToWidth(sanitize(signature), io.width - memberOf(endpoint).length - 2)
+    const signatureLine = `  ${methodNameOf(endpoint)}${
+      truncateToWidth(sanitize(signature), io.width - methodNameOf(endpoint).length - 2)
     }`;
     io.out(
       `${
-        signatureLine.replace(memberOf(endpoint), style.green(sanitize(memberOf(endpoint))))
+        signatureLine.replace(methodNameOf(endpoint), style.green(sanitize(methodNameOf(endpoint))))
       }${idempotentNote}\n`,
     );
     if (description !== undefined) io.out(`      ${style.dim(sanitize(description))}\n`);
@@ -155,7 +155,7 @@ function showResourceUsage(
     { title: "VALUE", flexible: true },
     { title: "NOTE", flexible: true },
   ];
-  io.out(`\n${table(columns, tableRows, { io, indent: "  " })}`);
+  io.out(`\n${formatTable(columns, tableRows, { io, indent: "  " })}`);
   if (record.nodes.length > 1) io.out(`  ${dim(`as reported by ${sanitize(reportingNodeId!)}`)}\n`);
   // Print the reason for an ignored change below the table. It is long, so the table would truncate it, or every row
   // would become wider.
@@ -179,9 +179,13 @@ function methodTextPartsOf(record: DescribedRecord, endpoint: EndpointRecord, { 
   const description = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
   const hasNoInput = description === undefined ? endpoint.request === null : description.input === null;
   const methodKind = description?.kind ?? endpoint.metadata.kind;
-  const [inputType, outputType] = OS_SIGNATURES.get(`${record.name} ${memberOf(endpoint)}`) ?? [
-    hasNoInput ? "" : description === undefined ? valueText(endpoint.request) : typeText(description.input),
-    description === undefined ? valueText(endpoint.response) : typeText(description.output),
+  const [inputType, outputType] = OS_SIGNATURES.get(`${record.name} ${methodNameOf(endpoint)}`) ?? [
+    hasNoInput
+      ? ""
+      : description === undefined
+      ? valueRecordTypeText(endpoint.request)
+      : typeText(description.input),
+    description === undefined ? valueRecordTypeText(endpoint.response) : typeText(description.output),
   ];
   const takesStream = methodKind === "client" || methodKind === "bidi";
   const returnsStream = methodKind === "server" || methodKind === "bidi" ||
@@ -235,7 +239,7 @@ function showMethod(io: Io, records: readonly DescribedRecord[], endpoint: Endpo
     const recordsWithSameMethod = recordsWithMethod.filter((describedRecord) =>
       signatureKeyOf(describedRecord) === signatureKey
     );
-    const title = `${style.bold(sanitize(record.name))} ${style.green(sanitize(memberOf(endpoint)))}`;
+    const title = `${style.bold(sanitize(record.name))} ${style.green(sanitize(methodNameOf(endpoint)))}`;
     io.out(
       `${printedSignatureKeys.size > 0 ? "\n" : ""}${title}  ${
         recordsWithSameMethod.map(({ version }) => sanitize(version)).join(", ")
@@ -259,7 +263,7 @@ function showMethod(io: Io, records: readonly DescribedRecord[], endpoint: Endpo
   }
   const exampleArgumentsText = endpoint.request?.values?.map(({ name }) => ` ${name}=…`).join("") ?? "";
   io.out(
-    `\n${style.dim("Try")}  muon call ${sanitize(records[0]!.name)} ${sanitize(memberOf(endpoint))}${
+    `\n${style.dim("Try")}  muon call ${sanitize(records[0]!.name)} ${sanitize(methodNameOf(endpoint))}${
       sanitize(exampleArgumentsText)
     }\n`,
   );

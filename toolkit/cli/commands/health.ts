@@ -4,11 +4,11 @@ import { runOrWatch, WATCH_FLAG } from "../watch_flag.ts";
 import { defineCommand } from "../command.ts";
 import { healthOfNodes, type HealthResponse } from "../node_health.ts";
 import { isAlive, shortReasonOf } from "../nodes.ts";
-import { emptyRegistryText, servicesOf, shortIds } from "../services.ts";
+import { emptyRegistryText, selectedServiceRecordsOf, shortNodeIdsOf } from "../services.ts";
 import { formatMillis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
-import { table } from "../view/table.ts";
+import { formatTable } from "../view/table.ts";
 
 export default defineCommand({
   summary: "Asks each node how it is",
@@ -21,7 +21,7 @@ export default defineCommand({
   needs: "mesh",
   run: (io, commandLine) =>
     runOrWatch(io, commandLine, async (io) => {
-      const records = await servicesOf(commandLine, io.signal);
+      const records = await selectedServiceRecordsOf(commandLine, io.signal);
       const responses = await healthOfNodes(commandLine, records, { signal: io.signal, warm: true });
       const responsesWithStatus = responses.map((response) => ({ ...response, status: statusOf(response) }));
       if (io.json) {
@@ -32,7 +32,7 @@ export default defineCommand({
             status,
             ms: responseTimeMs,
             error,
-            failing: failingChecks,
+            failingChecks,
             value: healthReport,
           },
         ) => ({
@@ -50,7 +50,7 @@ export default defineCommand({
         io.out(`${jsonLine(nodeSummaries)}\n`);
       } else if (records.length === 0) io.out(emptyRegistryText(await commandLine.registry()));
       else {
-        const shortIdByNode = shortIds(records);
+        const shortIdByNode = shortNodeIdsOf(records);
         const tableRows = responsesWithStatus.map((
           { record: { name, version }, node, status, ms: responseTimeMs, error },
         ) => [
@@ -71,8 +71,8 @@ export default defineCommand({
           { title: "STATUS", flexible: true },
           { title: "MS", right: true },
         ];
-        io.out(table(columns, tableRows, { io }));
-        for (const { record, node, failing: failingChecks, value: healthReport } of responsesWithStatus) {
+        io.out(formatTable(columns, tableRows, { io }));
+        for (const { record, node, failingChecks, value: healthReport } of responsesWithStatus) {
           for (const [subscriptionLabel, warning] of Object.entries(Object(healthReport?.warnings))) {
             io.out(
               `${sanitize(`${record.name} ${shortIdByNode.get(node)}, ${subscriptionLabel}: ${warning}`)}\n`,
@@ -102,7 +102,7 @@ export default defineCommand({
 function statusOf(response: HealthResponse): string {
   if (response.error !== undefined) return isAlive(response) ? "ok" : response.error.status;
   const status: unknown = response.value?.status;
-  if (status === "ok" && response.failing !== undefined) return "not ready";
+  if (status === "ok" && response.failingChecks !== undefined) return "not ready";
   if (status === "ok" && response.value?.deaf !== undefined) return "receives no events";
   if (status === "ok" && response.value?.warnings !== undefined) return "needs attention";
   if (status === "ok" && response.value?.stalled !== undefined) return "outbox stalled";

@@ -7,13 +7,13 @@ import {
   allServices,
   emptyRegistryText,
   type KnownService,
-  memberOf,
+  methodNameOf,
   methodsOf,
   unreadableRecordText,
 } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
-import { table } from "../view/table.ts";
+import { formatTable } from "../view/table.ts";
 
 export default defineCommand({
   summary: "Lists the services that are running",
@@ -50,7 +50,7 @@ function printServices(io: Io, services: readonly KnownService[], registry: Regi
     const serviceSummaries = services.map(({ name, records }) => ({
       name,
       versions: records.map(({ version, nodes }) => ({ version, nodes: nodes.length })),
-      methods: methodsOf(records).map(memberOf),
+      methods: methodsOf(records).map(methodNameOf),
     }));
     return io.out(`${jsonLine(serviceSummaries)}\n`);
   }
@@ -62,7 +62,7 @@ function printServices(io: Io, services: readonly KnownService[], registry: Regi
     { text: name, colour: "bold" as const },
     records.map(({ version }) => version).join(", "),
     String(records.reduce((sum, { nodes }) => sum + nodes.length, 0)),
-    { text: methodsOf(records).map(memberOf).join(" "), colour: "dim" as const },
+    { text: methodsOf(records).map(methodNameOf).join(" "), colour: "dim" as const },
   ]);
   const columns = [
     "SERVICE",
@@ -70,7 +70,7 @@ function printServices(io: Io, services: readonly KnownService[], registry: Regi
     { title: "NODES", right: true },
     { title: "METHODS", flexible: true },
   ];
-  io.out(table(columns, tableRows, { io }));
+  io.out(formatTable(columns, tableRows, { io }));
 }
 
 const EVENT_LABELS = { create: "started", update: "changed", delete: "stopped" } as const;

@@ -8,7 +8,7 @@ import { LOG_LEVELS } from "../../../runtime/system/logger.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { nodeAccessOf, readRecordings, reportUnreadNodes } from "../recordings.ts";
-import { allServices, servicesOf, shortIds } from "../services.ts";
+import { allServices, selectedServiceRecordsOf, shortNodeIdsOf } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, type Style, styleOf } from "../view/style.ts";
 
@@ -47,7 +47,9 @@ export default defineCommand({
     const printLines = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {
       // Look up short ids by the node's id, because a followed stream keeps the node object from when it began, which
       // may not be in `records`.
-      const shortIdByNodeId = new Map(Array.from(shortIds(records), ([{ id }, shortId]) => [id, shortId]));
+      const shortIdByNodeId = new Map(
+        Array.from(shortNodeIdsOf(records), ([{ id }, shortId]) => [id, shortId]),
+      );
       const shortIdByNode = new Map(lines.map(({ node }) => [node, shortIdByNodeId.get(node.id) ?? node.id]));
       const matchingLines = lines.filter((nodeLogLine) =>
         matchesLogQuery(nodeLogLine.line, logQuery) && !isLineOfOtherService(nodeLogLine)
@@ -57,7 +59,7 @@ export default defineCommand({
       }
       return matchingLines.length;
     };
-    const findRecords = () => servicesOf(commandLine, io.signal);
+    const findRecords = () => selectedServiceRecordsOf(commandLine, io.signal);
     const records = await findRecords();
     if (commandLine.words.length > 0) {
       colocatedServiceNames = await servicesInSameProcesses(records, await commandLine.registry(), io.signal);

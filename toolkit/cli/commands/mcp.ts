@@ -10,7 +10,7 @@ import { handleMcpRequest } from "../../mcp/http.ts";
 import { MAX_MCP_MESSAGE_SIZE, type McpMessage, McpServer } from "../../mcp/protocol.ts";
 import { MeshTools } from "../../mcp/tools.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
-import { authFlags, serverIdentify } from "../auth_flags.ts";
+import { authFlags, createCallerIdentifier } from "../auth_flags.ts";
 import { defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { registryLabelOf } from "../services.ts";
@@ -75,7 +75,7 @@ export default defineCommand({
     if (!isOverHttp && (authSetting !== undefined || usesRules)) {
       throw wrongUse("--mcp_auth and --mcp_rules are for callers over HTTP", "--mcp_address 127.0.0.1:8083");
     }
-    const identifyCaller = await serverIdentify(commandLine, { server: "mcp", mesh });
+    const identifyCaller = await createCallerIdentifier(commandLine, { server: "mcp", mesh });
     let onCatalogChange = () => {};
     await using catalog = await Catalog.open({ mesh, clock, changed: () => onCatalogChange() });
     const toolOptions = { catalog, mesh, clock, exposure, allowChanges, maxResult: maxResultLength };
@@ -135,7 +135,7 @@ async function reportOfferedTools(
   },
 ): Promise<void> {
   const offeredTools = await tools.list();
-  const { leftOut: omittedMethodCount } = tools;
+  const { omittedMethodCount } = tools;
   const countText = (count: number, noun: string) => `${count} ${noun}${count === 1 ? "" : "s"}`;
   const toolCountMessage = `muon mcp: ${countText(offeredTools.length, "tool")}`;
   if (omittedMethodCount > 0) {

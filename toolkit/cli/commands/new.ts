@@ -7,7 +7,7 @@ import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { withDrizzle } from "../drizzle_project/project.ts";
 import { writeNote } from "../errors.ts";
 import { shareOwnPackage, useFullDeclarationNames, VENDOR_FOLDER } from "../own_package.ts";
-import { imageFilesOf } from "../project_image.ts";
+import { dockerFilesOf } from "../project_image.ts";
 import { readmeOf } from "../project_readme.ts";
 import { namespaceOf, projectSourcesOf } from "../project_sources.ts";
 import { EDGE_TEMPLATES, TEMPLATES } from "../project_template.ts";
@@ -79,7 +79,7 @@ export default defineCommand({
       ...projectSourcesOf(serviceName, { route: isForEdge }),
       ...template.manifests(serviceName, muonLocation),
       "README.md": readmeOf(serviceName, projectChoices),
-      ...!isForEdge && imageFilesOf(runtimeName, muonLocation),
+      ...!isForEdge && dockerFilesOf(runtimeName, muonLocation),
     };
     const contentByPath = usesDrizzle
       ? withDrizzle(serviceName, baseContentByPath, projectChoices)
@@ -106,9 +106,9 @@ export default defineCommand({
     const followUpText = edgeTemplate
       ? `Then:  ${bold(`curl http://localhost:${edgeTemplate.port}/hello/John`)}`
       : `Then open the page that it prints, or:  ${
-        bold(`${template.muon} call ${serviceName} ${exampleCallArguments}`)
+        bold(`${template.muonCommand} call ${serviceName} ${exampleCallArguments}`)
       }`;
-    const devCommand = edgeTemplate?.dev ?? `${template.muon} dev`;
+    const devCommand = edgeTemplate?.devCommand ?? `${template.muonCommand} dev`;
     io.out(`${createdPaths.join("  ")}\n`);
     // Print no namespace for a service on the edge, because it is called by its URL, and not through a registry.
     if (!isForEdge) {
@@ -117,7 +117,9 @@ export default defineCommand({
         `Namespace:  ${namespace} (in muon.json). A client needs connect({ namespace: "${namespace}" })\n`,
       );
     }
-    io.out(`Next:  ${bold(`cd ${serviceName} && ${template.install} && ${devCommand}`)}\n${followUpText}\n`);
+    io.out(
+      `Next:  ${bold(`cd ${serviceName} && ${template.installCommand} && ${devCommand}`)}\n${followUpText}\n`,
+    );
     return 0;
   },
 });

@@ -51,7 +51,7 @@ export default defineCommand({
     const service = readOnly ? await createDiscoveryReader(commandLine) : await commandLine.service({});
     if (!readOnly) await checked(() => serveOs(service, osParts), "muon help os");
     checkSettings(commandLine, readOnly ? [] : osParts);
-    io.endWithin?.((commandLine.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
+    io.setExitTimeout?.((commandLine.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
     const serviceStoppedPromise = new Promise((resolve) =>
       io.signal.addEventListener("abort", () => resolve(service.stop()))
     );

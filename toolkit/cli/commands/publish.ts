@@ -32,7 +32,7 @@ export default defineCommand({
     const { required: requiresSubscriber, metadata, key: orderingKey } = commandLine.flags;
     const mesh = await commandLine.mesh();
     const remotePublisher = io.guest?.publisher;
-    remotePublisher?.check(topic);
+    remotePublisher?.checkMayPublish(topic);
     const eventMetadata = await checked(
       () => Metadata.from(metadata ?? {}).with(remotePublisher ? io.guest!.metadata : {}),
       "muon help publish",

@@ -15,7 +15,7 @@ import { startProgram } from "../../sidecar/program.ts";
 import { ProgramNode } from "../../sidecar/program_node.ts";
 import { SIDECAR_PATHS, SidecarServer } from "../../sidecar/server.ts";
 import { PROGRAM_FLAGS, type ProgramSettings, readProgramSettings } from "../../sidecar/settings.ts";
-import { authFlags, serverIdentify } from "../auth_flags.ts";
+import { authFlags, createCallerIdentifier } from "../auth_flags.ts";
 import { checked, defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
 import { reportBug } from "../errors.ts";
 import { withoutOwnRecord } from "../own_record.ts";
@@ -117,7 +117,7 @@ export default defineCommand({
     // Give the sidecar's own service a free port, because `--server_address` and `--server_advertise` describe the
     // program that runs behind the sidecar.
     const sidecarAddressOptions = {
-      address: listensOnLoopback && programSettings?.local !== false ? "127.0.0.1:0" : "0.0.0.0:0",
+      address: listensOnLoopback && programSettings?.isLocalOnly !== false ? "127.0.0.1:0" : "0.0.0.0:0",
       advertise: undefined,
     };
     const programNode = programSettings && new ProgramNode(commandLine, programSettings);
@@ -135,15 +135,15 @@ export default defineCommand({
       catalog,
       origins: corsOrigins,
       check: programSettings?.check,
-      identify: await serverIdentify(commandLine, { server: "sidecar", mesh: service }),
+      identify: await createCallerIdentifier(commandLine, { server: "sidecar", mesh: service }),
       guardsAudit: authSetting !== undefined,
-      secrets: token === undefined ? [] : ["authorization", "cookie"],
-      guest: {
-        line: commandLine,
+      secretHeaders: token === undefined ? [] : ["authorization", "cookie"],
+      remoteUser: {
+        commandLine,
         exposure,
-        changes: areClientsTrusted || flags.allow_changes,
+        mayMakeChanges: areClientsTrusted || flags.allow_changes,
         service: { ...sidecarAddressOptions, id: undefined },
-        report: (error) => reportBug(io, error),
+        reportBug: (error) => reportBug(io, error),
       },
     });
     await using opsEndpoints = await openOps(commandLine, { mesh: service });
@@ -160,14 +160,14 @@ export default defineCommand({
     if (!io.json) io.out(SIDECAR_PATHS.map((path) => `  ${path}\n`).join(""));
     // Allow four times the stop timeout, because the shutdown waits for four things in turn: events, the program, the
     // program's calls, and the service.
-    io.endWithin?.(4 * stopTimeout + 1_000);
+    io.setExitTimeout?.(4 * stopTimeout + 1_000);
 
     const endController = new AbortController();
     const programEnv = {
       MUON_SIDECAR_URL: url.replace("//0.0.0.0:", "//127.0.0.1:"),
       ...(token === undefined ? {} : { MUON_SIDECAR_TOKEN: token }),
       ...(programSettings &&
-        { HOST: programSettings.listens.hostname, PORT: String(programSettings.listens.port) }),
+        { HOST: programSettings.listenAddress.hostname, PORT: String(programSettings.listenAddress.port) }),
     };
     const programProcess = programCommand.length === 0 ? undefined : await startProgram(programCommand, {
       env: programEnv,

@@ -3,10 +3,10 @@ import type { Stats } from "../../../runtime/server/debug.ts";
 import { runOrWatch, WATCH_FLAG } from "../watch_flag.ts";
 import { defineCommand } from "../command.ts";
 import { callEachNode, isAlive, type NodeResponse, shortReasonOf } from "../nodes.ts";
-import { emptyRegistryText, methodsOf, servicesOf, shortIds } from "../services.ts";
+import { emptyRegistryText, methodsOf, selectedServiceRecordsOf, shortNodeIdsOf } from "../services.ts";
 import { formatDuration, formatMillis, quantile } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
-import { type Cell, table } from "../view/table.ts";
+import { type Cell, formatTable } from "../view/table.ts";
 
 export default defineCommand({
   summary: "Shows how often each method was called, what failed, and how long it took",
@@ -19,7 +19,7 @@ export default defineCommand({
   needs: "mesh",
   run: (io, commandLine) =>
     runOrWatch(io, commandLine, async (io) => {
-      const records = await servicesOf(commandLine, io.signal);
+      const records = await selectedServiceRecordsOf(commandLine, io.signal);
       const responses = await callEachNode<Stats>(commandLine, records, {
         endpoint: "Debug.Stats",
         signal: io.signal,
@@ -34,7 +34,7 @@ export default defineCommand({
         io.out(`${jsonLine(nodeStats)}\n`);
       } else if (records.length === 0) io.out(emptyRegistryText(await commandLine.registry()));
       else {
-        const shortIdByNode = shortIds(records);
+        const shortIdByNode = shortNodeIdsOf(records);
         const hasMemoryColumn = responses.some((response) => memoryTextOf(response) !== "");
         const tableRows = responses.flatMap((response) =>
           statsRowsOf(response, shortIdByNode.get(response.node)!).map((row) =>
@@ -48,7 +48,7 @@ export default defineCommand({
           ...["CALLS", "ERRORS", "NOW", "P50 MS", "P99 MS", "UP"].map((title) => ({ title, right: true })),
           ...(hasMemoryColumn ? [{ title: "MEMORY", right: true }] : []),
         ];
-        io.out(table(columns, tableRows, { io }));
+        io.out(formatTable(columns, tableRows, { io }));
       }
       return responses.every(isAlive) ? 0 : 1;
     }),

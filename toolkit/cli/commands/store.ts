@@ -177,8 +177,8 @@ export default defineCommand({
       if (!(snapshot?.lacksChanges ?? liveStoreOf(kvStore)?.changedDuringDump())) return;
       transferContext.note(`${url} has changed meanwhile, so the ${outputNoun} is no snapshot of one moment`);
     };
-    if (action === "get") return await printEntry(io, actionArgs, { mesh, opened: openedStores, namespace });
-    if (action === "find") return await printRows(io, actionArgs, { mesh, opened: openedStores, namespace });
+    if (action === "get") return await printEntry(io, actionArgs, { mesh, openedStores, namespace });
+    if (action === "find") return await printRows(io, actionArgs, { mesh, openedStores, namespace });
     if (action === "buckets") {
       const listedStores: OpenStore[] = [];
       for (const url of actionArgs.length > 0 ? actionArgs : storeUrls) {

@@ -5,11 +5,11 @@ import { linesOf, type NodeSpan, spansOf } from "../../../os/nodes/recordings.ts
 import type { Node } from "../../../plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readRecordings } from "../recordings.ts";
-import { allServices, shortIds } from "../services.ts";
+import { allServices, shortNodeIdsOf } from "../services.ts";
 import { formatMillis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
-import { type Cell, table } from "../view/table.ts";
+import { type Cell, formatTable } from "../view/table.ts";
 import { formatNodeLogLine } from "./logs.ts";
 
 /** The most traces that `muon trace` lists without an id. */
@@ -66,7 +66,7 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       }\n`);
       return 0;
     }
-    const shortIdByNode = shortIds(records);
+    const shortIdByNode = shortNodeIdsOf(records);
     if (spans.length > 0) {
       const columns = [
         { title: "CALL", flexible: true },
@@ -76,7 +76,7 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
         { title: "STATUS" },
       ];
       const traceStartAt = Math.min(...spans.map(({ span }) => span.start));
-      io.out(table(columns, spanTreeRowsOf(spans, { ids: shortIdByNode, from: traceStartAt }), { io }));
+      io.out(formatTable(columns, spanTreeRowsOf(spans, { ids: shortIdByNode, from: traceStartAt }), { io }));
     }
     if (spans.some(({ span }) => span.id === undefined)) {
       io.out(styleOf(io).dim("This trace was not sampled: it has only its failed and slow calls.") + "\n");

@@ -3,7 +3,7 @@ import type { Decision } from "../../../mod.ts";
 import { callAsOwner } from "../../../os/nodes/owner_call.ts";
 import { processesOf } from "../../../os/nodes/registered_nodes.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
-import { findMethod, findService, shortIds } from "../services.ts";
+import { findMethod, findService, shortNodeIdsOf } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 
@@ -46,14 +46,14 @@ export default defineCommand({
       system: commandLine.system,
       timeout: commandLine.flags.timeout,
     };
-    const shortIdByNodeId = new Map([...shortIds(records)].map(([{ id }, shortId]) => [id, shortId]));
+    const shortIdByNodeId = new Map([...shortNodeIdsOf(records)].map(([{ id }, shortId]) => [id, shortId]));
     const { from: callerServiceName } = commandLine.flags;
     const callerDecisions: { readonly caller: string; readonly decision: Decision }[] = [];
     if (callerServiceName === undefined) {
       callerDecisions.push({ caller: "muon", decision: await commandLine.explain(explainRequest) });
     } else {
       const callerRecords = await findService(registry, callerServiceName, io.signal);
-      const shortIdByCallerNode = shortIds(callerRecords);
+      const shortIdByCallerNode = shortNodeIdsOf(callerRecords);
       callerDecisions.push(
         ...await Promise.all(
           processesOf(callerRecords).map(async ({ record, node }) => {

@@ -16,13 +16,13 @@ import { writeOutput } from "../output_file.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
-import { orphansText, overviewText, runsText, runText, valuesText } from "../view/workflows.ts";
+import { orphansText, overviewText, runDetailsText, runPageText, valuesText } from "../view/workflows.ts";
 import {
   checkFlags,
   checkRemoteUserAction,
   criteriaOf,
   filterOf,
-  isBulk,
+  isBulkAction,
   readWorkflowArguments,
   WORKFLOW_FLAGS,
   type WorkflowArguments,
@@ -33,8 +33,8 @@ import {
 const MAX_REQUESTS_PER_PAGE = 50;
 /** A workflow, and the client with which its nodes are queried. */
 interface WorkflowTarget {
-  readonly nodes: WorkflowOperatorClient;
-  readonly known: DeployedWorkflow;
+  readonly operatorClient: WorkflowOperatorClient;
+  readonly deployedWorkflow: DeployedWorkflow;
 }
 
 export default defineCommand({
@@ -89,17 +89,17 @@ export default defineCommand({
       );
       return workflowOverviews.some(({ error }) => error !== undefined) ? 1 : 0;
     }
-    const deployedWorkflow = await operatorClient.named(records, workflowName);
+    const deployedWorkflow = await operatorClient.findWorkflow(records, workflowName);
     try {
       if (runId !== undefined) {
-        await actOnRun(io, { nodes: operatorClient, known: deployedWorkflow }, {
+        await actOnRun(io, { operatorClient, deployedWorkflow }, {
           ...flags,
           action,
           id: runId,
         });
-      } else if (isBulk(action)) {
+      } else if (isBulkAction(action)) {
         const bulkChange = new BulkChange(commandLine, {
-          known: deployedWorkflow,
+          deployedWorkflow,
           action,
           criteria: criteriaOf(flags),
           noEffect: flags.no_effect || undefined,
@@ -111,10 +111,10 @@ export default defineCommand({
         });
       } else {
         const page = await fetchFullRunPage(
-          { nodes: operatorClient, known: deployedWorkflow },
+          { operatorClient, deployedWorkflow },
           filterOf(flags),
         );
-        io.out(io.json ? `${jsonLine(page)}\n` : runsText(page, io));
+        io.out(io.json ? `${jsonLine(page)}\n` : runPageText(page, io));
       }
       return 0;
     } catch (cause) {
@@ -138,7 +138,7 @@ export default defineCommand({
  * for each request.
  */
 async function fetchFullRunPage(
-  { nodes: operatorClient, known: deployedWorkflow }: WorkflowTarget,
+  { operatorClient, deployedWorkflow }: WorkflowTarget,
   filter: ReturnType<typeof filterOf>,
 ): Promise<RunPage> {
   const runs: ListedRun[] = [];
@@ -149,7 +149,7 @@ async function fetchFullRunPage(
     requestCount++
   ) {
     const limit = Math.min(filter.limit - runs.length, PAGE_SIZE.most);
-    const page = await operatorClient.ask(deployedWorkflow, {
+    const page = await operatorClient.sendRequest(deployedWorkflow, {
       ...filter,
       action: "list",
       after: pageCursor,
@@ -164,7 +164,7 @@ async function fetchFullRunPage(
 
 async function actOnRun(
   io: Io,
-  { nodes: operatorClient, known: deployedWorkflow }: WorkflowTarget,
+  { operatorClient, deployedWorkflow }: WorkflowTarget,
   { action, id: runId, account, values: showsValues, no_effect: stepHadNoEffect, out: outputPath }:
     & WorkflowFlags
     & Pick<WorkflowArguments, "action">
@@ -173,24 +173,26 @@ async function actOnRun(
     },
 ): Promise<void> {
   if (action === undefined) {
-    const run = await operatorClient.ask(deployedWorkflow, { action: "show", id: runId, account });
+    const run = await operatorClient.sendRequest(deployedWorkflow, { action: "show", id: runId, account });
     const recordedValues = showsValues
-      ? recordedValuesOf(await operatorClient.ask(deployedWorkflow, { action: "export", id: runId, account }))
+      ? recordedValuesOf(
+        await operatorClient.sendRequest(deployedWorkflow, { action: "export", id: runId, account }),
+      )
       : undefined;
     const valuesSectionText = recordedValues === undefined ? "" : `\n${valuesText(recordedValues, io)}`;
     io.out(
       io.json
         ? `${jsonLine({ ...run, values: recordedValues })}\n`
-        : runText(run, deployedWorkflow.service, io) + valuesSectionText,
+        : runDetailsText(run, deployedWorkflow.service, io) + valuesSectionText,
     );
   } else if (action === "export") {
     await writeOutput(
       io,
-      `${jsonLine(await operatorClient.ask(deployedWorkflow, { action, id: runId, account }))}\n`,
+      `${jsonLine(await operatorClient.sendRequest(deployedWorkflow, { action, id: runId, account }))}\n`,
       outputPath,
     );
   } else {
-    const { warning } = await operatorClient.ask(deployedWorkflow, {
+    const { warning } = await operatorClient.sendRequest(deployedWorkflow, {
       action,
       id: runId,
       account,

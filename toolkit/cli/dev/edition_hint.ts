@@ -28,7 +28,7 @@ export class EditionHint {
   }
 
   /** Checks the services of a process in the background. Only the first process of each file is checked. */
-  consider({ id: nodeIdSuffix, file }: { readonly id: string; readonly file: string }): void {
+  checkProcess({ id: nodeIdSuffix, file }: { readonly id: string; readonly file: string }): void {
     if (this.#isHintPrinted || this.#checkedFiles.has(file)) return;
     this.#checkedFiles.add(file);
     // Ignore errors, because the command works without the hint.

@@ -9,7 +9,7 @@ import { glob } from "node:fs/promises";
 import { relative, resolve } from "node:path";
 import process from "node:process";
 import { CommandError, wrongUse } from "../command.ts";
-import { isInstalled } from "./paths.ts";
+import { isInNodeModules } from "./paths.ts";
 import { filesThatRunServices, readFileStats, readSources } from "./sources.ts";
 
 /** The advice that tells the user how to name the project's entry files. */
@@ -57,7 +57,7 @@ async function filesMatchingPattern(pathOrPattern: string): Promise<readonly str
   const isPattern = /[*?{[]/.test(pathOrPattern) && !existsSync(pathOrPattern);
   const paths = isPattern
     ? (await Array.fromAsync(glob(pathOrPattern, { exclude: ["**/node_modules"] }))).filter((path) =>
-      !isInstalled(path)
+      !isInNodeModules(path)
     )
     : [pathOrPattern];
   return [...(await readFileStats(paths.map((path) => resolve(path)))).keys()].sort();

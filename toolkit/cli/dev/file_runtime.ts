@@ -50,7 +50,7 @@ export interface RuntimeChoiceOptions {
  *
  * @param file An absolute path.
  */
-export async function firstRuntime(file: string, options: RuntimeChoiceOptions = {}): Promise<Runtime> {
+export async function initialRuntimeFor(file: string, options: RuntimeChoiceOptions = {}): Promise<Runtime> {
   const [alternativeRuntime] = lacksTsx(file) ? await otherRuntimes(file, options) : [];
   return alternativeRuntime === undefined || await canRuntimeLoad(file, { ...options, runtime: OWN_RUNTIME })
     ? OWN_RUNTIME
@@ -61,7 +61,7 @@ export async function firstRuntime(file: string, options: RuntimeChoiceOptions =
  * Returns another runtime that can load a file whose start has failed. Returns `undefined` if there is none, or if the
  * runtime `failed` can load the file, so that the failure had another cause.
  */
-export async function nextRuntime(
+export async function fallbackRuntimeFor(
   file: string,
   { failed: failedRuntime, ...options }: RuntimeChoiceOptions & { readonly failed: Runtime },
 ): Promise<Runtime | undefined> {
@@ -186,15 +186,15 @@ export class FileRuntimes {
   }
 
   /** Returns the runtime that was chosen for a file's latest start. */
-  of(file: string): Promise<Runtime> {
-    return this.#runtimeByFile.get(file) ?? this.choose(file);
+  currentRuntimeOf(file: string): Promise<Runtime> {
+    return this.#runtimeByFile.get(file) ?? this.chooseRuntime(file);
   }
 
   /**
    * Chooses the runtime for a new start. A file goes back to the command's runtime as soon as that runtime can load it,
    * because the earlier failure may have been only a typo.
    */
-  choose(file: string): Promise<Runtime> {
+  chooseRuntime(file: string): Promise<Runtime> {
     const ownRuntimeOptions = { ...this.#options, runtime: OWN_RUNTIME };
     const chosenRuntimePromise =
       this.#runtimeByFile.get(file)?.then(async (previousRuntime) =>
@@ -202,7 +202,7 @@ export class FileRuntimes {
           ? OWN_RUNTIME
           : previousRuntime
       ) ??
-        firstRuntime(file, this.#options);
+        initialRuntimeFor(file, this.#options);
     this.#runtimeByFile.set(file, chosenRuntimePromise);
     return chosenRuntimePromise;
   }
@@ -212,7 +212,7 @@ export class FileRuntimes {
    * was switched.
    */
   async switchAfterFailure(file: string, failedRuntime: Runtime): Promise<boolean> {
-    const fallbackRuntime = await nextRuntime(file, { ...this.#options, failed: failedRuntime });
+    const fallbackRuntime = await fallbackRuntimeFor(file, { ...this.#options, failed: failedRuntime });
     if (fallbackRuntime !== undefined) this.#runtimeByFile.set(file, Promise.resolve(fallbackRuntime));
     return fallbackRuntime !== undefined;
   }

@@ -14,7 +14,7 @@ import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { BuildFailure, Plugin } from "esbuild";
-import { isInside, isInstalled, realPath } from "./paths.ts";
+import { isInNodeModules, isInside, realPath } from "./paths.ts";
 import { findPackage, OWN_RUNTIME, type Runtime, RUNTIME_VARIABLES, tsconfigOfTsx } from "./program.ts";
 
 /** The files that an entry file imports, directly or indirectly. */
@@ -27,22 +27,22 @@ export interface ImportGraph {
   /** False if files may be missing: an import cannot be resolved, a file cannot be parsed, or Node has no esbuild. */
   readonly isComplete: boolean;
   /** A file of the graph that has a syntax error, if there is one. */
-  readonly broken?: string | undefined;
+  readonly brokenFile?: string | undefined;
 }
 
 /** The input of one search for an entry file's imports. */
 interface ImportSearch {
-  readonly entry: string;
+  readonly entryPath: string;
   readonly runtime: Runtime;
   readonly runtimeArgs: readonly string[];
   /** Records an imported file, and returns whether the search should follow that file's own imports. */
-  visit(file: string): boolean;
+  visitImport(file: string): boolean;
 }
 
 type ImportSearchOutcome = Omit<ImportGraph, "files">;
 
 /** Matches the names of JavaScript and TypeScript files, which can import other files. */
-export const SCRIPT_FILE: RegExp = /\.[cm]?[jt]sx?$/;
+export const SCRIPT_FILE_PATTERN: RegExp = /\.[cm]?[jt]sx?$/;
 const MUON_SPECIFIER_PATTERN = /^@muon\/muon(?:\/|$)/;
 /** Source code that replaces a module that is not read. A bundler allows importing any name from this stub. */
 const STUB_MODULE_SOURCE = 'export * from "node:fs"; export default 0;';
@@ -68,7 +68,7 @@ export async function importGraph(
     muonCloneRoot !== undefined && isInside(path, muonCloneRoot) && !isInside(entryPath, muonCloneRoot);
   const visitImport = (importedPath: string): boolean => {
     const path = realPath(importedPath);
-    if (isInstalled(path) || isInMuonClone(path)) return false;
+    if (isInNodeModules(path) || isInMuonClone(path)) return false;
     files.add(path);
     return true;
   };
@@ -79,7 +79,7 @@ export async function importGraph(
   }[runtime.name];
   return {
     files,
-    ...await findImports({ entry: entryPath, runtime, runtimeArgs, visit: visitImport }).catch(() => ({
+    ...await findImports({ entryPath, runtime, runtimeArgs, visitImport }).catch(() => ({
       isComplete: false,
     })),
   };
@@ -102,11 +102,11 @@ interface DenoModule {
  */
 async function searchWithDenoOfflineFirst(search: ImportSearch): Promise<ImportSearchOutcome> {
   const outcome = await searchWithDeno(search, ["--no-npm"]).catch(() => undefined);
-  return outcome?.isComplete || outcome?.broken ? outcome : await searchWithDeno(search);
+  return outcome?.isComplete || outcome?.brokenFile ? outcome : await searchWithDeno(search);
 }
 
 async function searchWithDeno(
-  { entry: entryPath, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
+  { entryPath, runtime, runtimeArgs, visitImport }: ImportSearch,
   extraFlags: readonly string[] = [],
 ): Promise<ImportSearchOutcome> {
   const configFlags = ["--config", "-c", "--import-map"].flatMap((flag) =>
@@ -142,7 +142,7 @@ async function searchWithDeno(
       else reachedSpecifiers.add(denoInfo.redirects[runtimeImport.specifier] ?? runtimeImport.specifier);
     }
   }
-  return { isComplete, broken: brokenFile };
+  return { isComplete, brokenFile };
 }
 
 /** The bundler API of the global `Bun`. */
@@ -160,7 +160,7 @@ interface BunBundler {
 async function searchWithBun(search: ImportSearch): Promise<ImportSearchOutcome> {
   const { success: hasBuilt, logs } = await (globalThis as unknown as { readonly Bun: BunBundler }).Bun.build(
     {
-      entrypoints: [search.entry],
+      entrypoints: [search.entryPath],
       target: "bun",
       conditions: flagValuesOf(search.runtimeArgs, "--conditions"),
       plugins: [importVisitorPlugin(search)],
@@ -169,7 +169,7 @@ async function searchWithBun(search: ImportSearch): Promise<ImportSearchOutcome>
   );
   const buildErrorLog = logs.find(({ name, level }) => name === "BuildMessage" && level === "error");
   if (!hasBuilt && buildErrorLog === undefined) return await searchWithBunProcess(search);
-  return { isComplete: hasBuilt, broken: buildErrorLog?.position?.file };
+  return { isComplete: hasBuilt, brokenFile: buildErrorLog?.position?.file };
 }
 
 /**
@@ -177,7 +177,7 @@ async function searchWithBun(search: ImportSearch): Promise<ImportSearchOutcome>
  * package has been built or installed.
  */
 async function searchWithBunProcess(
-  { entry: entryPath, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
+  { entryPath, runtime, runtimeArgs, visitImport }: ImportSearch,
 ): Promise<ImportSearchOutcome> {
   const temporaryFolder = await mkdtemp(join(tmpdir(), "muon-imports-"));
   const metafilePath = join(temporaryFolder, "imports.json");
@@ -202,7 +202,7 @@ async function searchWithBunProcess(
 }
 
 async function searchWithEsbuild(search: ImportSearch): Promise<ImportSearchOutcome> {
-  const { entry: entryPath, runtimeArgs } = search;
+  const { entryPath, runtimeArgs } = search;
   const { build }: typeof import("esbuild") = createRequire(findPackage("tsx", entryPath) ?? entryPath)(
     "esbuild",
   );
@@ -221,14 +221,14 @@ async function searchWithEsbuild(search: ImportSearch): Promise<ImportSearchOutc
   }).catch((failure: BuildFailure) => failure);
   const brokenFile = errors.find(({ text: errorMessage }) => !errorMessage.startsWith("Could not resolve"))
     ?.location?.file;
-  return { isComplete: errors.length === 0, broken: brokenFile && resolve(brokenFile) };
+  return { isComplete: errors.length === 0, brokenFile: brokenFile && resolve(brokenFile) };
 }
 
 /**
  * Returns a plugin for esbuild and Bun that records each imported file. Unlike their metafile, a plugin also sees the
  * files of a build that fails.
  */
-function importVisitorPlugin({ visit: visitImport }: ImportSearch): Plugin {
+function importVisitorPlugin({ visitImport }: ImportSearch): Plugin {
   return {
     name: "muon-imports",
     setup(build) {
@@ -241,7 +241,8 @@ function importVisitorPlugin({ visit: visitImport }: ImportSearch): Plugin {
         ({ path, importer }): undefined => void visitImport(resolve(dirname(importer), path)),
       );
       build.onLoad({ filter: /./, namespace: "file" }, ({ path }) => {
-        const shouldReadFile = visitImport(path) && (SCRIPT_FILE.test(path) || path.endsWith(".json"));
+        const shouldReadFile = visitImport(path) &&
+          (SCRIPT_FILE_PATTERN.test(path) || path.endsWith(".json"));
         return shouldReadFile ? undefined : { contents: STUB_MODULE_SOURCE, loader: "js" };
       });
     },

@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import process from "node:process";
-import { foldersAbove, isInstalled, realPath } from "./paths.ts";
+import { foldersAbove, isInNodeModules, realPath } from "./paths.ts";
 import { findPackage, OWN_RUNTIME, type Runtime } from "./program.ts";
 
 /**
@@ -19,7 +19,7 @@ export function muonScriptFor(file: string, runtime: Runtime): string {
   const { Deno: deno } = globalThis as { readonly Deno?: { readonly mainModule: string } };
   if (deno !== undefined && runtime === OWN_RUNTIME) return deno.mainModule;
   const manifestPath = findPackage("@muon/muon/package.json", file);
-  if (manifestPath === undefined || !isInstalled(manifestPath)) return realPath(process.argv[1]!);
+  if (manifestPath === undefined || !isInNodeModules(manifestPath)) return realPath(process.argv[1]!);
   return join(manifestPath, "..", createRequire(file)(manifestPath).bin.muon);
 }
 

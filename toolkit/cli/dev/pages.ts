@@ -10,7 +10,7 @@ import { importGraph } from "./import_graph.ts";
 import { isInside } from "./paths.ts";
 
 /** Matches the names of the files that mark a folder as a web front end. */
-export const FRONT_END_MARKER: RegExp =
+export const FRONT_END_MARKER_PATTERN: RegExp =
   /^(?:index\.html|angular\.json|(?:vite|next|nuxt|astro|svelte)\.config\.[cm]?[jt]s)$/;
 const SCRIPT_SRC_PATTERN = /<script\b[^>]*\bsrc=["']([^"':?]+)["'?]/g;
 
@@ -18,7 +18,7 @@ const SCRIPT_SRC_PATTERN = /<script\b[^>]*\bsrc=["']([^"':?]+)["'?]/g;
  * Removes front-end files from a list. These are the files that the scripts of an `index.html` import, and all files in
  * a front end's folder, unless that folder also contains the entry file of a service.
  *
- * @param project `markers`: the files that match {@link FRONT_END_MARKER}. `entries`: the entry files of the services.
+ * @param project `markers`: the files that match {@link FRONT_END_MARKER_PATTERN}. `entries`: the entry files of the services.
  */
 export async function withoutFrontEndFiles(
   files: readonly string[],
@@ -31,7 +31,8 @@ export async function withoutFrontEndFiles(
     !entryFiles.some((entryFile) => isInside(entryFile, folder))
   );
   let remainingFiles = files.filter((file) =>
-    !FRONT_END_MARKER.test(basename(file)) && !frontEndFolders.some((folder) => isInside(file, folder))
+    !FRONT_END_MARKER_PATTERN.test(basename(file)) &&
+    !frontEndFolders.some((folder) => isInside(file, folder))
   );
   for (const htmlFile of markerFiles.filter((markerFile) => markerFile.endsWith(".html"))) {
     if (remainingFiles.length === 0) break;

@@ -22,7 +22,7 @@ export function foldersAbove(path: string): readonly string[] {
 }
 
 /** Returns the root folder of the package that contains a file. */
-export function packageOf(file: string): string | undefined {
+export function packageFolderOf(file: string): string | undefined {
   return foldersAbove(file).find((folder) =>
     MANIFEST_FILE_NAMES.some((name) => existsSync(join(folder, name)))
   );
@@ -32,7 +32,7 @@ export function packageOf(file: string): string | undefined {
  * Returns whether a real path belongs to an installed package. Workspace packages do not count, because `node_modules`
  * has only symbolic links to them.
  */
-export function isInstalled(path: string): boolean {
+export function isInNodeModules(path: string): boolean {
   return path.split(sep).includes("node_modules");
 }
 
@@ -49,8 +49,8 @@ export function realPath(path: string): string {
  * Returns the folder of a file's package, and the folders of the workspace packages on which that package depends,
  * directly or indirectly.
  */
-export function linkedPackages(file: string): readonly string[] {
-  const packageFolders = new Set([packageOf(file) ?? dirname(file)]);
+export function linkedPackageFoldersOf(file: string): readonly string[] {
+  const packageFolders = new Set([packageFolderOf(file) ?? dirname(file)]);
   for (const folder of packageFolders) {
     const manifestPath = join(folder, "package.json");
     for (const dependencyName of dependenciesIn(manifestPath)) {
@@ -58,7 +58,7 @@ export function linkedPackages(file: string): readonly string[] {
         join(ancestorFolder, "node_modules", dependencyName)
       );
       const installedPath = candidatePaths.find((candidate) => existsSync(candidate));
-      if (installedPath !== undefined && !isInstalled(realPath(installedPath))) {
+      if (installedPath !== undefined && !isInNodeModules(realPath(installedPath))) {
         packageFolders.add(realPath(installedPath));
       }
     }

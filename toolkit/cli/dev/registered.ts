@@ -17,7 +17,7 @@ export type NodeLookup = (muonProcessId: string) => Node | undefined;
  * Waits until the registered nodes meet a condition, and returns a function that looks them up. Returns `undefined` if
  * `signal` aborts the wait.
  */
-export async function untilNodes(
+export async function waitForRegisteredNodes(
   registry: Registry,
   isConditionMet: (findNodeOfProcess: NodeLookup) => boolean,
   signal: AbortSignal,

@@ -26,17 +26,18 @@ export interface DevServers extends AsyncDisposable {
   /** The URL of the gateway. */
   readonly api: string;
   /** The gateway's separate process, if `--api_web` is set. The caller must start it. */
-  readonly site: SiteProcess | undefined;
+  readonly siteProcess: SiteProcess | undefined;
   /** The routes that the gateway serves, or `undefined` if it serves every method. */
-  readonly paths: readonly string[] | undefined;
+  readonly servedRoutes: readonly string[] | undefined;
 }
 
 /** Options of {@link startDevServers}. */
-export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "report" | "runtimes"> {
+export interface DevServersOptions
+  extends Pick<SiteProcessOptions, "writeSiteOutput" | "report" | "runtimes"> {
   /** The address on which the dashboard listens. */
   readonly web: string;
   /** Warns the user about a setting that is ignored. */
-  readonly note: (warningText: string) => void;
+  readonly warn: (warningText: string) => void;
 }
 
 /** Returns whether the gateway serves every method, which it does if neither `--api_web` nor `--expose` is set. */
@@ -77,7 +78,7 @@ export async function startDevServers(
   try {
     const isServingAllMethods = servesEveryMethod(commandLine.flags);
     const flags = isServingAllMethods
-      ? flagsForServingAllMethods(commandLine.flags, options.note)
+      ? flagsForServingAllMethods(commandLine.flags, options.warn)
       : commandLine.flags;
     if (flags.api_web === undefined) {
       const { url: apiUrl, gateway } = trackResource(
@@ -87,15 +88,15 @@ export async function startDevServers(
             serveApi(commandLine, {
               flags: { ...flags, api_address: address },
               isPrivate: isServingAllMethods,
-              record: recordRequest,
+              recordRequest,
             }),
         ),
       );
       return {
         web: await serveDashboard(),
         api: apiUrl,
-        site: undefined,
-        paths: isServingAllMethods ? undefined : gateway.paths,
+        siteProcess: undefined,
+        servedRoutes: isServingAllMethods ? undefined : gateway.paths,
         [Symbol.asyncDispose]: closeAllResources,
       };
     }
@@ -107,7 +108,7 @@ export async function startDevServers(
     });
     const siteOptions = {
       ...options,
-      record: recordRequest,
+      recordRequest,
       flags: { ...flags, api_address: address },
       env: commandLine.variables,
       runtimeArgs: commandLine.afterDashes,
@@ -116,9 +117,9 @@ export async function startDevServers(
     return {
       web: await serveDashboard(),
       api: `http://${address}`,
-      site: siteProcess,
-      get paths(): readonly string[] {
-        return siteProcess.paths;
+      siteProcess,
+      get servedRoutes(): readonly string[] {
+        return siteProcess.servedRoutes;
       },
       [Symbol.asyncDispose]: closeAllResources,
     };

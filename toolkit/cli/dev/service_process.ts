@@ -40,7 +40,7 @@ export interface ProcessOptions {
   /** Arguments of the runtime. */
   readonly runtimeArgs: readonly string[];
   /** Where the process's stdout goes: 1 for stdout, 2 for stderr, or `pipe` for {@link ServiceProcess.stdout}. */
-  readonly output: 1 | 2 | "pipe";
+  readonly stdoutTarget: 1 | 2 | "pipe";
   /** Arguments of the program. @default {[]} */
   readonly args?: readonly string[];
 }
@@ -56,16 +56,16 @@ export class ServiceProcess {
   /** When the process was started, as a value of `performance.now()`. */
   readonly startedAt: number = performance.now();
   /** Resolves when the process has ended, with a text that says how it ended. */
-  readonly ended: Promise<string>;
+  readonly whenEnded: Promise<string>;
   /**
    * Resolves if the process reports on stderr that a port is in use. Any library may open a port, so stderr is the only
    * way to detect this.
    */
-  readonly portTaken: Promise<void>;
+  readonly whenPortConflicts: Promise<void>;
   readonly #child: ChildProcess;
   #isStopping = false;
 
-  constructor(file: string, { env, runtime, runtimeArgs, output: stdoutTarget, args = [] }: ProcessOptions) {
+  constructor(file: string, { env, runtime, runtimeArgs, stdoutTarget, args = [] }: ProcessOptions) {
     this.file = file;
     this.runtime = runtime;
     const devVariables = {
@@ -87,7 +87,7 @@ export class ServiceProcess {
       })
     );
     endWithThisProcess(child);
-    this.portTaken = new Promise((resolve) => {
+    this.whenPortConflicts = new Promise((resolve) => {
       let stderrTail = "";
       child.stderr?.on("data", (chunk: Uint8Array) => {
         child.stderr!.pause();
@@ -97,7 +97,7 @@ export class ServiceProcess {
         if (this.#isStopping && HELD_BY_DEBUGGER_PATTERN.test(stderrTail)) this.kill();
       });
     });
-    this.ended = new Promise((resolve) => {
+    this.whenEnded = new Promise((resolve) => {
       const reportExit = (): void =>
         resolve(`it ended with ${child.signalCode ?? `exit code ${child.exitCode}`}`);
       child.once("error", (error) => resolve(error.message));
@@ -106,7 +106,7 @@ export class ServiceProcess {
     });
   }
 
-  /** The process's stdout, if the option `output` is `pipe`. */
+  /** The process's stdout, if the option `stdoutTarget` is `pipe`. */
   get stdout(): ChildProcess["stdout"] {
     return this.#child.stdout;
   }
@@ -144,7 +144,7 @@ export class ServiceProcess {
   async endWithin(timeoutMs: number): Promise<void> {
     this.stop();
     const timer = setTimeout(() => this.kill(), timeoutMs);
-    await this.ended;
+    await this.whenEnded;
     clearTimeout(timer);
   }
 }

@@ -15,7 +15,7 @@ const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true } as const;
 /** Listens on the site's port, and forwards each connection. Disposing it closes the port and all connections. */
 export class SitePort implements Disposable {
   /** The port of the process to which new connections are forwarded. If it is `undefined`, new connections are closed. */
-  target: number | undefined;
+  targetPort: number | undefined;
   /** The host on which the proxy and the gateway processes listen. */
   readonly hostname: string;
   readonly #listenPort: number;
@@ -38,7 +38,7 @@ export class SitePort implements Disposable {
    * Finds a free port for the next gateway process. The port is chosen here because the `muon api` of an earlier
    * release does not report which port it got.
    */
-  async freePort(): Promise<number> {
+  async findFreePort(): Promise<number> {
     const server = createServer();
     await once(server.listen(0, this.hostname), "listening");
     const { port } = server.address() as AddressInfo;
@@ -47,8 +47,8 @@ export class SitePort implements Disposable {
   }
 
   #forwardConnection(clientSocket: Socket): void {
-    if (this.target === undefined) return void clientSocket.destroy();
-    const gatewaySocket = connect({ ...SOCKET_OPTIONS, host: this.hostname, port: this.target });
+    if (this.targetPort === undefined) return void clientSocket.destroy();
+    const gatewaySocket = connect({ ...SOCKET_OPTIONS, host: this.hostname, port: this.targetPort });
     for (
       const [sourceSocket, destinationSocket] of [[clientSocket, gatewaySocket], [
         gatewaySocket,

@@ -32,9 +32,9 @@ export interface SiteProcessOptions extends Pick<ProcessOptions, "env" | "runtim
   /** The flags of the gateway, with a fixed port. */
   readonly flags: ApiCommandLine["flags"];
   /** Receives the output of the site's own code. */
-  readonly write: (outputText: string) => void;
+  readonly writeSiteOutput: (outputText: string) => void;
   /** Receives each request that the gateway has responded to. */
-  readonly record: (request: RecordedRequest) => void;
+  readonly recordRequest: (request: RecordedRequest) => void;
   /** Called when a start has succeeded or failed, and when the process ends unexpectedly. */
   readonly report: (event: DevEvent) => void;
 }
@@ -61,7 +61,7 @@ export class SiteProcess implements AsyncDisposable {
   /** The file that exports the site. */
   readonly file: string;
   /** The routes that the gateway reported at its last successful start. */
-  paths: readonly string[] = [];
+  servedRoutes: readonly string[] = [];
   readonly #options: SiteProcessOptions;
   /** All running gateway processes: the one that serves, and those that are starting or stopping. */
   readonly #processes = new Set<ServiceProcess>();
@@ -85,8 +85,8 @@ export class SiteProcess implements AsyncDisposable {
       if (gatewayProcess !== this.#servingProcess) void gatewayProcess.endWithin(DRAIN_TIMEOUTS.replaced);
     }
     try {
-      const runtime = await this.#options.runtimes.choose(this.file);
-      const port = await this.#portProxy.freePort();
+      const runtime = await this.#options.runtimes.chooseRuntime(this.file);
+      const port = await this.#portProxy.findFreePort();
       if (this.#latestStartToken === startToken) await this.#runGateway(port, runtime);
     } catch (error) {
       const isOldGatewayRunning = this.#servingProcess !== undefined;
@@ -101,7 +101,7 @@ export class SiteProcess implements AsyncDisposable {
 
   async #runGateway(port: number, runtime: Runtime): Promise<void> {
     const { file } = this;
-    const { env, runtimeArgs, write: writeSiteOutput, report, record: recordRequest } = this.#options;
+    const { env, runtimeArgs, writeSiteOutput, report, recordRequest } = this.#options;
     const flags = {
       ...this.#options.flags,
       api_address: hostAndPort({ host: this.#portProxy.hostname, port }),
@@ -114,7 +114,7 @@ export class SiteProcess implements AsyncDisposable {
       args: ["api", ...apiFlagEntries.map(([name, value]) => `--${name}=${value}`)],
       runtime,
       runtimeArgs: muonRuntimeArguments(file, { runtime, runtimeArgs }),
-      output: "pipe",
+      stdoutTarget: "pipe",
     });
     this.#processes.add(gatewayProcess);
     await new Promise<void>((resolve, reject) => {
@@ -128,7 +128,7 @@ export class SiteProcess implements AsyncDisposable {
         );
         if (message.state === "request") return recordRequest(message.request);
         if (message.state !== "ready" || gatewayProcess.isStopping) return;
-        this.paths = message.paths;
+        this.servedRoutes = message.paths;
         const startupMs = Math.round(performance.now() - gatewayProcess.startedAt);
         this.#switchToProcess(gatewayProcess, port).then(() => {
           report({
@@ -142,10 +142,10 @@ export class SiteProcess implements AsyncDisposable {
           resolve();
         }, reject);
       });
-      void gatewayProcess.ended.then(async (exitDescription) => {
+      void gatewayProcess.whenEnded.then(async (exitDescription) => {
         this.#processes.delete(gatewayProcess);
         if (this.#servingProcess === gatewayProcess) {
-          this.#servingProcess = this.#portProxy.target = undefined;
+          this.#servingProcess = this.#portProxy.targetPort = undefined;
         }
         const latestStartToken = this.#latestStartToken;
         if (!gatewayProcess.isStopping) {
@@ -173,7 +173,7 @@ export class SiteProcess implements AsyncDisposable {
   async #switchToProcess(newProcess: ServiceProcess, port: number): Promise<void> {
     const oldProcess = this.#servingProcess;
     this.#servingProcess = newProcess;
-    this.#portProxy.target = port;
+    this.#portProxy.targetPort = port;
     await this.#portProxy.open();
     if (oldProcess === undefined) return;
     await delay(OLD_GATEWAY_STOP_DELAY);

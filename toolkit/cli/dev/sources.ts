@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { VENDOR_FOLDER } from "../own_package.ts";
 import { isDenied, isMissing } from "../../../runtime/system/system_error.ts";
 import { unreadableFileError } from "../local_file.ts";
-import { FRONT_END_MARKER } from "./pages.ts";
+import { FRONT_END_MARKER_PATTERN } from "./pages.ts";
 
 const CHANGE_REVEALING_STAT_FIELDS = ["mtimeMs", "size", "ino"] as const;
 
@@ -46,7 +46,7 @@ export async function readSources(folder: string, extraFiles: readonly string[])
       if (SKIPPED_FILE_NAME_PATTERN.test(entry.name) || childPath === join(folder, VENDOR_FOLDER)) return;
       if (entry.isDirectory()) await visitFolder(childPath);
       else if (
-        FRONT_END_MARKER.test(entry.name) ||
+        FRONT_END_MARKER_PATTERN.test(entry.name) ||
         SOURCE_FILE_PATTERN.test(entry.name) && !TEST_FILE_PATTERN.test(entry.name)
       ) {
         await addFileStats(childPath);

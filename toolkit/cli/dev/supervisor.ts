@@ -13,7 +13,7 @@ import { registryLabelOf } from "../services.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
 import { OWN_RUNTIME, runtimeHint } from "./program.ts";
-import { type NodeLookup, untilNodes } from "./registered.ts";
+import { type NodeLookup, waitForRegisteredNodes } from "./registered.ts";
 import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
 
 /**
@@ -79,7 +79,7 @@ export interface SupervisorOptions extends Omit<ProcessOptions, "runtime"> {
   /** Aborts the wait for starting processes. */
   readonly signal: AbortSignal;
   /** Returns a file with a syntax error among the imports of an entry file, if there is one. */
-  brokenFile(file: string): Promise<string | undefined>;
+  findBrokenFile(file: string): Promise<string | undefined>;
   /** Receives each event of the processes. */
   report(event: DevEvent): void;
 }
@@ -167,7 +167,10 @@ export class Supervisor implements AsyncDisposable {
   async #runProcess(file: string, startAttempt: StartAttempt): Promise<void> {
     const { signal, report } = startAttempt;
     const { runtimes: fileRuntimes } = this.#options;
-    const runtime = await (startAttempt.isSecondTry ? fileRuntimes.of(file) : fileRuntimes.choose(file));
+    const runtime =
+      await (startAttempt.isSecondTry
+        ? fileRuntimes.currentRuntimeOf(file)
+        : fileRuntimes.chooseRuntime(file));
     signal.throwIfAborted();
     if (this.#debugPorts.areFixed || this.#filesWithFixedPort.has(file)) {
       this.#servingProcessByFile.delete(file);
@@ -183,9 +186,11 @@ export class Supervisor implements AsyncDisposable {
       runtimeArgs: this.#debugPorts.argumentsFor(file, runtime),
     });
     this.#liveProcesses.add(newProcess);
-    void newProcess.ended.then(() => this.#liveProcesses.delete(newProcess));
+    void newProcess.whenEnded.then(() => this.#liveProcesses.delete(newProcess));
     if (hasOtherProcesses) {
-      void newProcess.portTaken.then(() => signal.aborted ? undefined : this.#replaceWithoutOverlap(file));
+      void newProcess.whenPortConflicts.then(() =>
+        signal.aborted ? undefined : this.#replaceWithoutOverlap(file)
+      );
     }
     const findNodeOfProcess = await this.#untilMayServe(newProcess, startAttempt).catch((error) => {
       newProcess.stop();
@@ -194,8 +199,8 @@ export class Supervisor implements AsyncDisposable {
     if (findNodeOfProcess !== undefined) {
       return await this.#switchToProcess(newProcess, findNodeOfProcess, startAttempt);
     }
-    const exitDescription = newProcess.hasSucceeded ? NO_SERVICE_DETAIL : await newProcess.ended;
-    const brokenFile = await this.#options.brokenFile(file);
+    const exitDescription = newProcess.hasSucceeded ? NO_SERVICE_DETAIL : await newProcess.whenEnded;
+    const brokenFile = await this.#options.findBrokenFile(file);
     // After a crash, try another runtime once: the edit may need it, such as when a file gets its first decorator.
     const maySwitchRuntime = !newProcess.hasSucceeded && !startAttempt.isSecondTry;
     if (maySwitchRuntime && await fileRuntimes.switchAfterFailure(file, runtime)) {
@@ -226,7 +231,7 @@ export class Supervisor implements AsyncDisposable {
    * Returns `undefined` if the process ends before that.
    */
   async #untilMayServe(
-    { file, id: muonProcessId, pid, ended: processEndedPromise }: ServiceProcess,
+    { file, id: muonProcessId, pid, whenEnded: processEndedPromise }: ServiceProcess,
     { signal, report }: StartAttempt,
   ): Promise<NodeLookup | undefined> {
     const { registry, clock } = this.#options;
@@ -250,7 +255,7 @@ export class Supervisor implements AsyncDisposable {
     };
     const waitController = new AbortController();
     const nodeLookupOrExitText = await Promise.race([
-      untilNodes(registry, mayServe, AbortSignal.any([signal, waitController.signal])),
+      waitForRegisteredNodes(registry, mayServe, AbortSignal.any([signal, waitController.signal])),
       processEndedPromise,
     ])
       .finally(() => {
@@ -269,7 +274,7 @@ export class Supervisor implements AsyncDisposable {
     findNodeOfProcess: NodeLookup,
     { report }: StartAttempt,
   ): Promise<void> {
-    const { file, id: muonProcessId, pid, ended: processEndedPromise, startedAt, runtime } = newProcess;
+    const { file, id: muonProcessId, pid, whenEnded: processEndedPromise, startedAt, runtime } = newProcess;
     const startupMs = Math.round(performance.now() - startedAt);
     const oldProcess = this.#servingProcessByFile.get(file);
     this.#servingProcessByFile.set(file, newProcess);

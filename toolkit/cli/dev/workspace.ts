@@ -6,10 +6,10 @@
 
 import { readFile } from "node:fs/promises";
 import { basename, resolve } from "node:path";
-import { type ImportGraph, importGraph, SCRIPT_FILE } from "./import_graph.ts";
+import { type ImportGraph, importGraph, SCRIPT_FILE_PATTERN } from "./import_graph.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
-import { FRONT_END_MARKER, withoutFrontEndFiles } from "./pages.ts";
-import { isInside, linkedPackages, packageOf, realPath } from "./paths.ts";
+import { FRONT_END_MARKER_PATTERN, withoutFrontEndFiles } from "./pages.ts";
+import { isInside, linkedPackageFoldersOf, packageFolderOf, realPath } from "./paths.ts";
 import type { Watcher } from "./watcher.ts";
 import { ENV_FILES } from "./env_files.ts";
 
@@ -23,9 +23,9 @@ const DYNAMIC_LOAD_PATTERN =
 /** What an entry file depends on. */
 interface EntryDependencies extends ImportGraph {
   /** Whether the entry may dynamically load files that are not in its import graph. */
-  readonly mayLoadMore: boolean;
+  readonly mayLoadFilesDynamically: boolean;
   /** The folders of the packages that the entry uses. */
-  readonly packages: ReadonlySet<string>;
+  readonly packageFolders: ReadonlySet<string>;
 }
 
 /** Options of {@link Workspace}. */
@@ -68,7 +68,7 @@ export class Workspace {
       !isInside(otherFolder, workingFolder) && !isInside(workingFolder, otherFolder);
     await this.#watcher.add({
       files: [...new Set([...entryFiles, ...allDependencies.flatMap(({ files }) => [...files])])],
-      folders: [...new Set(allDependencies.flatMap(({ packages: packageFolders }) => [...packageFolders]))]
+      folders: [...new Set(allDependencies.flatMap(({ packageFolders }) => [...packageFolders]))]
         .filter(
           isSeparateFromWorkingFolder,
         ),
@@ -77,7 +77,7 @@ export class Workspace {
 
   /** Returns a file with a syntax error among the imports of an entry, if there is one. */
   async brokenFile(entryFile: string): Promise<string | undefined> {
-    return (await this.#dependenciesByEntry.get(entryFile))?.broken;
+    return (await this.#dependenciesByEntry.get(entryFile))?.brokenFile;
   }
 
   /**
@@ -106,7 +106,9 @@ export class Workspace {
     const importedModules = changedModules.filter((file) =>
       allDependencies.some(({ files }) => files.has(file))
     );
-    const frontEndMarkers = this.#watcher.files.filter((file) => FRONT_END_MARKER.test(basename(file)));
+    const frontEndMarkers = this.#watcher.files.filter((file) =>
+      FRONT_END_MARKER_PATTERN.test(basename(file))
+    );
     const unimportedModules = await withoutFrontEndFiles(
       changedModules.filter((file) => !importedModules.includes(file)),
       {
@@ -116,10 +118,10 @@ export class Workspace {
     );
     // A changed file that no entry imports may still be loaded by a library or a flag. So it affects the entries that
     // use its package, or all entries if none uses that package.
-    const mayUseFile = ({ packages: packageFolders }: EntryDependencies, file: string): boolean => {
-      const filePackageFolder = packageOf(file) ?? "";
+    const mayUseFile = ({ packageFolders }: EntryDependencies, file: string): boolean => {
+      const filePackageFolder = packageFolderOf(file) ?? "";
       return packageFolders.has(filePackageFolder) ||
-        !allDependencies.some((otherDependencies) => otherDependencies.packages.has(filePackageFolder));
+        !allDependencies.some((otherDependencies) => otherDependencies.packageFolders.has(filePackageFolder));
     };
     return entryFiles.filter((entryFile) => {
       const entryDependencies = dependenciesByEntry.get(entryFile);
@@ -127,7 +129,7 @@ export class Workspace {
         entryDependencies === undefined ||
         changedFiles.some((file) => file === entryFile || entryDependencies.files.has(file))
       ) return true;
-      if (!entryDependencies.isComplete || entryDependencies.mayLoadMore) {
+      if (!entryDependencies.isComplete || entryDependencies.mayLoadFilesDynamically) {
         return importedModules.length + unimportedModules.length > 0;
       }
       return entryFile !== siteFile && unimportedModules.some((file) => mayUseFile(entryDependencies, file));
@@ -139,19 +141,21 @@ async function dependenciesOf(
   entryFile: string,
   { runtimeArgs, runtimes }: WorkspaceOptions,
 ): Promise<EntryDependencies> {
-  const graph = await importGraph(entryFile, runtimeArgs, await runtimes?.of(entryFile));
+  const graph = await importGraph(entryFile, runtimeArgs, await runtimes?.currentRuntimeOf(entryFile));
   let mayLoadFilesDynamically = false;
   for (const file of graph.files) {
-    mayLoadFilesDynamically ||= SCRIPT_FILE.test(file) &&
+    mayLoadFilesDynamically ||= SCRIPT_FILE_PATTERN.test(file) &&
       DYNAMIC_LOAD_PATTERN.test(await readFile(file, "utf8").catch(() => ""));
   }
-  const importedPackages = [...graph.files].flatMap((file) => packageOf(file) ?? []);
-  const declaredPackages = graph.isComplete && !mayLoadFilesDynamically ? [] : linkedPackages(entryFile);
+  const importedPackages = [...graph.files].flatMap((file) => packageFolderOf(file) ?? []);
+  const declaredPackages = graph.isComplete && !mayLoadFilesDynamically
+    ? []
+    : linkedPackageFoldersOf(entryFile);
   const files = new Set([...graph.files, ...ENV_FILES.map((name) => resolve(name))]);
   return {
     ...graph,
     files,
-    mayLoadMore: mayLoadFilesDynamically,
-    packages: new Set([...importedPackages, ...declaredPackages]),
+    mayLoadFilesDynamically,
+    packageFolders: new Set([...importedPackages, ...declaredPackages]),
   };
 }

@@ -41,7 +41,7 @@ export function withDrizzle(
     ...drizzleSourcesOf(serviceName),
     ...firstMigration(),
     ...manifestFiles,
-    "README.md": readmeOf(serviceName, { ...project, sections: readmeSectionsOf(project) }),
+    "README.md": readmeOf(serviceName, { ...project, databaseReadmeSections: readmeSectionsOf(project) }),
     ".gitignore": `${plainProjectFiles[".gitignore"]}.pglite\n`,
     ".dockerignore": `${plainProjectFiles[".dockerignore"]}.pglite\n`,
   };
@@ -83,7 +83,7 @@ function denoConfigOf(config: Manifest): object {
   };
 }
 
-function readmeSectionsOf({ runtime, template: { muon: muonCommand } }: NewProject): string {
+function readmeSectionsOf({ runtime, template: { muonCommand } }: NewProject): string {
   const runScriptCommand = RUN_SCRIPT_COMMAND_BY_RUNTIME[runtime]!;
   const bunBinaryNote = runtime === "bun"
     ? "\nThe binary of `bun run build` takes the argument `migrate`, too."

@@ -9,12 +9,12 @@ import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { PROJECT_FILE } from "../project.ts";
 import {
+  formatBracedList,
+  formatOneArgumentCall,
   jsonFileText,
   namespaceOf,
   type ProjectFiles,
   siteSourceOf,
-  withBraces,
-  withParentheses,
 } from "../project_sources.ts";
 
 /** The ports from which `dev.ts` takes its lock. They are below the ports that operating systems hand out. */
@@ -166,7 +166,13 @@ const registerErrors = { EmailTaken: { status: "already_exists" } } as const;
 const getErrors = { NoCustomer: { status: "not_found" } } as const;
 
 // The edition turns on safe defaults. Give it to each service that you add.
-${withBraces(`@Service("${serviceName}", `, ["edition: 2027", 'version: "0.1.0"', "uses: [db, events]"], ")")}
+${
+    formatBracedList(`@Service("${serviceName}", `, [
+      "edition: 2027",
+      'version: "0.1.0"',
+      "uses: [db, events]",
+    ], ")")
+  }
 export class Customers {
   @Method({ input: NewCustomer, output: Customer, errors: registerErrors })
   register(
@@ -244,7 +250,7 @@ test("a customer gets one welcome credit", { timeout: 60_000 }, async () => {
     uses: [replace(db, database)],
   });
   await service.handle(Customers).start();
-${withParentheses("  const client = service.client<Customers>", `"${serviceName}"`)}
+${formatOneArgumentCall("  const client = service.client<Customers>", `"${serviceName}"`)}
 
   const ada = { email: "ada@example.com", name: "Ada" };
   const { id } = await client.register(ada);

@@ -9,7 +9,7 @@ import type { Backlog } from "../../inspect/backlog.ts";
 import type { Io } from "../command.ts";
 import { formatDuration } from "./duration.ts";
 import { sanitize } from "./style.ts";
-import { table } from "./table.ts";
+import { formatTable } from "./table.ts";
 
 /** Returns the backlog as `--json` prints it. */
 export function backlogJson(
@@ -67,7 +67,7 @@ export function backlogText(
     ...numberTitlesCsv.split(",").map((title) => ({ title, right: true })),
   ];
   const formatSection = (sectionColumns: ReturnType<typeof columnsOf>, rows: readonly string[][]) =>
-    rows.length === 0 ? "" : `\n${table(sectionColumns, rows, { io })}`;
+    rows.length === 0 ? "" : `\n${formatTable(sectionColumns, rows, { io })}`;
   const formatQueueSection = (listedQueues: readonly ListedQueue[]) =>
     formatSection(
       columnsOf("TOPIC,QUEUE", "MEMBERS,WAITING,OLDEST"),
@@ -105,7 +105,7 @@ export function backlogText(
         ? `\n${sanitize(`The outbox ${outboxName} cannot be read: ${readErrorMessage}`)}\n`
         : refusedCount > 0
         ? `\n${
-          sanitize(`The outbox ${outboxName} has ${eventCount(refusedCount)} that cannot be published.`)
+          sanitize(`The outbox ${outboxName} has ${eventCountText(refusedCount)} that cannot be published.`)
         }\n`
         : ""
     ),
@@ -118,6 +118,6 @@ export function backlogText(
 }
 
 /** Formats a number of events: `1 event`, `2 events`. */
-export function eventCount(count: number): string {
+export function eventCountText(count: number): string {
   return `${count} ${count === 1 ? "event" : "events"}`;
 }

@@ -19,7 +19,7 @@ const MAX_DEPTH = 64;
  * ```
  */
 export function jsonLine(value: unknown): string {
-  return formatValue(value, { width: 0, indent: 0, depth: 0, spaced: false });
+  return formatValue(value, { width: 0, indent: 0, depth: 0, hasSpaces: false });
 }
 
 /**
@@ -33,14 +33,14 @@ export function jsonLine(value: unknown): string {
  * ```
  */
 export function jsonText(value: unknown, width = 80): string {
-  return formatValue(value, { width, indent: 0, depth: 0, spaced: true });
+  return formatValue(value, { width, indent: 0, depth: 0, hasSpaces: true });
 }
 
 interface JsonLayout {
   readonly width: number;
   readonly indent: number;
   readonly depth: number;
-  readonly spaced: boolean;
+  readonly hasSpaces: boolean;
 }
 
 function formatValue(originalValue: unknown, layout: JsonLayout): string {
@@ -56,12 +56,12 @@ function formatValue(originalValue: unknown, layout: JsonLayout): string {
     isList ? value.map((item) => formatValue(item, memberLayout)) : Object.entries(value)
       .filter(([, item]) => item !== undefined && typeof item !== "function")
       .map(([key, item]) =>
-        `${escapeControlCharacters(JSON.stringify(key))}:${layout.spaced ? " " : ""}${
+        `${escapeControlCharacters(JSON.stringify(key))}:${layout.hasSpaces ? " " : ""}${
           formatValue(item, memberLayout)
         }`
       );
   const nestedLayout = { ...layout, depth: layout.depth + 1 };
-  if (!layout.spaced) return `${openingBracket}${formatMembers(nestedLayout).join(",")}${closingBracket}`;
+  if (!layout.hasSpaces) return `${openingBracket}${formatMembers(nestedLayout).join(",")}${closingBracket}`;
   const singleLineMembers = formatMembers({ ...nestedLayout, width: Infinity });
   if (singleLineMembers.length === 0) return `${openingBracket}${closingBracket}`;
   const bracketPadding = isList ? "" : " ";

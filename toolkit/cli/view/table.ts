@@ -34,7 +34,7 @@ const MIN_COLUMN_WIDTH = 8;
  * table(["NAME", { title: "NODES", right: true }], [["greeter", "2"]], { io });
  * ```
  */
-export function table(
+export function formatTable(
   headers: readonly (string | Column)[],
   rows: readonly (readonly Cell[])[],
   { io, indent = "" }: { readonly io: Pick<Io, "width" | "colour">; readonly indent?: string },

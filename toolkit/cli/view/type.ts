@@ -96,10 +96,12 @@ function objectTypeText(schema: Schema, formatNestedType: (schema: unknown) => s
  * Formats the type of a value from a registry record. It is used for services that have no `Debug.Describe`, such as
  * those of Go Micro.
  */
-export function valueText(valueRecord: ValueRecord | null): string {
+export function valueRecordTypeText(valueRecord: ValueRecord | null): string {
   if (valueRecord === null) return "any";
   if (valueRecord.values === null || valueRecord.values.length === 0) return valueRecord.type || "any";
-  return `{ ${valueRecord.values.map((field) => `${field.name}: ${valueText(field)}`).join(", ")} }`;
+  return `{ ${
+    valueRecord.values.map((field) => `${field.name}: ${valueRecordTypeText(field)}`).join(", ")
+  } }`;
 }
 
 function referenceNameOf(reference: string): string {

@@ -19,13 +19,13 @@ import type { Io } from "../command.ts";
 import { formatDuration } from "./duration.ts";
 import { jsonText } from "./json.ts";
 import { sanitize, styleOf } from "./style.ts";
-import { type Cell, table } from "./table.ts";
+import { type Cell, formatTable } from "./table.ts";
 
 /** The width of the time line, in columns. */
 const TIME_LINE_WIDTH = 20;
 
 /** Formats a count of runs, with a `+` if counting stopped at its limit. */
-export function countText(count: number): string {
+export function cappedRunCountText(count: number): string {
   return count < MAX_COUNTED_RUNS ? String(count) : `${MAX_COUNTED_RUNS}+`;
 }
 
@@ -53,15 +53,15 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
         serviceName,
         workflowName,
         String(version),
-        blockedCount === 0 ? "0" : { text: countText(blockedCount), colour: "red" },
+        blockedCount === 0 ? "0" : { text: cappedRunCountText(blockedCount), colour: "red" },
         overdueMs ? durationText(overdueMs) : "–",
         `${failedCount ?? "?"}${hasMoreFailed ? "+" : ""}`,
         newerVersionRunCount
-          ? { text: `${countText(newerVersionRunCount)} of a higher version`, colour: "yellow" }
+          ? { text: `${cappedRunCountText(newerVersionRunCount)} of a higher version`, colour: "yellow" }
           : uncountedReason,
       ];
   });
-  return table(["SERVICE", "WORKFLOW", ...numberColumns, ""], tableRows, { io }) +
+  return formatTable(["SERVICE", "WORKFLOW", ...numberColumns, ""], tableRows, { io }) +
     workflows.map((overview) => failuresText(overview, io)).join("");
 }
 
@@ -70,7 +70,7 @@ export function orphanAdvice(
   { service: serviceName, workflow: workflowName, due: dueRunCount, overdue: overdueMs, haveEnded }:
     OrphanedWorkflow,
 ): Readonly<Record<"what" | "next", string>> {
-  const runCountText = `${countText(dueRunCount)} ${haveEnded ? "ended" : "due"} ${
+  const runCountText = `${cappedRunCountText(dueRunCount)} ${haveEnded ? "ended" : "due"} ${
     dueRunCount === 1 ? "run" : "runs"
   }`;
   const waitText = `${haveEnded ? "deletion has" : "oldest has"} waited for ${durationText(overdueMs)}`;
@@ -107,7 +107,7 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
       dateText(lastFailedAt)
     }\n` +
       `${indent}${sanitize(errorMessage)}\n${indent}${
-        dim(`→ ${sanitize(retryCommand(overview, failureGroup))}`)
+        dim(`→ ${sanitize(retryCommandOf(overview, failureGroup))}`)
       }\n`;
   });
   const ungroupedCount = failureGroups.reduce((sum, { count }) => sum - count, failedCount);
@@ -120,7 +120,7 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
  * Returns the command that retries a group of failed runs, or that lists them if they cannot be retried. For a group of
  * mixed errors, the command selects by step, and so also covers the step's other groups.
  */
-export function retryCommand(
+export function retryCommandOf(
   { service: serviceName, workflow: workflowName }: WorkflowOverview,
   { group: groupId, step: stepName, parent: parentWorkflowName, hasUndone }: FailureGroup,
 ): string {
@@ -136,7 +136,7 @@ export function retryCommand(
 }
 
 /** Returns the command that shows a run. */
-export function showCommand(
+export function showRunCommandOf(
   serviceName: string,
   { workflow: workflowName, id: runId, account }: ChildRun,
 ): string {
@@ -156,7 +156,7 @@ export function valuesText(values: readonly RunValue[], io: Io): string {
 }
 
 /** Formats a page of runs as a table. */
-export function runsText({ runs, next: nextPageCursor }: RunPage, io: Io): string {
+export function runPageText({ runs, next: nextPageCursor }: RunPage, io: Io): string {
   const nextPageHint = nextPageCursor === undefined
     ? ""
     : `To go on, add:  --after=${quoteForShell(sanitize(nextPageCursor))}\n`;
@@ -183,11 +183,11 @@ export function runsText({ runs, next: nextPageCursor }: RunPage, io: Io): strin
     ...hasAccounts ? [account] : [],
     reason ?? openTasks.map((task) => `${task.type} ${task.name} ${awaitedText(task)}`.trim()).join("; "),
   ]);
-  return table(columns, tableRows, { io }) + nextPageHint;
+  return formatTable(columns, tableRows, { io }) + nextPageHint;
 }
 
 /** Formats the details of one run, with its time line. */
-export function runText(run: RunDetails, serviceName: string, io: Io): string {
+export function runDetailsText(run: RunDetails, serviceName: string, io: Io): string {
   const { bold, dim } = styleOf(io);
   const {
     id: runId,
@@ -206,7 +206,7 @@ export function runText(run: RunDetails, serviceName: string, io: Io): string {
   const detailLines = Object.entries({
     reason,
     account: run.account,
-    parent: run.parent && showCommand(serviceName, run.parent),
+    parent: run.parent && showRunCommandOf(serviceName, run.parent),
     started: `${dateText(startedAt)}, with version ${version}`,
     restarts: run.restarts && `${run.restarts}; the time line begins at the last one`,
     ended: endedAt && `${dateText(endedAt)}, after ${durationText(endedAt - startedAt)}`,
@@ -239,10 +239,10 @@ export function runText(run: RunDetails, serviceName: string, io: Io): string {
     : `The latest ${tasks.length} of ${tasks.length + omittedTaskCount}; muon workflows export has all.\n`;
   const childRunLines = tasks.flatMap(({ type, name, child: childRun }) =>
     type === "call" && childRun !== undefined
-      ? `${dim(sanitize(`child of ${name}`))}  ${sanitize(showCommand(serviceName, childRun))}\n`
+      ? `${dim(sanitize(`child of ${name}`))}  ${sanitize(showRunCommandOf(serviceName, childRun))}\n`
       : []
   );
-  return `${heading}\n${table(columns, tableRows, { io })}${omittedTasksNote}${
+  return `${heading}\n${formatTable(columns, tableRows, { io })}${omittedTasksNote}${
     childRunLines.length === 0 ? "" : `\n${childRunLines.join("")}`
   }`;
 }

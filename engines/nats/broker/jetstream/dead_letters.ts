@@ -36,7 +36,7 @@ export interface JetStreamDeadLettersOptions extends Omit<EventMetadataStoreOpti
   /** Translates the server's refusals into muon's errors. */
   readonly api: JetStreamApi;
   /** Stores a dead letter in chunks if it is too large for one message. */
-  readonly notes: EventMetadataStore;
+  readonly metadataStore: EventMetadataStore;
   /** The clock for the time of a dead letter. */
   readonly clock: Clock;
 }
@@ -67,8 +67,8 @@ export class JetStreamDeadLetters implements LetterStore {
     { message, ...deadLetter }: Omit<DeadLetter, "time">,
     { stream, consumer, id }: LetterSource,
   ): Promise<void> {
-    const { api, streams, notes: metadataStore, clock } = this.#options;
-    const { dead: deadLetterStream } = this.#layout;
+    const { api, streams, metadataStore, clock } = this.#options;
+    const { deadLetters: deadLetterStream } = this.#layout;
     const headers = { [DEAD_LETTER_HEADER]: JSON.stringify({ ...deadLetter, time: clock.wall() }) };
     try {
       const data = await metadataStore.pack(deadLetter.topic, message, { header: headers, id });
@@ -94,22 +94,23 @@ export class JetStreamDeadLetters implements LetterStore {
   async count(): Promise<void> {
     const { streams } = this.#options.jetstream.manager;
     this.size =
-      (await this.#nullIfMissing("count the dead letters", streams.info(this.#layout.dead.name)))?.state
+      (await this.#nullIfMissing("count the dead letters", streams.info(this.#layout.deadLetters.name)))
+        ?.state
         .messages ??
         0;
   }
 
   async remove(id: string): Promise<boolean> {
-    const { jetstream: { manager }, notes: metadataStore } = this.#options;
+    const { jetstream: { manager }, metadataStore } = this.#options;
     const location: DeadLetterLocation = JSON.parse(id);
-    const pendingDeletion = manager.streams.deleteMessage(this.#layout.dead.name, location.position);
+    const pendingDeletion = manager.streams.deleteMessage(this.#layout.deadLetters.name, location.position);
     const actionDescription = "delete the dead letter";
     if (await this.#nullIfMissing(actionDescription, pendingDeletion) === null) {
       // Check the stream's settings, because the server returns the same error code for a missing message and for a
       // stream that forbids deletion.
       const stream = await this.#nullIfMissing(
         actionDescription,
-        manager.streams.info(this.#layout.dead.name),
+        manager.streams.info(this.#layout.deadLetters.name),
       );
       if (!stream?.config.deny_delete) return false;
       throw new MuonError(
@@ -127,13 +128,13 @@ export class JetStreamDeadLetters implements LetterStore {
     id: string,
     { topic, message, time }: DeadLetter,
   ): Promise<"delivered" | "missing" | "closed"> {
-    const { nats, jetstream: { manager }, streams, notes: metadataStore } = this.#options;
+    const { nats, jetstream: { manager }, streams, metadataStore } = this.#options;
     const { position, queue }: DeadLetterLocation = JSON.parse(id);
     const actionDescription = "deliver the dead letter";
     if (
       !await this.#nullIfMissing(
         actionDescription,
-        manager.streams.getMessage(this.#layout.dead.name, { seq: position }),
+        manager.streams.getMessage(this.#layout.deadLetters.name, { seq: position }),
       )
     ) {
       return "missing";
@@ -164,17 +165,19 @@ export class JetStreamDeadLetters implements LetterStore {
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
-    const { notes: metadataStore } = this.#options;
+    const { metadataStore } = this.#options;
     await this.count();
     if (this.size === 0) return;
-    for await (const storedMessage of readStream(this.#options, this.#layout.dead.name, { from: "first" })) {
+    for await (
+      const storedMessage of readStream(this.#options, this.#layout.deadLetters.name, { from: "first" })
+    ) {
       const { header: { [DEAD_LETTER_HEADER]: metadata = "{}", ...header }, ...rest } =
         readStored(storedMessage, "").message;
       const unpackedMessage = await metadataStore.unpack({ ...rest, header });
       const location: DeadLetterLocation = {
         position: storedMessage.seq,
-        queue: storedMessage.subject.slice(this.#layout.dead.prefix.length),
-        notes: unpackedMessage.notes,
+        queue: storedMessage.subject.slice(this.#layout.deadLetters.prefix.length),
+        notes: unpackedMessage.chunkPositions,
       };
       yield {
         id: JSON.stringify(location),

@@ -83,7 +83,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   const {
     nats,
     api,
-    jetstream: { client, manager, layout: { later: delayedStream } },
+    jetstream: { client, manager, layout: { delayedEvents: delayedStream } },
     streams,
     clock,
     publish,
@@ -170,7 +170,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       const batch = subjects.splice(-Math.min(MAX_CONCURRENT_READS, sizeEstimator.count));
       for (const [index, storedMessage] of (await Promise.all(batch.map(findWaitingEvent))).entries()) {
         if (storedMessage === undefined) continue;
-        sizeEstimator.note(storedMessage.data.length);
+        sizeEstimator.recordMessageSize(storedMessage.data.length);
         const { message } = readStored({ subject: "", data: storedMessage.data, headers: undefined }, "");
         yield { topic: topicOf(batch[index]!), at: storedMessage.at, message };
       }
@@ -262,7 +262,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       const pendingReceives: Promise<void>[] = [];
       try {
         for await (const message of messages) {
-          receivedSizes.note(message.data.length);
+          receivedSizes.recordMessageSize(message.data.length);
           pendingReceives.push(
             receiveDelayedEvent(message).catch((error) => {
               const topic = topicOf(message.subject);

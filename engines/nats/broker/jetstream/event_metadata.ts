@@ -68,7 +68,7 @@ export class EventMetadataStore {
   }
 
   /** Stores the attempt count of an event. Returns the record's stream position, or `undefined` if the write has failed. */
-  noteAttempts(eventKey: string, attempts: AttemptRecord): Promise<number | undefined> {
+  storeAttempts(eventKey: string, attempts: AttemptRecord): Promise<number | undefined> {
     return this.#tolerateFailure(() =>
       this.#putMetadata(`attempts.${eventKey}`, utf8(JSON.stringify(attempts)))
     );
@@ -77,7 +77,7 @@ export class EventMetadataStore {
   /** Deletes the record at a stream position, in the background. If that fails, the record expires later. */
   forget(position: number): void {
     const { manager, layout } = this.#options.jetstream;
-    manager.streams.deleteMessage(layout.notes.name, position, false).catch(() => {});
+    manager.streams.deleteMessage(layout.eventMetadata.name, position, false).catch(() => {});
   }
 
   /**
@@ -125,25 +125,27 @@ export class EventMetadataStore {
    * Returns the original message that was passed to {@link pack}, and the stream positions of its chunks. If the chunks
    * have expired, returns the given message unchanged.
    */
-  async unpack(message: Message): Promise<{ readonly message: Message; readonly notes: readonly number[] }> {
+  async unpack(
+    message: Message,
+  ): Promise<{ readonly message: Message; readonly chunkPositions: readonly number[] }> {
     const { name, count: chunkCount = 0 } = chunkReferenceOf(message) ?? {};
     const chunks = await Promise.all(
       Array.from({ length: chunkCount }, (_, i) => this.#get(`parts.${name}.${i}`)),
     );
-    if (chunkCount === 0 || chunks.includes(null)) return { message, notes: [] };
+    if (chunkCount === 0 || chunks.includes(null)) return { message, chunkPositions: [] };
     const data = new Uint8Array(
       await new Blob(chunks.map((chunk) => chunk!.data as Uint8Array<ArrayBuffer>)).arrayBuffer(),
     );
     return {
       message: readStored({ subject: "", data, headers: undefined }, message.id).message,
-      notes: chunks.map((chunk) => chunk!.seq),
+      chunkPositions: chunks.map((chunk) => chunk!.seq),
     };
   }
 
   async #get(name: string): Promise<{ readonly seq: number; readonly data: Uint8Array } | null> {
     try {
-      const { manager: { streams }, layout: { notes } } = this.#options.jetstream;
-      return await streams.getMessage(notes.name, { last_by_subj: notes.prefix + name });
+      const { manager: { streams }, layout: { eventMetadata } } = this.#options.jetstream;
+      return await streams.getMessage(eventMetadata.name, { last_by_subj: eventMetadata.prefix + name });
     } catch (error) {
       if (isMissing(error)) return null;
       throw error;
@@ -152,7 +154,7 @@ export class EventMetadataStore {
 
   #putMetadata(name: string, data: Uint8Array): Promise<number> {
     const { streams } = this.#options;
-    return streams.send(streams.layout.notes, { subject: name, data });
+    return streams.send(streams.layout.eventMetadata, { subject: name, data });
   }
 
   /**
@@ -169,7 +171,7 @@ export class EventMetadataStore {
       this.#isForbidden = /permissions violation/i.test(messageOf(error));
       if (!this.#isFailing && this.#options.nats.connected) {
         this.#options.log.warn(
-          `the stream ${this.#options.streams.layout.notes.name} cannot be used: an event that crashes the process may use up the attempts of others, and postponing an event uses up an attempt`,
+          `the stream ${this.#options.streams.layout.eventMetadata.name} cannot be used: an event that crashes the process may use up the attempts of others, and postponing an event uses up an attempt`,
           { error },
         );
       }

@@ -156,7 +156,7 @@ function createJetStreamDriver(
     api,
     jetstream,
     streams,
-    notes: metadataStore,
+    metadataStore,
     clock,
   });
   const settingsChecker = new StreamSettingsChecker(jetstream, clock);
@@ -265,8 +265,8 @@ function createJetStreamDriver(
         nats,
         jetstream,
         streams,
-        notes: metadataStore,
-        letters: deadLetters,
+        metadataStore,
+        deadLetters,
         api,
         settings: settingsChecker,
         topic,

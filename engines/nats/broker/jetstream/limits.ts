@@ -29,7 +29,7 @@ export class PullSizeEstimator {
   }
 
   /** Updates the expected message size with the size of a received message. */
-  note(bytes: number): void {
+  recordMessageSize(bytes: number): void {
     this.#expectedBytes = Math.max(1, bytes, this.#expectedBytes * EXPECTED_SIZE_DECAY);
   }
 }

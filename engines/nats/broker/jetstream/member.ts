@@ -37,7 +37,7 @@ const REDELIVERY_PULL_TIMEOUT = 30_000;
 
 /** Options of {@link JetStreamSubscriber.join}. */
 export interface JetStreamSubscriberOptions
-  extends QueueWarningsOptions, Pick<DeliverySource, "streams" | "notes" | "letters"> {
+  extends QueueWarningsOptions, Pick<DeliverySource, "streams" | "metadataStore" | "deadLetters"> {
   /** Translates the server's refusals into muon's errors. */
   readonly api: JetStreamApi;
   /** Where a new queue begins. */
@@ -58,7 +58,7 @@ interface ActivePullers {
    */
   readonly created: { readonly stream: string | undefined; readonly consumer: string };
   readonly events: Puller;
-  readonly copies: Puller;
+  readonly redeliveries: Puller;
 }
 
 /** A subscriber that pulls events from the server, and creates its queue again if the queue has been deleted. */
@@ -99,7 +99,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
       subscriber.#warnings[Symbol.dispose]();
       throw error;
     });
-    subscriber.#activePullers!.copies.request(1);
+    subscriber.#activePullers!.redeliveries.request(1);
     return subscriber;
   }
 
@@ -120,7 +120,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
     if (this.#readyEvents.length === 0 && !signal.aborted) {
       const seenChangeCount = this.#changeNotifier.count;
       this.#activePullers!.events.request(count);
-      this.#activePullers!.copies.request(1);
+      this.#activePullers!.redeliveries.request(1);
       await (this.#drainEndPosition === Infinity
         ? this.#changeNotifier.after(seenChangeCount, { signal })
         : this.#waitForRemainingEvent(count, signal));
@@ -166,9 +166,9 @@ export class JetStreamSubscriber implements Member<Reservation> {
 
   /** Ends the pull requests, and releases the events that were not taken to other subscribers. */
   #stop(): Promise<unknown> {
-    const { events, copies, source: { stream, name } } = this.#activePullers!;
+    const { events, redeliveries, source: { stream, name } } = this.#activePullers!;
     const { jetstream: { manager }, nats } = this.#options;
-    return this.#pendingStop ??= Promise.all([events.stop(), copies.stop()]).then(async () => {
+    return this.#pendingStop ??= Promise.all([events.stop(), redeliveries.stop()]).then(async () => {
       // Request the consumer's info, which makes the server drop the abandoned pull request. NATS 2.9 delivers the
       // newest event twice if a retry finds an abandoned request.
       if (nats.connected) await manager.consumers.info(stream, name).catch(() => {});
@@ -189,7 +189,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
       if (!nats.connected) throw new Error("the connection is lost");
       this.#nextCheckAt = clock.now() + QUEUE_CHECK_INTERVAL;
       if (previousPullers !== undefined) streams.forget(topic, redelivery.name);
-      const [name] = await Promise.all([streams.of(topic), streams.own(redelivery)]);
+      const [name] = await Promise.all([streams.of(topic), streams.ensureInternalStream(redelivery)]);
       const location = consumerLocationOf(name, {
         subject: prefix + topic,
         queue: this.#queueName,
@@ -217,11 +217,11 @@ export class JetStreamSubscriber implements Member<Reservation> {
           );
         },
       });
-      const { info, added, copies } = this.#consumers;
+      const { info, added, redeliveryConsumer } = this.#consumers;
       if (stream !== undefined && !added && previousPullers === undefined) {
         this.#warnings.logDeleted(stream, info);
       }
-      await this.#warnings.check(stream, [info, copies]);
+      await this.#warnings.check(stream, [info, redeliveryConsumer]);
       const creationTimes = { stream: stream?.created, consumer: info.created };
       if (
         (!added && isSameCreationTime(previousPullers?.created.consumer, creationTimes.consumer)) ||
@@ -246,7 +246,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
     });
     previousPullers.source.gone = true;
     this.#readyEvents.length = 0;
-    await Promise.all([previousPullers.events.stop(), previousPullers.copies.stop()]);
+    await Promise.all([previousPullers.events.stop(), previousPullers.redeliveries.stop()]);
   }
 
   /**
@@ -286,10 +286,10 @@ export class JetStreamSubscriber implements Member<Reservation> {
     // Keep this pull request open even while all handlers are busy, because the number of open requests is how a
     // queue's subscribers are counted.
     const copiesPuller: Puller = createPuller(
-      { consumer: () => this.#consumers!.copies, expires: REDELIVERY_PULL_TIMEOUT },
+      { consumer: () => this.#consumers!.redeliveryConsumer, expires: REDELIVERY_PULL_TIMEOUT },
       () => copiesPuller.request(1),
     );
-    return { source, created, events, copies: copiesPuller };
+    return { source, created, events, redeliveries: copiesPuller };
   }
 
   #receiveMessage(raw: Msg, source: DeliverySource): void {
@@ -300,7 +300,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
     this.#lastPosition = Math.max(this.#lastPosition, sequence);
     if (reservation.isComplete) return this.#addReadyEvent(reservation);
     // If the metadata cannot be read, drop the event. The server redelivers it when the lease expires.
-    const metadataRead: Promise<void> = reservation.complete().then(
+    const metadataRead: Promise<void> = reservation.loadMetadata().then(
       () => this.#addReadyEvent(reservation),
       () => {},
     )

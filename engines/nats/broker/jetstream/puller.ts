@@ -132,7 +132,7 @@ export class Puller {
     const status = message.data.length === 0 ? message.headers : undefined;
     if (status === undefined || status.code === 0) {
       this.#outstandingCount = Math.max(0, this.#outstandingCount - 1);
-      this.#sizeEstimator.note(message.data.length);
+      this.#sizeEstimator.recordMessageSize(message.data.length);
       return this.#options.receive(message);
     }
     const undeliveredCount = Number(status.get("Nats-Pending-Messages"));

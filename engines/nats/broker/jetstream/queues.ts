@@ -79,7 +79,7 @@ export interface QueueConsumers {
   /** Whether the consumer on the topic's stream has just been created. */
   readonly added: boolean;
   /** The consumer on the stream of redelivered events. */
-  readonly copies: ConsumerInfo;
+  readonly redeliveryConsumer: ConsumerInfo;
 }
 
 /** The latest call of {@link addConsumers} for each queue, by connection. The next call for the same queue waits for it. */
@@ -114,7 +114,7 @@ async function addMissingConsumers(
     stream: string,
     config: Partial<ConsumerConfig> & { readonly name: string },
     knownInfo: ConsumerInfo | null = null,
-  ): Promise<Omit<QueueConsumers, "copies">> => {
+  ): Promise<Omit<QueueConsumers, "redeliveryConsumer">> => {
     const foundConsumer = knownInfo ?? await consumers.info(stream, config.name).catch(nullIfMissing);
     if (foundConsumer !== null) {
       const keepsLease = !lease.set || foundConsumer.config.ack_wait === ack_wait;
@@ -147,7 +147,7 @@ async function addMissingConsumers(
   }, existingConsumer);
   // Check a consumer that another process has created in the meantime.
   if (existingConsumer === null && !topicConsumer.added) check(topicConsumer.info);
-  return { ...topicConsumer, copies: redeliveryConsumer };
+  return { ...topicConsumer, redeliveryConsumer };
 }
 
 /**

@@ -38,9 +38,9 @@ export interface DeliverySource extends ConsumerLocation {
   /** Writes to the stream of redelivered events. */
   readonly streams: Streams;
   /** Stores the attempt counts of events. */
-  readonly notes: EventMetadataStore;
+  readonly metadataStore: EventMetadataStore;
   /** Stores dead letters. */
-  readonly letters: JetStreamDeadLetters;
+  readonly deadLetters: JetStreamDeadLetters;
   /**
    * Set when the JetStream consumers have been created again. No more acknowledgements are sent then, because they
    * would apply to a different event with the same position.
@@ -97,17 +97,19 @@ export class Reservation implements Reserved {
     }
   }
 
-  /** Whether the event can be handled without first loading its metadata with {@link complete}. */
+  /** Whether the event can be handled without first loading its metadata with {@link loadMetadata}. */
   get isComplete(): boolean {
     return this.#deliveryNumber === 1 &&
-      (this.sequence !== undefined || !this.#source.notes.isPacked(this.message));
+      (this.sequence !== undefined || !this.#source.metadataStore.isPacked(this.message));
   }
 
   /** Loads the event's stored metadata: its chunks, and its attempt count. */
-  async complete(): Promise<void> {
-    const { notes: metadataStore } = this.#source;
+  async loadMetadata(): Promise<void> {
+    const { metadataStore } = this.#source;
     if (this.sequence === undefined) {
-      ({ message: this.message, notes: this.#chunkPositions } = await metadataStore.unpack(this.message));
+      ({ message: this.message, chunkPositions: this.#chunkPositions } = await metadataStore.unpack(
+        this.message,
+      ));
     }
     if (this.#deliveryNumber === 1) return;
     const record = await metadataStore.attempts(this.#eventKey);
@@ -156,7 +158,7 @@ export class Reservation implements Reserved {
     if (begun) return await this.retry(HANDOVER_DELAY);
     // The server has counted this delivery, but no handler has begun, so it must not count as an attempt. Store a copy
     // of the event in the redelivery stream, where the server's count starts again.
-    const { stream, name, streams, notes: metadataStore } = this.#source;
+    const { stream, name, streams, metadataStore } = this.#source;
     try {
       const data = await metadataStore.pack(this.topic, this.message, { before: this.attempt - 1 });
       await streams.send(streams.layout.redelivery, {
@@ -172,7 +174,7 @@ export class Reservation implements Reserved {
   }
 
   async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
-    const { queue, stream, name, letters: deadLetters } = this.#source;
+    const { queue, stream, name, deadLetters } = this.#source;
     const deadLetter = { topic: this.topic, queue, message: this.message, attempts, reason };
     await deadLetters.add(deadLetter, { stream, consumer: name, id: this.#rawMessage.reply! });
     this.#finishDelivery(TERMINATE_ACK);
@@ -184,7 +186,7 @@ export class Reservation implements Reserved {
 
   async #recordAttempts(countedAttempts: number, isUnfinished: boolean): Promise<boolean> {
     this.#assertConnected();
-    const recordPosition = await this.#source.notes.noteAttempts(this.#eventKey, {
+    const recordPosition = await this.#source.metadataStore.storeAttempts(this.#eventKey, {
       delivery: this.#deliveryNumber,
       counted: countedAttempts,
       open: isUnfinished,
@@ -194,7 +196,7 @@ export class Reservation implements Reserved {
   }
 
   #finishDelivery(response: Uint8Array): void {
-    const { notes: metadataStore } = this.#source;
+    const { metadataStore } = this.#source;
     this.#respond(response);
     if (this.#attemptRecordPosition !== undefined) metadataStore.forget(this.#attemptRecordPosition);
     this.#chunkPositions?.forEach((position) => metadataStore.forget(position));

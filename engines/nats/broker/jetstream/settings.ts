@@ -77,11 +77,13 @@ export class StreamSettingsChecker {
   #checkedAt = -Infinity;
 
   constructor(jetstream: JetStream, clock: Clock) {
-    const { dead, redelivery, notes, later } = jetstream.layout;
+    const { deadLetters, redelivery, eventMetadata, delayedEvents } = jetstream.layout;
     this.#jetstream = jetstream;
     this.#clock = clock;
     this.#warningsByStream = new Map(
-      [dead, redelivery, notes, later].map((stream): [InternalStream, string[]] => [stream, []]),
+      [deadLetters, redelivery, eventMetadata, delayedEvents].map((
+        stream,
+      ): [InternalStream, string[]] => [stream, []]),
     );
   }
 

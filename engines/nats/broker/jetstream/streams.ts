@@ -53,18 +53,18 @@ export interface StreamLayout {
    * The subject of the format marker: a stream whose name shows that a later release of muon has changed the storage
    * format.
    */
-  readonly marker: string;
+  readonly formatMarker: string;
   /** The stream that stores the dead letters of all queues, with one subject for each queue. */
-  readonly dead: InternalStream;
+  readonly deadLetters: InternalStream;
   /** The stream that stores dead letters that are to be delivered again, until their queue has handled them. */
   readonly redelivery: InternalStream;
   /**
    * The stream that stores event metadata: the attempt counts of events that were delivered more than once, and the
    * chunks of dead letters that are too large.
    */
-  readonly notes: InternalStream;
+  readonly eventMetadata: InternalStream;
   /** The stream that stores delayed events until they are due. */
-  readonly later: InternalStream;
+  readonly delayedEvents: InternalStream;
 }
 
 function layoutOf(namespace: string | undefined, isExternal: boolean): StreamLayout {
@@ -77,17 +77,17 @@ function layoutOf(namespace: string | undefined, isExternal: boolean): StreamLay
   return {
     prefix: isExternal ? "" : prefix,
     isExternal,
-    marker: `${prefix}muon.format`,
-    dead: internalStream("muon_dead_letters", "muon.dead.*.*", { max_age: INTERNAL_STREAM_RETENTION }),
+    formatMarker: `${prefix}muon.format`,
+    deadLetters: internalStream("muon_dead_letters", "muon.dead.*.*", { max_age: INTERNAL_STREAM_RETENTION }),
     redelivery: internalStream("muon_redelivery", "muon.redelivery.*.*", {
       max_age: INTERNAL_STREAM_RETENTION,
       retention: "workqueue",
     }),
-    notes: internalStream("muon_notes", "muon.notes.>", {
+    eventMetadata: internalStream("muon_notes", "muon.notes.>", {
       max_age: INTERNAL_STREAM_RETENTION,
       max_msgs_per_subject: 1,
     }),
-    later: internalStream("muon_later", "muon.later.*.*", {
+    delayedEvents: internalStream("muon_later", "muon.later.*.*", {
       retention: "workqueue",
       max_msgs_per_subject: 1,
     }),
@@ -183,7 +183,7 @@ async function retryIfNoResponse<T>(request: () => Promise<T>): Promise<T> {
  * @throws {MuonError} `failed_precondition`, if the stored format is newer than this release supports.
  */
 export async function checkStreamFormat({ manager, layout }: JetStream, nats: Nats): Promise<void> {
-  const streamNames = await retryIfNoResponse(() => manager.streams.names(layout.marker).next()).catch(
+  const streamNames = await retryIfNoResponse(() => manager.streams.names(layout.formatMarker).next()).catch(
     (error): string[] => {
       if (/permissions violation/i.test(messageOf(error))) return [];
       throw nats.error("list the streams", error);
@@ -202,8 +202,8 @@ export async function storedIdOf(
   streams: Streams,
 ): Promise<string | undefined> {
   try {
-    await streams.own(layout.dead);
-    return (await manager.streams.info(layout.dead.name)).created;
+    await streams.ensureInternalStream(layout.deadLetters);
+    return (await manager.streams.info(layout.deadLetters.name)).created;
   } catch (error) {
     if (isRefusal(error)) return undefined;
     throw error;
@@ -317,7 +317,7 @@ export class Streams {
   }
 
   /** Returns the name of one of muon's internal streams, and creates the stream if it is missing. */
-  own({ name, config }: InternalStream): Promise<string> {
+  ensureInternalStream({ name, config }: InternalStream): Promise<string> {
     return this.#cachedStreamName(name, async () => {
       // Look for the stream before creating it. An operator may have created it for an account that may not create
       // streams, or that has reached its limit of streams.
@@ -334,8 +334,8 @@ export class Streams {
     for (let isFirstAttempt = true;; isFirstAttempt = false) {
       // Create the dead-letter stream first, because an account may be limited to a few streams, and that stream is the
       // most important.
-      await this.own(this.layout.dead).catch(() => {});
-      await this.own(stream);
+      await this.ensureInternalStream(this.layout.deadLetters).catch(() => {});
+      await this.ensureInternalStream(stream);
       try {
         const { seq } = await this.#client.publish(stream.prefix + subject, data, {
           ...(id === undefined ? {} : { msgID: id }),

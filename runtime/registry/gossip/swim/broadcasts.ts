@@ -7,7 +7,7 @@
 interface Broadcast {
   readonly subject: string;
   readonly message: Uint8Array;
-  sent: number;
+  sendCount: number;
 }
 
 /**
@@ -40,11 +40,11 @@ export class BroadcastQueue {
     const replacedBroadcast = this.#bySubject.get(subject) ??
       (this.size < this.#capacity ? undefined : this.#bySubject.values().next().value);
     if (replacedBroadcast !== undefined) {
-      const list = this.#bySendCount[replacedBroadcast.sent]!;
+      const list = this.#bySendCount[replacedBroadcast.sendCount]!;
       list.splice(list.indexOf(replacedBroadcast), 1);
       this.#bySubject.delete(replacedBroadcast.subject);
     }
-    const broadcast = { subject, message, sent: 0 };
+    const broadcast = { subject, message, sendCount: 0 };
     this.#bySubject.set(subject, broadcast);
     (this.#bySendCount[0] ??= []).push(broadcast);
   }
@@ -67,7 +67,7 @@ export class BroadcastQueue {
       }
     }
     for (const broadcast of takenBroadcasts) {
-      if (++broadcast.sent < maxSends) (this.#bySendCount[broadcast.sent] ??= []).push(broadcast);
+      if (++broadcast.sendCount < maxSends) (this.#bySendCount[broadcast.sendCount] ??= []).push(broadcast);
       else this.#bySubject.delete(broadcast.subject);
     }
     return takenBroadcasts.map(({ message }) => message);

@@ -14,9 +14,9 @@ export interface RingMember extends MemberState {
   /** Whether the member is alive, suspect, dead or has left. */
   state: MemberState["state"];
   /** When the member died or left. */
-  ended: number;
+  endedAt: number;
   /** When the member was last asked to refute the report of its death. */
-  challenged: number;
+  challengedAt: number;
 }
 
 /**
@@ -69,7 +69,7 @@ export class MemberList {
 
   /** Removes the members that died or left before a given time, and returns them. */
   removeEnded(before: number): RingMember[] {
-    const endedMembers = this.#ring.filter((member) => !isLive(member) && member.ended < before);
+    const endedMembers = this.#ring.filter((member) => !isLive(member) && member.endedAt < before);
     if (endedMembers.length === 0) return endedMembers;
     for (const member of endedMembers) this.#removedMembers.add(member);
     this.#nextProbeIndex =

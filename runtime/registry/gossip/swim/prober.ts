@@ -150,7 +150,7 @@ export class Prober {
   }
 
   /** Handles an ack or a nack. */
-  answered(type: "ack" | "nack", sequence: number): void {
+  handleAckOrNack(type: "ack" | "nack", sequence: number): void {
     const pendingPing = this.#pendingPingsBySequence.get(sequence);
     if (type === "ack") pendingPing?.finish(true);
     else if (pendingPing !== undefined) pendingPing.nacks++;

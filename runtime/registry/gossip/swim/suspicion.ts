@@ -18,9 +18,9 @@ export interface SuspicionOptions {
   /** Name of the member that raised the suspicion first. */
   readonly from: string;
   /** How late the timer may fire before the suspected member gets extra time, in ms. See `Tuning.lateTimer`. */
-  readonly late: number;
+  readonly lateTimerThreshold: number;
   /** Called when the timeout expires. */
-  readonly expired: () => void;
+  readonly onExpired: () => void;
 }
 
 /** A timeout that gets shorter with each member that confirms the suspicion. */
@@ -54,7 +54,7 @@ export class Suspicion {
   }
 
   #scheduleExpiry(): Timer {
-    const { clock, size, late, expired } = this.#options;
+    const { clock, size, lateTimerThreshold, onExpired } = this.#options;
     const minTimeout = Math.round(LAN_CONFIG.suspicion * Math.max(1, Math.log10(size)));
     const maxTimeout = minTimeout * LAN_CONFIG.unconfirmedFactor;
     const progress = this.#expectedConfirmations === 0
@@ -64,6 +64,10 @@ export class Suspicion {
       0,
       this.#startedAt + Math.round(maxTimeout - progress * (maxTimeout - minTimeout)) - clock.now(),
     );
-    return afterWithReadGrace(clock, { ms: remainingMs, late, grace: minTimeout }, expired);
+    return afterWithReadGrace(
+      clock,
+      { ms: remainingMs, late: lateTimerThreshold, grace: minTimeout },
+      onExpired,
+    );
   }
 }

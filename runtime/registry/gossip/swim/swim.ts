@@ -38,7 +38,7 @@ export interface SwimOptions {
   /** Called for each change of another member. `removed` follows some time after `dead` or `left`. */
   readonly changed: (change: MemberChange, member: MemberInfo) => void;
   /** Called when a member cannot be added because the ring is full. */
-  readonly full?: (member: MemberInfo) => void;
+  readonly onRingFull?: (member: MemberInfo) => void;
   /** Called when a member has responded to two consecutive probes only over TCP. */
   readonly withoutUdp?: (member: MemberInfo) => void;
   /** The settings in which muon differs from memberlist. @default {TUNING} */
@@ -217,7 +217,7 @@ export class Swim implements MessageHandler {
         return void this.#prober.relay(message, from);
       case "ack":
       case "nack":
-        return this.#prober.answered(message.type, message.sequence);
+        return this.#prober.handleAckOrNack(message.type, message.sequence);
       case "alive":
         return this.#handleAlive(message.info);
       case "suspect":
@@ -278,8 +278,8 @@ export class Swim implements MessageHandler {
         return;
       }
     }
-    const member = existingMember ?? { info, state: "dead", ended: 0, challenged: -Infinity };
-    if (!this.members.add(member)) return this.#options.full?.(info);
+    const member = existingMember ?? { info, state: "dead", endedAt: 0, challengedAt: -Infinity };
+    if (!this.members.add(member)) return this.#options.onRingFull?.(info);
     const hasJoined = !isLive(member);
     if (hasJoined) this.#liveCount++;
     this.#endSuspicion(member);
@@ -310,7 +310,7 @@ export class Swim implements MessageHandler {
     if (type === "dead") {
       this.#endSuspicion(member);
       member.state = name === from ? "left" : "dead";
-      member.ended = clock.now();
+      member.endedAt = clock.now();
       this.#liveCount--;
       if (member.state === "dead") this.counts.death++;
       changed(member.state, member.info);
@@ -324,8 +324,8 @@ export class Swim implements MessageHandler {
           clock,
           size: this.#liveCount,
           from,
-          late: this.#tuning.lateTimer,
-          expired: declareDead,
+          lateTimerThreshold: this.#tuning.lateTimer,
+          onExpired: declareDead,
         }),
       );
     }
@@ -361,8 +361,8 @@ export class Swim implements MessageHandler {
    */
   async #challenge(member: RingMember, address: MemberInfo): Promise<boolean> {
     const now = this.#options.clock.now();
-    if (now < member.challenged + LAN_CONFIG.probeInterval) return false;
-    member.challenged = now;
+    if (now < member.challengedAt + LAN_CONFIG.probeInterval) return false;
+    member.challengedAt = now;
     return await this.#prober.deliver([this.#createAccusation("suspect", member)], address);
   }
 
@@ -374,7 +374,9 @@ export class Swim implements MessageHandler {
     const { clock, random } = this.#options;
     const earliestDeathAt = clock.now() - this.#tuning.reconnectFor;
     const deadMembers = [...this.members.removed, ...this.members.ring]
-      .filter(({ state, ended }) => state === "dead" && ended > earliestDeathAt).slice(-RECONNECT.latest);
+      .filter(({ state, endedAt }) => state === "dead" && endedAt > earliestDeathAt).slice(
+        -RECONNECT.latest,
+      );
     const member = deadMembers[below(random, deadMembers.length)];
     if (member !== undefined && await this.#challenge(member, member.info)) await this.join(member.info);
   }
