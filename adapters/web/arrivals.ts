@@ -46,8 +46,8 @@ export class Arrivals {
     await acceptWaitingConnections(getCount, signal);
     const mayHaveClients = this.#mayHaveClients();
     if (mayHaveClients) {
-      // Also wait for a pause in real time: connections come in bursts, and Deno notices new connections only when its
-      // event loop sleeps.
+      // Also wait in real time until no new connections arrive: connections come in bursts, and Deno notices them
+      // only when its event loop sleeps.
       await lateRequests(getCount, { clock: machineClock, signal, most: MAX_WAIT_FOR_PAUSE });
       await acceptWaitingConnections(getCount, signal);
     }

@@ -34,7 +34,7 @@ const topicResources: ResourceFinder = ({ topic, topics }) =>
 const keyPrefixResource: ResourceFinder = ({ prefix }) => [prefixResource(prefix)];
 
 /** Matches the keys that every client of a store reads, whichever buckets it uses. */
-const SHARED_KEY = /^muon\.(?:ready|[\w./]+\/!format)$/;
+const COMMON_STORE_KEY_PATTERN = /^muon\.(?:ready|[\w./]+\/!format)$/;
 
 function resourceOfStep({ key, value, ttl }: Input): string {
   // A step that only checks a lock's fence needs no grant, because it changes nothing. The lock may belong to another
@@ -46,7 +46,7 @@ function resourceOfStep({ key, value, ttl }: Input): string {
 
 const STORE_METHOD_RESOURCES: Readonly<Record<string, ResourceFinder>> = {
   abilities: () => [NO_RESOURCE],
-  get: ({ key }) => [SHARED_KEY.test(resourceNameOf(key)) ? NO_RESOURCE : resourceNameOf(key)],
+  get: ({ key }) => [COMMON_STORE_KEY_PATTERN.test(resourceNameOf(key)) ? NO_RESOURCE : resourceNameOf(key)],
   commit: ({ steps }) =>
     Array.isArray(steps) && steps.length > 0
       ? steps.map((step) => resourceOfStep(Object(step)))

@@ -144,12 +144,14 @@ async function normalizedVariantsOf(
 }
 
 /**
- * Returns the variants under which a unique field may store the values of a query. A write parses the whole row to
- * decide what the field stores, but a query has only the value. So the field's parsers propose variants, and the row's
- * schema verifies them: a variant counts if the row that has it would parse to the same result with the query's value.
- * If a function transforms the whole row, its result for the value in a sample row is proposed. It may behave
- * differently in other rows, so the usual spellings are proposed, too. Such a function may also ignore the value, and
- * then every value parses to the same result.
+ * Returns the variants under which a unique field may have stored the values of a query, such as in lower case. A write
+ * parses the whole row to decide what the field stores, but a query has only the value. So this takes two steps:
+ *
+ * 1. The field's parsers propose variants. If a function transforms the whole row, its result for the value in a sample
+ *    row is proposed, too. So are the usual spellings, because the function may behave differently in other rows.
+ * 2. A variant is accepted if a stored row has it, and that row parses to the same result after the query's value has
+ *    replaced the variant. The variant must also derive from the value: if a function ignores the value, then every
+ *    value parses to the same result.
  */
 async function uniqueFieldVariantsOf(
   schema: StandardSchemaV1,

@@ -17,7 +17,10 @@ import { type DeclaredIndexes, type QueryAdvice, queryAdviceFor, type QueryOrCou
 
 /** The stores that never report how many rows they have read. For them, extra probe queries find that out. */
 const ALWAYS_PROBED_STORES: readonly string[] = ["mysql", "muon"];
-/** The stores that report the rows read for each sorted page without `has`, but not for every other search. */
+/**
+ * The stores in which only unsorted searches and searches with `has` are probed. For all other searches, these stores
+ * report how many rows they have read.
+ */
 const SOMETIMES_PROBED_STORES: readonly string[] = ["postgres", "sqlite"];
 /**
  * A search is probed if it took at least `slow` ms, and at least `factor` times as long as the last search of its kind

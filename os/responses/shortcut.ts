@@ -46,7 +46,7 @@ export function createShortcutInterceptor(
   unsetOptionRows: HasEditionRows = {},
 ): Interceptor {
   const ruleText = "must be the last in the interceptors of a method, so that it bypasses no guard";
-  const placeholder: Interceptor = () => {
+  const throwIfMisplaced: Interceptor = () => {
     throw new TypeError(
       `${name}() ${ruleText}. It cannot be an interceptor of a service, a subscription or a client`,
     );
@@ -54,7 +54,7 @@ export function createShortcutInterceptor(
   const installShortcut: Shortcut["installShortcut"] = (site) => {
     const { definition, endpoint, implementation } = site;
     const { interceptors = [], kind = "unary" } = endpoint;
-    if (interceptors.indexOf(placeholder) < interceptors.length - 1) {
+    if (interceptors.indexOf(throwIfMisplaced) < interceptors.length - 1) {
       throw unsuitableMethodError(site, `${name}() ${ruleText}`);
     }
     if (kind !== "unary") throw unsuitableMethodError(site, `${name}() does not work with streams`);
@@ -94,7 +94,7 @@ export function createShortcutInterceptor(
         : implementation,
     };
   };
-  return Object.assign(placeholder, { installShortcut });
+  return Object.assign(throwIfMisplaced, { installShortcut });
 }
 
 /** Returns the error for a method on which `once` or `cached` cannot work. */

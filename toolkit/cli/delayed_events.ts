@@ -30,7 +30,7 @@ const COLUMNS = [
   { title: "CONTENT", flexible: true },
 ];
 
-/** Prints the delayed events. Returns the exit code, which is 1 if the list may be incomplete. */
+/** Prints the delayed events. Returns the exit code, which is 1 if some events could not be read. */
 export async function printDelayedEvents(
   io: Io,
   commandLine: CommandLine,

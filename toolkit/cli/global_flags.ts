@@ -44,8 +44,8 @@ const UNUSED_FLAG_REASONS: ReadonlyMap<string, string> = new Map(Object.entries(
 }));
 
 /**
- * Returns whether a global flag, written as `--api_handler`, takes a value. Returns `undefined` if the flag is not a
- * global flag.
+ * Returns whether one of Go Micro's global flags, such as `--api_handler`, takes a value. Returns `undefined` for any
+ * other flag.
  */
 export function globalFlagTakesValue(flag: string): boolean | undefined {
   const flagName = flagNameOf(flag);

@@ -93,7 +93,7 @@ function isFollowedByValue(flag: string, followingArgs: readonly string[]): bool
   const commonFlag = COMMON_FLAGS[flag.slice(2) as keyof typeof COMMON_FLAGS];
   if (commonFlag !== undefined) return commonFlag.type !== "boolean";
   const isCommand = (argument = "") => argument === "registry" || findCommand(argument) !== undefined;
-  // Guess for a command-specific flag, whose type is not known yet: the next word is its value if that word is not a
+  // The type of a command's own flag is not known yet. Assume that the next word is its value if that word is not a
   // command or a flag, and a command follows later.
   return takesValue(flag) ?? globalFlagTakesValue(flag) ??
     (!isCommand(followingArgs[0]) && !followingArgs[0]?.startsWith("-") &&

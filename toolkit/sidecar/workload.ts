@@ -47,8 +47,8 @@ export class Workload {
    */
   async check(check: HealthCheck, signal?: AbortSignal): Promise<string | undefined> {
     const earlierRequests = [...this.#openRequests];
-    const timeout = new AbortController();
-    const abortCheck = (): void => timeout.abort();
+    const timeoutController = new AbortController();
+    const abortCheck = (): void => timeoutController.abort();
     const startTimer = (): Timer => {
       const isBusy = earlierRequests.some((request) => this.#openRequests.has(request)) &&
         this.#clock.now() - this.#silentSince! < MAX_BUSY_SILENCE;
@@ -57,7 +57,7 @@ export class Workload {
     let timer = startTimer();
     signal?.addEventListener("abort", abortCheck);
     try {
-      const problem = await check(timeout.signal);
+      const problem = await check(timeoutController.signal);
       // An idle program that passes its check is not hanging, even if its last request got no response.
       if (problem === undefined && this.#openRequests.size === 0) this.#silentSince = undefined;
       return problem;

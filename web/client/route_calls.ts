@@ -61,7 +61,8 @@ export async function openResponse(
 export function createRouteCaller(contractRoutes: RouteList, base: string): AttemptCall {
   let fetchedRoutes: Promise<OpenedResponse> | undefined;
   const fetchRoute = async ({ named }: RouteCall, send: SendRequest): Promise<MethodRoute> => {
-    // `send` throws at once for a call with invalid options, before other calls can wait for its request.
+    // Concurrent calls share this request. A call with invalid options fails alone, because `send` then throws before
+    // the promise is stored.
     fetchedRoutes ??= withSilenceTimeout(
       send({ path: `${ROUTES_PATH}?${new URLSearchParams(named)}` }, true),
       silenceError,

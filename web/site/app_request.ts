@@ -84,7 +84,8 @@ export function isWebRequest(request: BareRequest): request is Request {
 
 /** Whether the outermost trusted proxy reports that the client has used TLS. */
 export function isForwardedHttps({ headers }: BareRequest, trustedProxies: number): boolean {
-  // Fall back to the first value, because most proxies replace this header and only some append to it.
+  // Count the trusted proxies from the end. If there are fewer values, take the first, because most proxies replace
+  // this header and only some append to it.
   const schemes = headers.get("x-forwarded-proto")?.split(",") ?? [];
   return /^\s*(?:https|wss)\s*$/i.test(schemes.at(-trustedProxies) ?? schemes[0] ?? "");
 }

@@ -277,7 +277,7 @@ export class MiddlewareRunner {
     const handler = new LastHandler(this.#options, {
       request,
       middlewareView: isSocket ? socketMiddlewareView(request, request.method) : undefined,
-      requestContext: { ...requestContext, anySpelling: this.#hasSameGuards(pathOf(request)) },
+      requestContext: { ...requestContext, anySpelling: this.#isSafeAlternativeSpelling(pathOf(request)) },
       routeAt: router.routeFinder(),
       call: isClientCall ? call : undefined,
     });
@@ -306,7 +306,7 @@ export class MiddlewareRunner {
   }
 
   /** Whether a path has an unusual spelling, but matches the same middleware as its canonical spelling. */
-  #hasSameGuards(path: string): boolean {
+  #isSafeAlternativeSpelling(path: string): boolean {
     const { routes } = this.#options.app;
     const guardsOf = (spelling: string): string => middlewareFor(`GET ${spelling}`, routes).join(" ");
     return canonicalPathOf(path) !== path && guardsOf(path) === guardsOf(canonicalPathOf(path));

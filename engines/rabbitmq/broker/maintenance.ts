@@ -83,7 +83,7 @@ export class QueueMaintenance implements AsyncDisposable {
       KEEP_ALIVE_INTERVAL,
       async () => this.#entries().length > 0 && await directory.keepAlive(),
     );
-    void this.#repeatJob(MAX_DIRECTORY_READ_INTERVAL, () => this.#readDirectory());
+    void this.#repeatJob(MAX_DIRECTORY_READ_INTERVAL, () => this.#adoptRetryQueues());
     if (management !== undefined) {
       void this.#repeatJob(MAX_POLICY_CHECK_INTERVAL, () => this.#readPolicies(management));
     }
@@ -140,7 +140,7 @@ export class QueueMaintenance implements AsyncDisposable {
   }
 
   /** Takes over the retry queues of other consumers, because those consumers may have stopped. */
-  async #readDirectory(): Promise<void> {
+  async #adoptRetryQueues(): Promise<void> {
     const entries = this.#entries();
     if (entries.length === 0) return;
     for (const { name, source } of await this.#commonQueues.directory.refresh(entries)) {

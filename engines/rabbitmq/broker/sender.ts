@@ -110,10 +110,10 @@ export class ExchangeSender {
     return new Promise((resolve, reject) => {
       const { clock } = this.#options;
       const sequence = ++this.#lastSequence;
-      let lastSeenConfirmed = this.#highestConfirmed;
+      let confirmedSequenceAtLastCheck = this.#highestConfirmed;
       const onTimeout = (): void => {
-        if (lastSeenConfirmed < this.#highestConfirmed && this.#highestConfirmed < sequence) {
-          lastSeenConfirmed = this.#highestConfirmed;
+        if (confirmedSequenceAtLastCheck < this.#highestConfirmed && this.#highestConfirmed < sequence) {
+          confirmedSequenceAtLastCheck = this.#highestConfirmed;
           timer = clock.after(CONFIRM_TIMEOUT, onTimeout);
           return;
         }

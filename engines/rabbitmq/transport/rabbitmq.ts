@@ -28,7 +28,7 @@ interface TransportDependencies {
   readonly rabbit: RabbitMq;
   readonly clock: Clock;
   /** Returns a new, unique name for a queue of the given kind. */
-  readonly newQueue: (kind: string) => string;
+  readonly newQueue: (queueKind: string) => string;
 }
 
 function createRabbitSockets(context: TransportDependencies): SocketTransport {

@@ -15,10 +15,10 @@ const MAX_LISTED_FAILURES = 20;
 /**
  * Returns the tasks of a run in the order in which they began.
  *
- * @param open The open tasks, according to the run record or the run's owner. They are needed because a step has no
- *   journal entry until its first attempt has ended.
+ * @param openTasks The open tasks, according to the run record or the run's owner. They are needed because a step has
+ *   no journal entry until its first attempt has ended.
  */
-export function timeLineOf(facts: readonly JournalEntry[], open: readonly OpenTask[] = []): TimedTask[] {
+export function timeLineOf(facts: readonly JournalEntry[], openTasks: readonly OpenTask[] = []): TimedTask[] {
   const tasksByKey = new Map<string, TimedTask>();
   for (const journalEntry of facts) {
     if ("name" in journalEntry) {
@@ -34,7 +34,7 @@ export function timeLineOf(facts: readonly JournalEntry[], open: readonly OpenTa
     }
   }
   const began = facts.at(-1)?.time;
-  for (const task of open) {
+  for (const task of openTasks) {
     const recordedTask = tasksByKey.get(taskKeyOf(task));
     if (recordedTask?.outcome === "open") tasksByKey.set(taskKeyOf(task), { ...task, ...recordedTask });
     else if (recordedTask === undefined && began !== undefined) {

@@ -213,10 +213,12 @@ export class Replay {
       task?.type !== journalEntry.type || task.name !== journalEntry.name ||
       !acceptsSignal(task, journalEntry.signal)
     ) {
-      const signal = journalEntry.signal === undefined ? "" : ` with the signal "${journalEntry.signal}"`;
+      const signalClause = journalEntry.signal === undefined
+        ? ""
+        : ` with the signal "${journalEntry.signal}"`;
       this.mismatchReason = `The journal has ${
         taskLabelOf(journalEntry)
-      }${signal}, but ${this.#describePosition()}`;
+      }${signalClause}, but ${this.#describePosition()}`;
     } else if (journalEntry.kind === "ok" || journalEntry.kind === "error") {
       return this.#endTask(task, journalEntry);
     } else if (task.type === "call") applyToCall(task, journalEntry);

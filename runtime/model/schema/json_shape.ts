@@ -162,9 +162,9 @@ export class Shape {
   }
 
   /** Returns the shape of the item at an index. The index matters only in a tuple. */
-  item(at: number): Shape {
+  item(index: number): Shape {
     const tupleSchema = this.members.find(({ prefixItems }) => Array.isArray(prefixItems));
-    const itemSchema = (tupleSchema?.prefixItems as readonly unknown[] | undefined)?.[at];
+    const itemSchema = (tupleSchema?.prefixItems as readonly unknown[] | undefined)?.[index];
     return itemSchema === undefined
       ? this.items ?? Shape.ANY
       : Shape.#fromSchemas([itemSchema], this.#document);

@@ -126,7 +126,7 @@ export class Slices {
     this.#addTasks(this.#state);
   }
 
-  /** Schedules a task for each waiting call, and a final task that ends the tick. */
+  /** Schedules a task for each waiting call, up to the limit of calls per tick, and a final task that ends the tick. */
   #addTasks(tick: SliceTick): void {
     if (tick.startedAt !== undefined) return;
     for (

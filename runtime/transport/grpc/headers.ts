@@ -54,7 +54,7 @@ export function pairsOf(fields: readonly HeaderField[]): HeaderFields {
   return fields.flatMap(({ name, value }) => [name, value]);
 }
 
-/** Returns fields followed by metadata. */
+/** Returns the given header fields, followed by the header fields of the metadata. */
 export function withFields(fields: readonly HeaderField[], metadata: Metadata): readonly HeaderField[] {
   return metadata.size === 0 ? fields : appendPairs([...fields], metadataFields(metadata));
 }

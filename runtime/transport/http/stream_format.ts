@@ -30,7 +30,7 @@ export interface StreamFormat {
 /**
  * Returns the format for messages in envelopes.
  *
- * @param type `name`: content type of the response. `base64`: whether each envelope is sent as base64.
+ * `name` is the content type of the response, and `base64` is whether each envelope is sent as base64.
  */
 export function envelopeFormat(
   protocol: StreamProtocol,

@@ -194,11 +194,13 @@ async function servicesOfEntry(
 ): Promise<readonly ServiceDescription[]> {
   try {
     return await describeFile<ServiceDescription>(file, options);
-  } catch (errorAsProcess) {
+  } catch (processLoadError) {
     return await describeFile<ServiceDescription>(file, { ...options, isWorker: true }).catch(
-      (errorAsWorker) => {
+      (workerLoadError) => {
         const hasCrashed = (error: unknown): boolean => Object(error).status === "failed_precondition";
-        throw hasCrashed(errorAsProcess) && !hasCrashed(errorAsWorker) ? errorAsProcess : errorAsWorker;
+        throw hasCrashed(processLoadError) && !hasCrashed(workerLoadError)
+          ? processLoadError
+          : workerLoadError;
       },
     );
   }

@@ -76,7 +76,7 @@ export interface SupervisorOptions extends Omit<ProcessOptions, "runtime"> {
   readonly registry: Registry;
   /** The clock that measures how long a start takes. */
   readonly clock: Clock;
-  /** Aborts the wait for starting processes. */
+  /** Aborts the wait for processes that are still starting. */
   readonly signal: AbortSignal;
   /** Returns a file with a syntax error among the imports of an entry file, if there is one. */
   findBrokenFile(file: string): Promise<string | undefined>;
