@@ -90,10 +90,10 @@ export function tryDecodeQueuedEvent(body: unknown): QueuedEvent | undefined {
 export function decodeQueuedEvent(body: unknown): QueuedEvent {
   const queuedEvent = tryDecodeQueuedEvent(body);
   if (queuedEvent !== undefined) return queuedEvent;
-  const text =
+  const errorMessage =
     "The message is no event of muon. If this Worker consumes other queues, export a queue() of your " +
     "own, and pass only the batches of muon's queue to app.queue";
-  throw new MuonError("failed_precondition", text, { id: "muon.broker" });
+  throw new MuonError("failed_precondition", errorMessage, { id: "muon.broker" });
 }
 
 /** Converts a delay in ms to whole seconds, within the range that a queue accepts. */

@@ -72,7 +72,7 @@ export class Connect {
    * Time until which the host counts as alive, in ms on the monotonic clock. It is `undefined` until the first call of
    * {@link Connect.mayBeBusy}.
    */
-  #aliveUntil: number | undefined;
+  #hostAliveUntil: number | undefined;
 
   /** @param dial Makes one connection attempt. */
   constructor(dial: (signal: AbortSignal) => Promise<Connection>, options: ConnectOptions) {
@@ -102,13 +102,13 @@ export class Connect {
   mayBeBusy(): boolean {
     const { clock, knock } = this.#options;
     if (knock === undefined) return false;
-    if (this.#aliveUntil === undefined) {
-      this.#aliveUntil = clock.now() + HOST_PROBE_TIMEOUT;
+    if (this.#hostAliveUntil === undefined) {
+      this.#hostAliveUntil = clock.now() + HOST_PROBE_TIMEOUT;
       const controller = new AbortController();
       this.#attemptControllers.add(controller);
-      knock(controller.signal).then(() => this.#aliveUntil = Infinity, () => {});
+      knock(controller.signal).then(() => this.#hostAliveUntil = Infinity, () => {});
     }
-    return clock.now() < this.#aliveUntil;
+    return clock.now() < this.#hostAliveUntil;
   }
 
   /** Stops connecting and rejects with an error, unless connecting has already succeeded or failed. */

@@ -62,7 +62,7 @@ export interface EdgeMeshFactoryOptions extends Pick<LookupCacheOptions, "regist
   /** The services of this module. */
   readonly services: readonly ServiceDefinition[];
   /** Returns the registry records of this module's services, for callers at the given address. */
-  readonly recordsAt: (place: EdgeAddress) => readonly ServiceRecord[];
+  readonly recordsAt: (edgeAddress: EdgeAddress) => readonly ServiceRecord[];
   /** The chosen broker plugin, or `undefined` if the options contain a broker object. */
   readonly broker: ChosenPlugin<"broker"> | undefined;
   /** Responds to a request for {@link SELF_ADDRESS}. */

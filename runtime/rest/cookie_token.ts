@@ -18,13 +18,13 @@ const COOKIE_PREFIX = `${TOKEN_COOKIE}=`;
  * `authorization` already has a token, or if a foreign page caused the request. Headers without this cookie are
  * returned unchanged.
  */
-export function headersWithCookieToken(headers: BareHeaders, page: Page): BareHeaders {
+export function headersWithCookieToken(headers: BareHeaders, initiator: Page): BareHeaders {
   const cookies = headers.get("cookie")?.split(";").map((cookie) => cookie.trim()) ?? [];
   const token = cookies.find((cookie) => cookie.startsWith(COOKIE_PREFIX))?.slice(COOKIE_PREFIX.length);
   if (token === undefined) return headers;
   const otherCookies = cookies.filter((cookie) => !cookie.startsWith(COOKIE_PREFIX)).join("; ");
   const headerOverrides = new Map([["cookie", otherCookies || null]]);
-  if (token !== "" && !hasToken(headers.get("authorization")) && mayUseCookie(page, headers)) {
+  if (token !== "" && !hasToken(headers.get("authorization")) && mayUseCookie(initiator, headers)) {
     headerOverrides.set("authorization", `Bearer ${token}`);
   }
   return {

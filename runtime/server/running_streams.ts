@@ -61,9 +61,9 @@ export class RunningStreams {
   /**
    * Ends the endless streams, and warns if other streams are still open after a while.
    *
-   * @param deadline Aborted when the shutdown has run out of time.
+   * @param deadlineSignal Aborted when the shutdown has run out of time.
    */
-  stop(deadline: AbortSignal): void {
+  stop(deadlineSignal: AbortSignal): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
     for (const [call, { end }] of this.#streamsByCall) {
@@ -71,7 +71,7 @@ export class RunningStreams {
       this.#streamsByCall.delete(call);
       end(endlessStreamStoppedError());
     }
-    if (this.#streamsByCall.size === 0 || deadline.aborted) return;
+    if (this.#streamsByCall.size === 0 || deadlineSignal.aborted) return;
     // Note now which calls are still open. At the deadline, the abort listeners of transports may end the calls before
     // the listener below runs.
     const openStreams = [...this.#streamsByCall].filter(([call]) => call.over !== true);
@@ -87,10 +87,10 @@ export class RunningStreams {
         background: true,
       },
     );
-    deadline.addEventListener("abort", warnAtDeadline);
+    deadlineSignal.addEventListener("abort", warnAtDeadline);
     this.#cancelWarning = () => {
       timer.cancel();
-      deadline.removeEventListener("abort", warnAtDeadline);
+      deadlineSignal.removeEventListener("abort", warnAtDeadline);
     };
   }
 

@@ -310,8 +310,8 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       const { here, there, advance } = harness;
       if (here.can.watch === false) notApplicable("the store cannot watch");
       await here.commit([{ key: "w/a", value: utf8("1") }]);
-      const stopWatching = new AbortController();
-      const changeIterator = there.watch("w/", { signal: stopWatching.signal })[Symbol.asyncIterator]();
+      const watchController = new AbortController();
+      const changeIterator = there.watch("w/", { signal: watchController.signal })[Symbol.asyncIterator]();
       const next = async () => describeChange((await changeIterator.next()).value);
       assert.equal(await next(), "sync w/a=1");
       await here.commit([{ key: "other", value: utf8("0") }]);
@@ -326,7 +326,7 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       await advance(2 * ttlOf(here));
       assert.equal(await expiryChange, "delete w/b");
       const finalResult = changeIterator.next();
-      stopWatching.abort();
+      watchController.abort();
       assert.equal((await finalResult).done, true);
     });
 

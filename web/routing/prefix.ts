@@ -25,10 +25,10 @@ export function belowPrefix(handler: GatewayHandler): GatewayHandler {
       pathsOfHandler(handler, routes).map((line) =>
         line.replace(/\/\S*/, (path) => withPrefix(prefix, path))
       ),
-    (unrouted) => {
-      if (!unrouted.prefix) return handler(unrouted);
-      const path = withoutPrefix(unrouted.prefix, unrouted.path);
-      return path === undefined ? undefined : handler({ ...unrouted, path });
+    (unroutedRequest) => {
+      if (!unroutedRequest.prefix) return handler(unroutedRequest);
+      const path = withoutPrefix(unroutedRequest.prefix, unroutedRequest.path);
+      return path === undefined ? undefined : handler({ ...unroutedRequest, path });
     },
   );
 }

@@ -144,8 +144,8 @@ export class KafkaConsumer implements Member {
   }
 
   /**
-   * Only reports a problem of the owner. There is nothing to renew, because the group's heartbeats keep the partitions
-   * assigned.
+   * Only throws the partition owner's problem, if it has one. There is nothing to renew, because the group's heartbeats
+   * keep the partitions assigned.
    */
   renew(): void {
     if (this.#partitionOwner.problem !== undefined) throw this.#partitionOwner.problem;

@@ -31,9 +31,9 @@ const NAME_OR_QUOTED_TEXT = new RegExp(
  * @param schema The schema of a namespace, which needs no quotes.
  */
 export function qualifyNames(sql: string, schema: string): string {
-  return sql.replace(NAME_OR_QUOTED_TEXT, (token, lookedUp?: string, cast?: string, bare?: string) => {
+  return sql.replace(NAME_OR_QUOTED_TEXT, (token, toRegArgument?: string, cast?: string, bare?: string) => {
     if (bare !== undefined) return `${schema}.${bare}`;
-    const quotedName = lookedUp ?? cast;
+    const quotedName = toRegArgument ?? cast;
     return quotedName === undefined ? token : `'${schema}.${quotedName}'`;
   });
 }

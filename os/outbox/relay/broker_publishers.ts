@@ -236,7 +236,7 @@ export class BrokerPublishers {
    * Settles the parts of pages that have finished in the background, and ends the retry pauses that have expired. Call
    * this before each read.
    */
-  async update(settle: (relayed: BatchOutcome) => Promise<void>): Promise<void> {
+  async update(settle: (outcome: BatchOutcome) => Promise<void>): Promise<void> {
     for (const state of this.#statesByBroker.values()) {
       const { pagePart, retryAt = Infinity, publisher: { failingTopics } } = state;
       if (pagePart?.result !== undefined) {

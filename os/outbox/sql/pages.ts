@@ -184,8 +184,8 @@ function withoutSkippedEntries(
 }
 
 /**
- * Returns the entries that are blocked, because their key has an earlier event in another lane, or an earlier event
- * that was left for its service.
+ * Returns the entries that are blocked by an earlier event with the same key. That event is in another lane, or it
+ * waits for the service that wrote it, because another service could not publish it.
  */
 async function findBlockedEntries(
   table: SqlTable,

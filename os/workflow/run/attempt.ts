@@ -112,7 +112,7 @@ export class RunningAttempt implements Carrier {
   readonly #step: Step;
   readonly #result = Promise.withResolvers<unknown>();
   #controller: AbortController | undefined;
-  #onFirstUse: (() => void) | undefined;
+  #onSignalFirstRead: (() => void) | undefined;
 
   constructor(scope: AttemptScope, step: Step) {
     this.#scope = scope;
@@ -125,7 +125,7 @@ export class RunningAttempt implements Carrier {
    * step.
    */
   get signal(): AbortSignal {
-    if (this.#controller === undefined) this.#onFirstUse?.();
+    if (this.#controller === undefined) this.#onSignalFirstRead?.();
     return (this.#controller ??= new AbortController()).signal;
   }
 
@@ -134,7 +134,7 @@ export class RunningAttempt implements Carrier {
    * abort cannot stop the work.
    */
   whenAbortable(callback: () => void): void {
-    if (this.#controller === undefined) this.#onFirstUse = callback;
+    if (this.#controller === undefined) this.#onSignalFirstRead = callback;
     else callback();
   }
 

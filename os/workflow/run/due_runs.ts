@@ -116,7 +116,7 @@ export class DueRunScanner {
     let afterKey = keys.due(Math.min(this.#cursor, now) - SCAN_OVERLAP);
     let oldestDueTime = now;
     let nextDueAt = Infinity;
-    let nextExpiry = Infinity;
+    let nextDeletionAt = Infinity;
     let expiredRange: TimeRange | undefined;
     const shouldReadRecords = this.#shouldReadRecords;
     this.#shouldReadRecords = false;
@@ -139,8 +139,9 @@ export class DueRunScanner {
       for (const entry of supportedEntries) {
         const run = { id: idOfKey(entry.key), time: timeOfDueKey(entry.key), entry };
         if (isMarkedAsEnded(entry.value) || endedEntries?.has(entry)) {
-          if (run.time > now) nextExpiry = Math.min(nextExpiry, Math.max(run.time, this.#batchExpiriesUntil));
-          else {
+          if (run.time > now) {
+            nextDeletionAt = Math.min(nextDeletionAt, Math.max(run.time, this.#batchExpiriesUntil));
+          } else {
             expiredRange = { from: expiredRange?.from ?? run.time, to: run.time };
             // Do not delay deletions on a virtual clock, because a test expects them at their exact time.
             if (!this.#clock.virtual) this.#batchExpiriesUntil = now + EXPIRY_BATCH_WINDOW;
@@ -154,11 +155,11 @@ export class DueRunScanner {
       }
       if (nextDueAt < Infinity || page.length < limit) break;
       afterKey = page.at(-1)!.key;
-      if (timeOfDueKey(afterKey) >= nextExpiry) break;
+      if (timeOfDueKey(afterKey) >= nextDeletionAt) break;
     }
     // Move the cursor past a live run only when its key is gone, because claiming the run may fail.
     this.#cursor = oldestDueTime;
-    return { due: dueRuns, nextDueAt: Math.min(nextDueAt, nextExpiry), expired: expiredRange };
+    return { due: dueRuns, nextDueAt: Math.min(nextDueAt, nextDeletionAt), expired: expiredRange };
   }
 }
 

@@ -116,8 +116,9 @@ function acceptedShapeOf(schema: AnySchema): Shape {
 }
 
 /**
- * Returns the definitions of all parts of a zod schema. Returns an empty list if the schema is infinite, or if a lazy
- * part throws. Such a schema has no JSON Schema either.
+ * Returns the definitions of the parts of a zod schema, and descends only where `shouldEnter` allows. Returns an empty
+ * list if the schema exceeds the limits of size or depth, as an infinite schema does, or if a lazy part throws. An
+ * infinite or throwing schema has no JSON Schema either.
  */
 function definitionsIn(schema: ZodSchema, shouldEnter: (def: ZodDefinition) => boolean): ZodDefinition[] {
   const depthsBySchema = new Map([[schema, 0]]);
