@@ -145,15 +145,18 @@ export function moveTests(create: CreateStorage): void {
   test("a broker that does not tell its id at the start delays no event for long, and is asked again", async () => {
     await using world = await start(create);
     const response = Promise.withResolvers<string>();
-    let asked = 0;
-    const before = await world.process("old", undefined, { storedId: () => (asked++, response.promise) });
+    const askedAt: number[] = [];
+    const storedId = () => (askedAt.push(world.clock.now()), response.promise);
+    const before = await world.process("old", undefined, { storedId });
     await before.write("a", "timer", { delay: DAY });
     await before.write("a", "due");
     await world.until(() => before.heard.length === 1);
     response.resolve("1");
     await idle(world, before);
     await before.stop();
-    assert.equal(asked, 2);
+    // Do not count the regular update once a minute, because the clock runs on while a real database is busy.
+    const isRegular = (time: number, index: number) => index >= 2 && time - askedAt[index - 1] >= 60_000;
+    assert.equal(askedAt.filter((time, index) => !isRegular(time, index)).length, 2);
     world.clock.block(DAY + 6_000);
     const moved = await world.process("new", undefined, withId("1"));
     await world.until(() => moved.heard.length === 1);
