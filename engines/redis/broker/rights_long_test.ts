@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Redis } from "ioredis";
+import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
@@ -21,7 +22,7 @@ async function useQueue(space, admin) {
   const [first, second] = ["1", "2"].map((id) => ({ topic: "t", queue: "q", id }));
   const alone = { topic: "t", id: "3" };
   const [events, queues, lone] = ["events", "queues", "alone"].map((kind) => space.key(kind, "t"));
-  const take = async (member) => (await store.take(member, { count: 9 })).claims;
+  const take = async (member) => (await store.take(member, { count: 9, share: new RetryShare() })).claims;
   for (const member of [first, second, alone]) await store.join(member, "$");
   await store.publish(
     [..."aaaabbcd"].map((key, n) => ({ topic: "t", message: { ...messageOf(`${n}`), key } })),
