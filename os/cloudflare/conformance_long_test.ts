@@ -12,11 +12,12 @@ import { createBroker } from "../../runtime/broker/create_broker.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { compileQuery } from "../store/query.ts";
 import { rowsReadFor } from "../store/rows_read.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { toBase64, utf8 } from "../../runtime/util/bytes.ts";
 import { testBuiltInBroker } from "../../tests/support/broker_pins.ts";
 import { testDb } from "../../testing/conformance/db.ts";
 import { testKv } from "../../testing/conformance/kv.ts";
 import { testLock } from "../../testing/conformance/lock.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
 import type { ObjectNamespace, QueueBinding } from "./bindings.ts";
 import { QueuesDriver } from "./broker.ts";
@@ -29,10 +30,13 @@ const system = edgeSystem();
 let consumer: QueuesDriver | undefined;
 /** Messages that a driver has left to Cloudflare's retries, which no test should need. */
 const left: string[] = [];
+/** The bodies of the messages without a delay that were sent and have not arrived yet. */
+const inTransit = new Set<string>();
 
 // miniflare delivers one batch at a time, and Cloudflare many. So the bridge does not wait for the handlers.
 const sink = createServer(async (request, response) => {
   const batch = decodeCbor<QueueMessage[]>(await buffer(request));
+  for (const { body } of batch) inTransit.delete(toBase64(body as Uint8Array));
   void consumer?.receive(batch.map((one) => ({ ...one, ack() {}, retry: () => void left.push(one.id) })));
   response.end();
 }).listen(0, "127.0.0.1");
@@ -57,6 +61,7 @@ const MUON: ObjectNamespace = {
 };
 const MUON_QUEUE: QueueBinding = {
   async send(body, { delaySeconds }) {
+    if (!delaySeconds) inTransit.add(toBase64(body));
     const response = await fetch(`${workers.url}/?delay=${delaySeconds}`, {
       method: "POST",
       body: body.slice(),
@@ -138,6 +143,7 @@ testBuiltInBroker({
       deadLetters: () => dead,
       async advance(ms) {
         await sleep(Math.max(0, ms));
+        await until(() => inTransit.size === 0);
         dead = await Array.fromAsync(letters.list(), ({ letter }) => letter);
       },
       async [Symbol.asyncDispose]() {

@@ -145,6 +145,8 @@ export function testClosing(run: Run): void {
     await harness.here.publish(TOPIC, messageOf("1"));
     await harness.here.publish(TOPIC, messageOf("2"));
     await until(harness, () => hasStarted);
+    // Let the second message reach the subscription, too.
+    await harness.advance(10);
     await subscription[Symbol.asyncDispose]();
     mayFinish.resolve();
     await until(harness, () => harness.deadLetters().length === 1);
