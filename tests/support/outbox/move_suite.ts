@@ -155,7 +155,7 @@ export function moveTests(create: CreateStorage): void {
     await idle(world, before);
     await before.stop();
     // Do not count the regular update once a minute, because the clock runs on while a real database is busy.
-    const isRegular = (time: number, index: number) => index >= 2 && time - askedAt[index - 1] >= 60_000;
+    const isRegular = (time: number, index: number) => index >= 2 && time - askedAt[index - 1]! >= 60_000;
     assert.equal(askedAt.filter((time, index) => !isRegular(time, index)).length, 2);
     world.clock.block(DAY + 6_000);
     const moved = await world.process("new", undefined, withId("1"));
