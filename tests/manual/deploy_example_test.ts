@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { parseAllDocuments } from "yaml";
 import { ROOT } from "../../tools/runtimes.ts";
-import { blockWith } from "../support/project.ts";
+import { blocksOf } from "../support/snippets.ts";
 import { shopFiles } from "../support/tutorial_shop.ts";
 
 test("examples/deploy has the tutorial's shop", async () => {
@@ -30,22 +30,22 @@ function trimTo(whole: unknown, excerpt: unknown): unknown {
   );
 }
 
-async function excerptAndFile(guide: string, file: string) {
-  return [
-    documentsOf(await blockWith(`docs/guides/${guide}`, `# An excerpt of ${file}`)),
-    documentsOf(readFileSync(join(ROOT, "examples/deploy", file), "utf8")),
-  ];
+function excerptAndFile(guide: string, file: string) {
+  const blocks = blocksOf(readFileSync(join(ROOT, "docs/guides", guide), "utf8"));
+  const excerpt = blocks.find(({ code }) => code.startsWith(`# An excerpt of ${file}`));
+  assert.ok(excerpt, `${guide} has no excerpt of ${file}`);
+  return [excerpt.code, readFileSync(join(ROOT, "examples/deploy", file), "utf8")].map(documentsOf);
 }
 
 for (const [guide, file] of [["docker.md", "compose.yaml"], ["kubernetes.md", "kubernetes/catalog.yaml"]]) {
-  test(`the excerpt of ${file} in ${guide} agrees with examples/deploy`, async () => {
-    const [excerpt, whole] = await excerptAndFile(guide, file);
+  test(`the excerpt of ${file} in ${guide} agrees with examples/deploy`, () => {
+    const [excerpt, whole] = excerptAndFile(guide, file);
     assert.deepEqual(trimTo(whole, excerpt), excerpt);
   });
 }
 
-test("the gateway's variables in kubernetes.md agree with examples/deploy", async () => {
-  const [[excerpt], whole] = await excerptAndFile("kubernetes.md", "kubernetes/gateway.yaml");
+test("the gateway's variables in kubernetes.md agree with examples/deploy", () => {
+  const [[excerpt], whole] = excerptAndFile("kubernetes.md", "kubernetes/gateway.yaml");
   const [container] = whole.find(({ kind }) => kind === "Deployment").spec.template.spec.containers;
   assert.deepEqual(trimTo(container, excerpt), excerpt);
 });
