@@ -119,10 +119,12 @@ for (const { old, contents } of bundled) {
         assert.equal(await call(current, "Verify", tokens[0]), "ada");
         assert.equal(await call(current, "Verify", tokens[1]), "unauthenticated");
         const found = await letters(current);
-        // 7c65f33 did not show this field.
-        const latest = old.commit !== "7c65f33"
-          ? found.latest
-          : found.latest.map(({ uniqueId: _, ...letter }) => letter);
+        // Compare only the fields that the release showed, because later releases have added these two.
+        const latest = found.latest.map(({ uniqueId, letterId, ...letter }) => ({
+          ...letter,
+          ...releasesSince("eefecb9").includes(old.commit) && { uniqueId },
+          ...releasesSince("fca51196").includes(old.commit) && { letterId },
+        }));
         assert.deepEqual({ ...found, latest }, written);
         assert.deepEqual(await letters(current, "POST"), { again: 1 });
         for (const id of ["letter", "outbox", "broker"]) await current.printed(new RegExp(`new got ${id} 7`));
