@@ -1,4 +1,4 @@
-/** The same calls make the same complete spans as in eefecb9: in OpenTelemetry's SDK, and in `Debug.Recent`. */
+/** The same calls make the same complete spans as in a release: in OpenTelemetry's SDK, and in `Debug.Recent`. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -12,8 +12,6 @@ import { seeded } from "../../runtime/system/random.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import "../support/fakes/context_manager.ts";
 import { release } from "../support/releases.ts";
-
-const { folder, skip } = release("eefecb9");
 
 const TRACE = "4bf92f3577b34da6a3ce929d0e0e4736";
 /** What callers send of their traces. */
@@ -155,32 +153,54 @@ function wholeSpan(span) {
   return { name, kind, attributes, status, events, links, instrumentationScope, own, parent };
 }
 
-/** Replaces times with their type, and each random id or port with the number of its first use. */
+/**
+ * Replaces times with their type, and each random id or port with the number of its first use. Removes the frames of
+ * stack traces, because they have the paths and line numbers of a checkout.
+ */
 function withoutChance(spans: object) {
   const numbers = new Map<string, string>();
   const numbered = (id: string) => numbers.get(id) ?? numbers.set(id, `#${numbers.size}`).get(id);
   const json = JSON.stringify(
     spans,
-    (key, value) => ["start", "ms", "time", "network.peer.port"].includes(key) ? typeof value : value,
+    (key, value) => {
+      if (key === "exception.stacktrace") return value.replace(/\n {4}at .*/g, "");
+      return ["start", "ms", "time", "network.peer.port"].includes(key) ? typeof value : value;
+    },
   );
   return JSON.parse(
     json.replace(/[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|[\da-f]{16,32}|127\.0\.0\.1:\d+/g, numbered),
   );
 }
 
-for (const [name, propagators] of Object.entries(PROPAGATORS)) {
-  test(`with OpenTelemetry and ${name}, all spans equal those of eefecb9`, { skip }, async () => {
-    const env = name === "B3" ? { OTEL_SEMCONV_STABILITY_OPT_IN: "rpc" } : {};
-    const now = await spansOf(ROOT, { propagators, env });
-    assert.deepEqual(now, await spansOf(folder, { propagators, env }));
-    assert.ok(now.exported.every((spans) => spans.length > 50), "both providers have got spans");
-    assert.match(JSON.stringify(now.recorded), /"leftOutBy":"new".*"zeroBy":"old"/);
+/** Removes what releases after eefecb9 have added: an exception's stack trace, and `from` of a call without a span. */
+function withoutLaterFields(spans: object) {
+  return JSON.parse(JSON.stringify(spans), (key, value) => {
+    if (key === "exception.stacktrace") return undefined;
+    if (key !== "calls") return value;
+    return value.map(({ from, ...call }) =>
+      call.id === undefined || from === undefined ? call : { ...call, from }
+    );
   });
 }
 
-test("without OpenTelemetry, the recorded spans equal those of eefecb9", { skip }, async () => {
-  const how = { env: { OTEL_TRACES_SAMPLER: "always_on" } };
-  const now = await spansOf(ROOT, how);
-  assert.deepEqual(now, await spansOf(folder, how));
-  assert.match(JSON.stringify(now.recorded), /"leftOutBy":"new".*"zeroBy":"old"/);
-});
+for (const commit of ["eefecb9", "fca51196"] as const) {
+  const comparable = (spans) => commit === "eefecb9" ? withoutLaterFields(spans) : spans;
+  const { folder, skip } = release(commit);
+
+  for (const [name, propagators] of Object.entries(PROPAGATORS)) {
+    test(`with OpenTelemetry and ${name}, all spans equal those of ${commit}`, { skip }, async () => {
+      const env = name === "B3" ? { OTEL_SEMCONV_STABILITY_OPT_IN: "rpc" } : {};
+      const now = await spansOf(ROOT, { propagators, env });
+      assert.deepEqual(comparable(now), await spansOf(folder, { propagators, env }));
+      assert.ok(now.exported.every((spans) => spans.length > 50), "both providers have got spans");
+      assert.match(JSON.stringify(now.recorded), /"leftOutBy":"new".*"zeroBy":"old"/);
+    });
+  }
+
+  test(`without OpenTelemetry, the recorded spans equal those of ${commit}`, { skip }, async () => {
+    const how = { env: { OTEL_TRACES_SAMPLER: "always_on" } };
+    const now = await spansOf(ROOT, how);
+    assert.deepEqual(comparable(now), await spansOf(folder, how));
+    assert.match(JSON.stringify(now.recorded), /"leftOutBy":"new".*"zeroBy":"old"/);
+  });
+}
