@@ -1,0 +1,226 @@
+/** Finds the old and new versions of services that `muon check` compares. */
+import { processKey, registeredNodesOf } from "../../../os/nodes/registered_nodes.ts";
+import type { Description } from "../../../runtime/server/debug.ts";
+import type { CommandLine } from "../../process/command_line.ts";
+import type { ServiceRecord } from "../../../plugin.ts";
+import { CommandError, type COMMON_FLAGS, type Io, wrongUse } from "../command.ts";
+import { describeFile, type DescribeOptions } from "../describe_file.ts";
+import { namesFile } from "../described_services.ts";
+import { requireEntries } from "../dev/entries.ts";
+import { projectFiles } from "../project_defaults.ts";
+import { writeNote } from "../errors.ts";
+import { describeRecord } from "../nodes.ts";
+import { readServices, toStableFormat } from "../saved_services.ts";
+import { allServices, findService } from "../services.ts";
+
+/** The command line of `muon check`, with the flags that all commands have. */
+export type CheckCommandLine = CommandLine<typeof COMMON_FLAGS>;
+/** The description of a service, without the node that sent it. */
+export type ServiceDescription = Omit<Description, "node">;
+
+/** An old and a new version of a service. */
+export interface VersionPair {
+  readonly before: ServiceDescription;
+  readonly after: ServiceDescription;
+  /**
+   * Whether the service is missing from all checked files. `after` is then a placeholder with the service's name.
+   * @default {false}
+   */
+  readonly isRemoved?: boolean;
+}
+
+/**
+ * The input of the comparison: `versionPairs` are the versions to compare, and `unpairedServices` are the services that have no other
+ * version to compare with.
+ */
+export interface Comparison {
+  readonly versionPairs: readonly VersionPair[];
+  readonly unpairedServices: readonly ServiceDescription[];
+  /** The services of the file, or the newest running version of the service. */
+  readonly checkedServices: readonly ServiceDescription[];
+}
+
+/** Pairs the services of the files with their running versions, or the running versions of a service with each other. */
+export async function pairsWithRunning(io: Io, commandLine: CheckCommandLine): Promise<Comparison> {
+  const [fileOrServiceArgument, unexpectedArgument] = commandLine.words;
+  const entryPaths = fileOrServiceArgument === undefined && io.guest === undefined
+    ? await projectFiles("dev")
+    : [];
+  if (fileOrServiceArgument === undefined && entryPaths.length === 0) {
+    throw wrongUse("Which file or service? Write it after check", "muon check orders.ts");
+  }
+  if (unexpectedArgument !== undefined) {
+    throw wrongUse(`check takes one file or service, but also got ${unexpectedArgument}`, "muon help check");
+  }
+  return fileOrServiceArgument === undefined
+    ? await pairWithRunningVersions(
+      io,
+      commandLine,
+      await requireEntries(entryPaths, ({ message }) => writeNote(io, message)),
+    )
+    : namesFile(io, fileOrServiceArgument)
+    ? await pairWithRunningVersions(io, commandLine, [fileOrServiceArgument])
+    : await pairsOfService(io, commandLine, fileOrServiceArgument);
+}
+
+/** Pairs the services of the files with their descriptions in `baselinePath`. Without that path, there are no pairs. */
+export async function pairsWithSaved(
+  io: Io,
+  commandLine: CheckCommandLine,
+  baselinePath: string | undefined,
+): Promise<Comparison> {
+  const savedServices = baselinePath === undefined
+    ? undefined
+    : await readServices(baselinePath, `muon check --save ${baselinePath}`);
+  const entryPaths = commandLine.words.length > 0 ? commandLine.words : await projectFiles("dev");
+  const checkedServices: ServiceDescription[] = [];
+  for (const file of await requireEntries(entryPaths, ({ message }) => writeNote(io, message))) {
+    checkedServices.push(...await servicesOfEntry(file, describeOptionsOf(io, commandLine)));
+  }
+  if (savedServices === undefined) {
+    return { versionPairs: [], unpairedServices: [], checkedServices };
+  }
+  const services = toStableFormat(checkedServices);
+  const versionPairs = savedServices.flatMap((oldDescription): VersionPair | VersionPair[] => {
+    const { name, version } = oldDescription;
+    const servicesOfSameName = services.filter((service) => service.name === name);
+    if (servicesOfSameName.length === 0) {
+      // Keep the buckets that other services still declare, so that they are not reported as removed. A service's
+      // description lists the buckets of its whole process.
+      const buckets = services.flatMap((service) => service.buckets ?? [])
+        .filter((bucket) => oldDescription.buckets?.some((oldBucket) => oldBucket.name === bucket.name));
+      return {
+        before: oldDescription,
+        after: { name, version: "removed", endpoints: [], subscriptions: [], buckets },
+        isRemoved: true,
+      };
+    }
+    // Prefer the service with the same version, because a project may run two versions of a service side by side.
+    const servicesOfSameVersion = servicesOfSameName.filter((service) => service.version === version);
+    return (servicesOfSameVersion.length > 0 ? servicesOfSameVersion : servicesOfSameName).map((
+      newDescription,
+    ) => ({
+      before: oldDescription,
+      after: newDescription,
+    }));
+  });
+  return {
+    versionPairs,
+    unpairedServices: services.filter(({ name }) =>
+      !savedServices.some((savedService) => savedService.name === name)
+    ),
+    checkedServices,
+  };
+}
+
+/**
+ * Returns the descriptions of the services in an entry file. It tries the file as a process first, and then as a
+ * Worker.
+ */
+async function servicesOfEntry(
+  file: string,
+  options: DescribeOptions,
+): Promise<readonly ServiceDescription[]> {
+  try {
+    return await describeFile<ServiceDescription>(file, options);
+  } catch (processLoadError) {
+    return await describeFile<ServiceDescription>(file, { ...options, isWorker: true }).catch(
+      (workerLoadError) => {
+        const hasCrashed = (error: unknown): boolean => Object(error).status === "failed_precondition";
+        throw hasCrashed(processLoadError) && !hasCrashed(workerLoadError)
+          ? processLoadError
+          : workerLoadError;
+      },
+    );
+  }
+}
+
+function describeOptionsOf({ signal }: Io, { flags, system }: CheckCommandLine): DescribeOptions {
+  return { flag: "--describe", signal, timeout: flags.timeout, clock: system.clock };
+}
+
+async function pairWithRunningVersions(
+  io: Io,
+  commandLine: CheckCommandLine,
+  files: readonly string[],
+): Promise<Comparison> {
+  const services: ServiceDescription[] = [];
+  for (const file of files) {
+    services.push(...await describeFile<ServiceDescription>(file, describeOptionsOf(io, commandLine)));
+  }
+  const registry = await commandLine.registry();
+  const otherServices = (await allServices(registry, io.signal)).filter(({ name }) =>
+    !services.some((service) => service.name === name)
+  );
+  const otherProcessKeys = new Set(
+    registeredNodesOf(otherServices.flatMap(({ records }) => records)).map(processKey),
+  );
+  const versionPairs: VersionPair[] = [];
+  const unpairedServices: ServiceDescription[] = [];
+  for (const newServiceDescription of services) {
+    const records = await registry.getService(newServiceDescription.name, { signal: io.signal });
+    if (records.length === 0) unpairedServices.push(newServiceDescription);
+    for (const [index, oldDescription] of (await describeRecords(io, commandLine, records)).entries()) {
+      const sharesProcessWithOthers = registeredNodesOf([records[index]!]).some((registeredNode) =>
+        otherProcessKeys.has(processKey(registeredNode))
+      );
+      versionPairs.push({
+        before: sharesProcessWithOthers
+          ? withOwnBuckets({ before: oldDescription, after: newServiceDescription })
+          : oldDescription,
+        after: newServiceDescription,
+      });
+    }
+  }
+  return { versionPairs, unpairedServices, checkedServices: services };
+}
+
+/**
+ * Returns the old description without the buckets that may belong to other services, because a node describes the
+ * buckets of its whole process. A bucket stays if the service lists it in `uses`, or if the new version has it too.
+ */
+function withOwnBuckets({ before: oldDescription, after: newDescription }: VersionPair): ServiceDescription {
+  const buckets = oldDescription.buckets?.filter(({ kind, name }) =>
+    oldDescription.uses?.includes(`${kind === "table" ? kind : "kv"} ${name}`) ||
+    newDescription.buckets?.some((newBucket) => newBucket.name === name)
+  );
+  return { ...oldDescription, buckets };
+}
+
+async function pairsOfService(
+  io: Io,
+  commandLine: CheckCommandLine,
+  serviceName: string,
+): Promise<Comparison> {
+  const versionDescriptions = await describeRecords(
+    io,
+    commandLine,
+    await findService(await commandLine.registry(), serviceName, io.signal),
+  );
+  const versionPairs = versionDescriptions.slice(1).map((newDescription, index) => ({
+    before: versionDescriptions[index]!,
+    after: newDescription,
+  }));
+  return {
+    versionPairs,
+    unpairedServices: versionDescriptions.length === 1 ? versionDescriptions : [],
+    checkedServices: versionDescriptions.slice(-1),
+  };
+}
+
+async function describeRecords(
+  io: Io,
+  commandLine: CheckCommandLine,
+  records: readonly ServiceRecord[],
+): Promise<readonly ServiceDescription[]> {
+  const describedRecords = await Promise.all(
+    records.map((record) => describeRecord(commandLine, record, io.signal)),
+  );
+  return describedRecords.map(({ name, version, describe: serviceDescription }) => {
+    if (serviceDescription !== null) return serviceDescription;
+    throw new CommandError(`Cannot check ${name} ${version}: its nodes do not respond, or have no schemas`, {
+      next: `muon health ${name}`,
+      status: "unavailable",
+    });
+  });
+}
