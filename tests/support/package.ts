@@ -7,6 +7,7 @@
 import { execFile } from "node:child_process";
 import { cp, readdir, symlink } from "node:fs/promises";
 import { join, relative, sep } from "node:path";
+import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { ROOT } from "../../tools/runtimes.ts";
 import { sharedFolder } from "./shared.ts";
@@ -25,16 +26,19 @@ export function copySources(to: string): Promise<void> {
   });
 }
 
-/** Returns a git repository with the sources. Needs git. */
+/**
+ * Returns a `git clone` of the checkout, with a further commit for the changes that are not committed yet. Git decides
+ * which files it has, as it does for a user. Needs git.
+ */
 export function repository(): Promise<string> {
   return sharedFolder("repository", async (cwd) => {
-    await copySources(cwd);
-    const config = ["user.name=test", "user.email=test@example.com", "commit.gpgsign=false"].flatMap((
-      one,
-    ) => ["-c", one]);
-    for (const args of [["init"], ["add", "."], [...config, "commit", "-qm", "muon"]]) {
-      await exec("git", args, { cwd });
-    }
+    const config = ["user.name=test", "user.email=test@example.com", "commit.gpgsign=false"];
+    const git = (...args: string[]) =>
+      exec("git", [...config.flatMap((one) => ["-c", one]), ...args], { cwd });
+    await git("clone", "--quiet", "--depth=1", pathToFileURL(ROOT).href, ".");
+    await git("--work-tree", ROOT, "add", "--all");
+    await git("commit", "--quiet", "--allow-empty", "--message=Changes of the checkout");
+    await git("reset", "--quiet", "--hard");
   });
 }
 
