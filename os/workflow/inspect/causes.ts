@@ -5,7 +5,7 @@
  */
 
 import type { Status } from "../../../runtime/model/errors.ts";
-import { statusInOldText } from "../../../runtime/model/deprecated/old_error_texts.ts";
+import { statusInOldText } from "../replay/old_reason.ts";
 import { digest } from "../../responses/digest.ts";
 import { reasonFieldsOf } from "../replay/explanation.ts";
 import type { StoredRunRecord } from "../store/run_record.ts";

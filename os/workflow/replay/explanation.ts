@@ -6,7 +6,7 @@
  */
 
 import type { Status } from "../../../runtime/model/errors.ts";
-import { parseOldRunReason } from "../../../runtime/model/deprecated/old_error_texts.ts";
+import { parseOldRunReason } from "./old_reason.ts";
 import { digest } from "../../responses/digest.ts";
 
 /** The content of a run's `reason` as fields, which do not depend on its wording. */

@@ -35,32 +35,3 @@ export function reasonInOldText(
   if (status === "resource_exhausted" && detail.toLowerCase().startsWith(enginePrefix)) return "engine_full";
   return REASONS_BY_PATTERN.find(([text]) => text.test(detail))?.[1];
 }
-
-/**
- * Parses the failure reason that an old release has stored for a workflow run. Returns the step that the text names,
- * and the index in the text at which the step's error begins.
- */
-export function parseOldRunReason(
-  reason: string,
-): { readonly step: string | undefined; readonly errorAt: number } {
-  const taskPattern = String.raw`the (?:undo of|\w+) ("(?:[^"\\]|\\.)*")`;
-  const pattern =
-    `^(?:The run has failed(?: in ${taskPattern})?|(?:An|The last) attempt of ${taskPattern} has failed): `;
-  const [prefix = "", failedTaskJson, blockedTaskJson] = new RegExp(pattern).exec(reason) ?? [];
-  const quotedStepName = failedTaskJson ?? blockedTaskJson;
-  try {
-    return { step: quotedStepName && JSON.parse(quotedStepName), errorAt: prefix.length };
-  } catch {
-    // Return the name unparsed if it is not valid JSON: the reason may be a step's own error message that only looks
-    // like muon's text.
-    return { step: quotedStepName, errorAt: prefix.length };
-  }
-}
-
-/**
- * Returns the status at the beginning of the error text in an old run's stored failure reason, such as `not_found` for
- * `[not_found] …`.
- */
-export function statusInOldText(error: string): string | undefined {
-  return /^\[(\w+)\]/.exec(error)?.[1];
-}
