@@ -6,7 +6,7 @@
  * import { edge, Method, Service } from "@muon/muon/edge";
  * import * as z from "zod";
  *
- * @Service("greeter", { edition: 2027, version: "1.0.0" })
+ * @Service("greeter", { version: "1.0.0" })
  * class Greeter {
  *   @Method({ input: z.object({ name: z.string() }), http: "GET /hello/:name" })
  *   hello({ name }: { name: string }) {

@@ -158,7 +158,7 @@ function addRecheck(admittedAccount: Account | undefined, call: Invocation, auth
   const { metadata } = call;
   recheck(call, async () => {
     const account = admittedAccount &&
-      await call.use(authenticator).recheck(metadata.get("authorization")!, admittedAccount, call.service);
+      await call.use(authenticator).recheck(metadata.get("authorization")!, admittedAccount);
     await authorize(account, call, () => {});
   });
 }

@@ -4,8 +4,6 @@
  * @module
  */
 
-import { findServiceInContext } from "../../runtime/mesh/mesh_internals.ts";
-import type { HasEdition } from "../../runtime/model/edition.ts";
 import { importApart } from "../../runtime/system/async_context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
@@ -83,11 +81,8 @@ const ERROR_LOG_INTERVAL = 10_000;
 export class Authenticator implements Auth, Disposable {
   /** The rules in the store. */
   readonly rules: RuleStore;
-  /**
-   * Whether an open stream ends when its token expires, as set by `--auth_expired_streams`. If `undefined`, the
-   * service's edition decides.
-   */
-  readonly endsExpiredStreams: boolean | undefined;
+  /** Whether an open stream ends when its token expires, as set by `--auth_expired_streams`. */
+  readonly endsExpiredStreams: boolean;
   readonly #context: ResourceContext;
   readonly #rulesMirror: Mirror<Rule>;
   readonly #tokenCache: TokenCache;
@@ -157,28 +152,9 @@ export class Authenticator implements Auth, Disposable {
     return this.#tokenCache.authenticate(authorization);
   }
 
-  /**
-   * Checks the token of an open stream again. See {@link TokenCache.recheck}.
-   *
-   * @param service The name of the service in this process that serves the stream. Its edition decides whether an
-   *   expired token ends the stream.
-   */
-  recheck(authorization: string, admitted: Account, service = ""): Promise<Account> {
-    const refusal = this.refusalByEdition(admitted, findServiceInContext(this.#context, service));
-    return refusal === undefined
-      ? this.#tokenCache.recheck(authorization, admitted)
-      : Promise.reject(refusal);
-  }
-
-  /**
-   * Returns the error with which the service's edition ends a stream whose token has expired. See
-   * {@link TokenCache.refusalByEdition}.
-   */
-  refusalByEdition(
-    admitted: Pick<Account, "claims">,
-    service: HasEdition | undefined,
-  ): MuonError | undefined {
-    return this.#tokenCache.refusalByEdition(admitted, service);
+  /** Checks the token of an open stream again. See {@link TokenCache.recheck}. */
+  recheck(authorization: string, admitted: Account): Promise<Account> {
+    return this.#tokenCache.recheck(authorization, admitted);
   }
 
   async #verifyExpired(token: string): Promise<VerifiedToken | undefined> {
@@ -342,9 +318,8 @@ export class Authenticator implements Auth, Disposable {
   }
 }
 
-function endsExpiredStreams({ setting }: ResourceContext): boolean | undefined {
-  const mode = setting("--auth_expired_streams", "");
-  if (mode === "") return undefined;
+function endsExpiredStreams({ setting }: ResourceContext): boolean {
+  const mode = setting("--auth_expired_streams", "end");
   if (mode === "end" || mode === "keep") return mode === "end";
   throw new TypeError(`The setting auth_expired_streams must be end or keep: current value is "${mode}"`);
 }

@@ -114,8 +114,8 @@ test("a stream ends when a rule denies it", async () => {
   assert.equal(await w.result, "unauthenticated");
 });
 
-test("by default a stream outlasts its token, which admits no new call and can still be revoked", async () => {
-  await using w = await open("server");
+test("with keep, a stream outlasts its token, which admits no new call and can still be revoked", async () => {
+  await using w = await open("server", { process: { settings: { auth_expired_streams: "keep" } } });
   await elapse(w.clock, 100_000);
   await assert.rejects(w.tokens.verify(w.token), { status: "unauthenticated" });
   await w.tokens.recheck(`Bearer ${w.token}`, { claims: { exp: 0 } });
@@ -127,7 +127,7 @@ test("by default a stream outlasts its token, which admits no new call and can s
   assert.equal(await w.result, "unauthenticated");
 });
 
-test("a stream also outlasts the token of a provider that cannot verify expired tokens", async () => {
+test("with keep, a stream also outlasts the token of a provider that cannot verify expired tokens", async () => {
   const create = ({ system: { clock } }) => {
     const expires = clock.wall() + 10_000;
     const verified = { account: { id: "ada", scopes: [], claims: { exp: expires / 1_000 } }, expires };
@@ -136,15 +136,15 @@ test("a stream also outlasts the token of a provider that cannot verify expired 
   };
   const process = {
     plugins: [definePlugin({ kind: "auth", name: "own", create })],
-    settings: { auth: "own" },
+    settings: { auth: "own", auth_expired_streams: "keep" },
   };
   await using w = await open("server", { process, token: "a" });
   await elapse(w.clock, 100_000);
   assert.equal(await w.cancel(), "canceled");
 });
 
-test("with auth_expired_streams, a stream ends when its token expires", async () => {
-  await using w = await open("server", { process: { settings: { auth_expired_streams: "end" } } });
+test("a stream ends when its token expires", async () => {
+  await using w = await open("server");
   await elapse(w.clock, 58_000);
   assert.equal(w.signal.aborted, false);
   await elapse(w.clock, 10_000);
@@ -154,12 +154,14 @@ test("with auth_expired_streams, a stream ends when its token expires", async ()
 });
 
 test("at the gateway, auth_expired_streams decides about the expired token of an OpenID provider", async () => {
-  for (const [chosen, expected] of [["keep", "ok"], ["end", "unauthenticated"]]) {
+  for (
+    const [chosen, expected] of [["keep", "ok"], ["end", "unauthenticated"], [undefined, "unauthenticated"]]
+  ) {
     await using world = new AuthWorld();
     const issuers = new Issuers(world.clock);
     const sign = await issuers.add("https://login.example");
     const { metadata } = bearer(await sign({ exp: Math.floor(world.clock.wall() / 1_000) + 10 }));
-    const mesh = await world.mesh({ settings: { auth_expired_streams: chosen } });
+    const mesh = await world.mesh({ settings: chosen ? { auth_expired_streams: chosen } : {} });
     const options = {
       mesh,
       system: issuers.system(),

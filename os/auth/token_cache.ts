@@ -4,8 +4,6 @@
  * @module
  */
 
-import { applies, type HasEdition } from "../../runtime/model/edition.ts";
-import type { MuonError } from "../../runtime/model/errors.ts";
 import { tokenIn } from "../../runtime/model/token_scheme.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { deepFreeze } from "../freeze.ts";
@@ -36,8 +34,8 @@ export interface Verifier {
   verify(token: string): Promise<VerifiedToken>;
   /** Verifies a token, but ignores its time claims. Returns `undefined` if the provider cannot do that. */
   verifyExpired(token: string): Promise<VerifiedToken | undefined>;
-  /** Whether an open stream ends when its token expires. If `undefined`, the edition of the stream's service decides. */
-  readonly endsExpiredStreams: boolean | undefined;
+  /** Whether an open stream ends when its token expires. */
+  readonly endsExpiredStreams: boolean;
   /** An `authorization` scheme that is accepted in addition to `Bearer`. */
   readonly scheme: string;
 }
@@ -81,20 +79,7 @@ export class TokenCache {
     return deepFreeze(verifiedToken.account);
   }
 
-  /**
-   * Returns the error that ends an open stream if its token has expired and its service's edition ends such streams.
-   * Otherwise returns `undefined`.
-   */
-  refusalByEdition(
-    admitted: Pick<Account, "claims">,
-    service: HasEdition | undefined,
-  ): MuonError | undefined {
-    const editionEndsStreams = this.#verifier.endsExpiredStreams === undefined &&
-      applies("expiringStream", service);
-    return editionEndsStreams && this.#hasExpired(admitted) ? invalidToken("it has expired") : undefined;
-  }
-
-  #hasExpired({ claims }: Pick<Account, "claims">): boolean {
+  #hasExpired({ claims }: Account): boolean {
     return typeof claims?.exp === "number" && claims.exp * 1_000 <= this.#clock.wall();
   }
 

@@ -157,3 +157,14 @@ test("a provider's new key replaces the imported key with the same id", async ()
     ["unauthenticated", "unauthenticated", "bob"],
   );
 });
+
+test("a token ends its stream from the second of its expiry, and one without a numeric expiry never does", async () => {
+  const clock = Object.assign(new VirtualClock(), { wall: () => 100_000 });
+  const verify = (id) => Promise.resolve({ account: { id, scopes: [] }, expires: Infinity });
+  const tokens = new TokenCache({ verify, endsExpiredStreams: true, scheme: "Bearer" }, clock);
+  const recheck = (claims) => tokens.recheck("Bearer ada", { claims });
+  await assert.rejects(recheck({ exp: 100 }), /it has expired/);
+  for (const claims of [{ exp: 101 }, { exp: null }, {}, undefined]) {
+    assert.equal((await recheck(claims)).id, "ada");
+  }
+});

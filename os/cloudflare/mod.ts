@@ -5,7 +5,6 @@
  * ```ts
  * import { cloudflare } from "@muon/muon/cloudflare";
  *
- * // The classes have `edition: 2027`, so only their routes are public.
  * const app = cloudflare([Orders, Mailer]);
  * export default app;
  * export const { internal, MuonObject } = app;

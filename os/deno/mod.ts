@@ -7,7 +7,6 @@
  * ```ts
  * import { deno } from "@muon/muon/deno";
  *
- * // The classes have `edition: 2027`, so only their routes are public.
  * export default deno([Orders, Reports]);
  * ```
  *

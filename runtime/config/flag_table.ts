@@ -438,7 +438,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     kind: ["end", "keep"],
     mesh: true,
     help: "Whether an open stream ends when its token expires",
-    initial: "keep; edition 2027: end",
+    initial: "end",
   },
   auth_scheme: {
     sets: "authScheme",

@@ -7,8 +7,7 @@
 
 import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
-import type { HasEdition } from "../model/edition.ts";
-import { openRowsOf, warnOfMistakes } from "../server/edition_rows.ts";
+import { warnOfMistakes } from "../server/edition_rows.ts";
 import { ORIGINAL_PEER, setDestination, type WatchedPeer } from "../server/shortcuts.ts";
 import { hasHttpRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
@@ -33,7 +32,7 @@ import { EdgeDispatcher, type EdgeRequest } from "./dispatcher.ts";
 import type { WatchedEnvironment } from "./environment.ts";
 import type { EdgeEventDependencies, EdgeSubscription } from "./events.ts";
 import { edgeLogger, waitForErrorReports } from "./log.ts";
-import { type EdgeEnvironment, type HostedOptions, publicAccessOf } from "./options.ts";
+import type { EdgeEnvironment, HostedOptions } from "./options.ts";
 import { type Loaders, missingPartError } from "./parts.ts";
 import { type EdgeAddress, parseAdvertisedAddress } from "./address.ts";
 import type { pushProblem } from "./push.ts";
@@ -87,8 +86,6 @@ export class EdgeCore {
   readonly #key: EdgeKey | undefined;
   readonly #outgoing: Outgoing;
   readonly #dispatcher: EdgeDispatcher;
-  /** Whether at least one service allows unauthenticated callers to use only its `http` routes. */
-  readonly #hasRoutesOnlyService: boolean;
   readonly #server: Server;
   readonly #resources: readonly AnyResource[];
   readonly #invocationsByPeer = new WeakMap<Peer, EdgeInvocation>();
@@ -120,14 +117,8 @@ export class EdgeCore {
     this.#advertisedAddress = advertise === undefined ? undefined : parseAdvertisedAddress(advertise);
     const secret = this.settings.setting(EDGE_SECRET)?.value;
     const key = this.#key = secret === undefined ? undefined : new EdgeKey(secret, clock);
-    const isRoutesOnly = (service: HasEdition): boolean => publicAccessOf(service, options) === "routes";
-    const isPartlyClosed = this.#hasRoutesOnlyService = options.public === "routes" ||
-      coreOptions.services.some(({ definition }) => isRoutesOnly(definition));
-    const isClosed = isPartlyClosed &&
-      coreOptions.services.every(({ definition }) => isRoutesOnly(definition));
     this.#dispatcher = new EdgeDispatcher({
-      closed: isClosed,
-      someServicesRequireSecret: isPartlyClosed,
+      closed: options.public !== "all",
       key,
       address: this.#advertisedAddress?.address,
       log,
@@ -143,11 +134,6 @@ export class EdgeCore {
       deaf: () => this.#systemClient?.registration?.subscriptionProblemsByService ?? {},
       registryAway: () => this.#systemClient?.registry?.away ?? 0,
       interceptors: options.interceptors,
-      editionRows: (service: string) =>
-        openRowsOf(service, coreOptions.services, {
-          ...options,
-          editionRows: options.public ? [] : ["closedEdge"],
-        }),
     };
     this.#outgoing = outgoingOf(invocationOf);
     const interceptors = [keepMeshOpenInterceptor(invocationOf), ...options.interceptors ?? []];
@@ -162,8 +148,6 @@ export class EdgeCore {
         debug: debugOptions,
         interceptors,
         outgoing: this.#outgoing,
-        refusalOf: ({ peer }, service) =>
-          isRoutesOnly(service) ? this.#dispatcher.refusalOf(peer) : undefined,
       },
       coreOptions.loaders.protobuf ??
         (() => Promise.reject(missingPartError("This call needs protobuf", "withProtobuf"))),
@@ -376,7 +360,7 @@ export class EdgeCore {
     const webEntryPoint = this.#dispatcher.web = options.web?.[OPEN_DOOR](services, siteOptions);
     log.debug("serves", {
       paths: webEntryPoint?.paths ?? routesOf(services),
-      public: this.#hasRoutesOnlyService ? "routes" : "all",
+      public: options.public ?? "routes",
     });
     const routes = webEntryPoint === undefined && hasHttpRoutes(services)
       ? (await importApart(loadRoutes)).serviceRoutes(services, { ...protocolOptions, log, local: false })
@@ -420,21 +404,12 @@ export class EdgeCore {
     return { clock: this.parts.system.clock, debug: this.#server.debug, checks, metrics: () => "" };
   }
 
-  /**
-   * Checks that the services can work here, and starts their resources. A problem fails the first request. A program
-   * that has neither the option `public`, nor an edition, nor a platform host only logs the problem, because it may
-   * still serve its other methods.
-   */
+  /** Checks that the services can work here, and starts their resources. A problem fails the first request. */
   async #checkAndStartResources(
     subscriptionProblem: string | undefined,
     waitUntil: WaitUntil,
   ): Promise<void> {
-    const { options, host } = this.settings;
     const problems = [this.#systemClient?.problem ?? [], subscriptionProblem ?? []].flat();
-    if (host === undefined && options.public === undefined && !this.#hasRoutesOnlyService) {
-      for (const problem of problems) this.parts.log.error("a part of this service cannot work", { problem });
-      return;
-    }
     if (problems.length > 0) throw new StartError(problems.join(". "));
     if (this.#resources.length === 0) return;
     await this.#runInInvocation(waitUntil, async (invocation) => {

@@ -5,7 +5,6 @@
  * @module
  */
 
-import type { MuonError } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 import { notFoundLogger } from "../server/not_found.ts";
 import { EDGE_PROOF, type EdgeKey } from "../system/edge_key.ts";
@@ -47,8 +46,6 @@ export type ProtocolAccess = "open" | "inner" | "proved";
 export interface EdgeDispatcherOptions {
   /** Whether callers of `inner` protocols must prove that they know `MUON_EDGE_SECRET`. */
   readonly closed: boolean;
-  /** Whether some of the services require proof of `MUON_EDGE_SECRET`, even if `closed` is false. @default {false} */
-  readonly someServicesRequireSecret?: boolean;
   /** Verifies that a caller knows `MUON_EDGE_SECRET`. If it is `undefined`, every proof is rejected. */
   readonly key: EdgeKey | undefined;
   /** The `host:port` for which a caller's proof must be signed. @default {that of each request} */
@@ -67,11 +64,6 @@ export class EdgeDispatcher {
   readonly #options: EdgeDispatcherOptions;
   readonly #router: ProtocolRouter;
   readonly #accessByProtocol = new Map<Protocol, ProtocolAccess>();
-  /**
-   * For each peer that reached an `inner` protocol without a valid proof, why its proof is missing or invalid. This is
-   * used if only some of the services require a proof.
-   */
-  readonly #proofProblemsByPeer = new WeakMap<Peer, string>();
 
   constructor(options: EdgeDispatcherOptions) {
     this.#options = options;
@@ -110,14 +102,11 @@ export class EdgeDispatcher {
       return web?.respond(request, edgeRequest) ?? toResponse(this.#router.notFound(head));
     }
     const access = this.#accessByProtocol.get(protocol);
-    const needsProof = access !== "inner" || this.#options.closed;
-    if (
-      !edgeRequest.trusted && access !== "open" && (needsProof || this.#options.someServicesRequireSecret)
-    ) {
-      const proofProblem = await this.#proofProblemOf(edgeRequest);
-      if (proofProblem !== undefined && needsProof) return forbiddenResponse(proofProblem);
-      if (proofProblem !== undefined) this.#proofProblemsByPeer.set(peer, proofProblem);
-    }
+    const needsProof = access === "proved" || access === "inner" && this.#options.closed;
+    const proofProblem = needsProof && !edgeRequest.trusted
+      ? await this.#proofProblemOf(edgeRequest)
+      : undefined;
+    if (proofProblem !== undefined) return forbiddenResponse(proofProblem);
     try {
       if (socket === undefined) return await protocol.fetch!(request, peer);
       const { subprotocol, maxMessage = Infinity } = socket.protocol;
@@ -132,15 +121,6 @@ export class EdgeDispatcher {
     }
   }
 
-  /**
-   * Returns the error for a peer that calls a protected service without a valid proof, or `undefined` if the peer may
-   * call it. This is used if only some of the services require a proof.
-   */
-  refusalOf(peer: Peer): MuonError | undefined {
-    const proofProblem = this.#proofProblemsByPeer.get(peer);
-    return proofProblem === undefined ? undefined : notPublicError(proofProblem);
-  }
-
   async #proofProblemOf({ request, head }: EdgeRequest): Promise<string | undefined> {
     const { key, address = edgeAddressOf(new URL(request.url)).address } = this.#options;
     const proofHeader = head.header(EDGE_PROOF);
@@ -153,15 +133,11 @@ export class EdgeDispatcher {
   }
 }
 
-function notPublicError(problem: string): MuonError {
-  return ownError("permission_denied", `This path is not public: ${problem}`);
-}
-
 /**
  * Returns the 403 response for a missing or invalid proof. It has the format of a Connect error, which muon's clients
  * can parse.
  */
 function forbiddenResponse(problem: string): Response {
-  const { status, detail } = notPublicError(problem);
+  const { status, detail } = ownError("permission_denied", `This path is not public: ${problem}`);
   return Response.json({ code: status, message: detail }, { status: 403 });
 }

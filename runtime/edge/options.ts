@@ -7,7 +7,6 @@
 import type { Broker, LegacyBroker } from "../broker/broker.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ServiceOptions } from "../config/options.ts";
-import { applies, type HasEdition } from "../model/edition.ts";
 import type { ConfiguredPlugin, PluginDefinition } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Strategy } from "../selector/selector.ts";
@@ -45,7 +44,7 @@ export interface EdgeOptions extends
    * What callers may use without authentication. With `"routes"`, only the `http` routes of methods are public.
    * Everything else needs a service binding, or a caller that proves that it has the same `MUON_EDGE_SECRET`.
    *
-   * @default {"routes" with `web`, and for a service with the edition; else "all"}
+   * @default {"routes"}
    */
   readonly public?: "routes" | "all";
   /**
@@ -176,8 +175,3 @@ export const EDGE_HOST: unique symbol = Symbol.for("muon.edge.host");
 
 /** The user's options, with the {@link EdgeHost} that a platform's entry module may have added. */
 export type HostedOptions = EdgeOptions & { readonly [EDGE_HOST]?: EdgeHost };
-
-/** Returns which parts of a service can be called without authentication: only its `http` routes, or all of it. */
-export function publicAccessOf(service: HasEdition, options: Pick<EdgeOptions, "public">): "routes" | "all" {
-  return options.public ?? (applies("closedEdge", service) ? "routes" : "all");
-}

@@ -19,7 +19,6 @@ import type { Protocol } from "../system/host.ts";
 import type { CallHandler } from "../transport/transport.ts";
 import type { EdgeSubscription } from "./events.ts";
 import { EdgeMeshFactory, type EdgeMeshFactoryOptions } from "./mesh_factory.ts";
-import { publicAccessOf } from "./options.ts";
 import { EVENT_SERVICE } from "./os_client.ts";
 import type { EdgeAddress } from "./address.ts";
 import { signAnnouncement, subscriptionName } from "./push_wire.ts";
@@ -215,7 +214,7 @@ export class EdgeSystemClient {
         id,
         address,
         interceptors: options.interceptors,
-        metadata: { ...metadata, [EDGE_NODE]: publicAccessOf(definition, options) },
+        metadata: { ...metadata, [EDGE_NODE]: options.public ?? "routes" },
       })
     );
   }

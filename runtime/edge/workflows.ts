@@ -7,14 +7,14 @@
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MESH_ONLY } from "../model/workflow.ts";
 import { StartError } from "../system/start_error.ts";
-import { type EdgeHost, type EdgeOptions, publicAccessOf } from "./options.ts";
+import type { EdgeHost, EdgeOptions } from "./options.ts";
 
 /**
  * @throws {StartError} If nothing would wake the runs of a workflow, or if unauthenticated callers could control the
  *   runs.
  */
 export function checkWorkflows(
-  { name, edition, jobs = [], endpoints }: ServiceDefinition,
+  { name, jobs = [], endpoints }: ServiceDefinition,
   options: Pick<EdgeOptions, "public">,
   host: EdgeHost | undefined,
 ): void {
@@ -26,9 +26,9 @@ export function checkWorkflows(
     );
   }
   const meshOnlyEndpoint = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");
-  if (meshOnlyEndpoint !== undefined && publicAccessOf({ edition }, options) !== "routes") {
+  if (meshOnlyEndpoint !== undefined && options.public === "all") {
     throw new StartError(
-      `Anybody could call ${meshOnlyEndpoint.name}. Set the option public: "routes", or list each operation in expose of the workflow`,
+      `Anybody could call ${meshOnlyEndpoint.name}. Remove the option public: "all", or list each operation in expose of the workflow`,
     );
   }
 }

@@ -30,8 +30,6 @@ export interface InputTarget {
    * a workflow is read. @default {false}
    */
   readonly bodyIsValue?: boolean | undefined;
-  /** Whether a number in the path must be in its canonical spelling, so that `/users/01` is refused. @default {false} */
-  readonly hasOneSpelling?: boolean | undefined;
   /**
    * Returns whether a body is the whole input, although `body` names a field.
    * @default {the body always goes to that field}
@@ -146,8 +144,8 @@ export function fieldsOrJsonOf(
   }
   if (parameters.length > 0) {
     input = mergeFields(input, objectFromFields(parameters, urlDecoding), mergeOptions);
+    checkPathSpellings(input, path, shape);
   }
-  if (target.hasOneSpelling) checkPathSpellings(input, path, shape);
   return checkAndEncode(input === undefined ? {} : input, decodingOptions);
 }
 

@@ -5,7 +5,6 @@
  */
 
 import { TYPED_CALL_HEADER } from "../model/call.ts";
-import { applies, editionIn, type HasEdition } from "../model/edition.ts";
 import { isEndless } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
@@ -59,19 +58,15 @@ export interface RestTarget extends InputTarget, OutputTarget, StreamTarget {
   readonly timeout?: number | undefined;
   /** Whether pages of any site may use the route. @default {false} */
   readonly crossSite?: boolean | undefined;
-  /** Whether a response that may be cached for all callers can omit `Vary: Accept`. @default {false} */
-  readonly sharesResponses?: boolean | undefined;
 }
 
 /** Returns the options of a route that an endpoint has in its metadata. */
 export function routeOptions(
   metadata: Readonly<Record<string, string>>,
-):
-  & Pick<
-    RestTarget,
-    "body" | "bodyIsValue" | "statuses" | "crossSite" | "endless" | "serverSentEvents" | "resumeBy"
-  >
-  & ReturnType<typeof editionRouteOptions> {
+): Pick<
+  RestTarget,
+  "body" | "bodyIsValue" | "statuses" | "crossSite" | "endless" | "serverSentEvents" | "resumeBy"
+> {
   return {
     body: metadata[HTTP_BODY],
     bodyIsValue: WORKFLOW in metadata,
@@ -80,17 +75,6 @@ export function routeOptions(
     endless: isEndless(metadata),
     serverSentEvents: metadata[HTTP_EVENTS] === "true",
     resumeBy: metadata[RESUME_BY],
-    ...editionRouteOptions(editionIn(metadata)),
-  };
-}
-
-/** Returns the route options that depend on the edition of a service. */
-export function editionRouteOptions(
-  service: HasEdition,
-): Pick<RestTarget, "hasOneSpelling" | "sharesResponses"> {
-  return {
-    hasOneSpelling: applies("pathSpelling", service),
-    sharesResponses: applies("sharedResponses", service),
   };
 }
 
@@ -281,7 +265,7 @@ export class RestServer<T extends RestTarget> {
       arrived: clock.now(),
       type: REST_JSON_FORMATS,
       isPublic: true,
-      hasOneForm: target.sharesResponses === true && !servesTypedCalls && format.plain !== undefined,
+      hasOneForm: !servesTypedCalls && format.plain !== undefined,
       form: target.variant === undefined ? format : withTypedItemMarks(format),
       maxMessage,
       maxMetadata,

@@ -21,13 +21,7 @@ import { requestWithCookieToken } from "./cookie_token.ts";
 import { REST_ERROR_ID } from "./errors.ts";
 import { createDownloadCheck } from "./page_warning.ts";
 import { withRetryForEventSource } from "./reconnect.ts";
-import {
-  editionRouteOptions,
-  RestServer,
-  type RestTarget,
-  routeOptions,
-  ROUTES_ONLY_HEADER,
-} from "./rest_server.ts";
+import { RestServer, type RestTarget, routeOptions, ROUTES_ONLY_HEADER } from "./rest_server.ts";
 import { alwaysReconnects } from "./route_events.ts";
 import { routeKey, type RouteMatch, RouteTable } from "./route_table.ts";
 import {
@@ -78,7 +72,7 @@ export function serviceRoutes(
   { clock, log, limits, accept, local, reconnectStreams, ...corsOptions }: ServiceRoutesOptions,
 ): DeclaredRoutes {
   const routes = new Map<string, { readonly route: HttpRoute; readonly target: RestTarget }>();
-  for (const { name: service, endpoints, edition } of services) {
+  for (const { name: service, endpoints } of services) {
     for (
       const { name: endpoint, http, input, output, kind, timeout = Infinity, metadata = {} } of endpoints
     ) {
@@ -103,7 +97,6 @@ export function serviceRoutes(
           return inputSchema ??= jsonSchema(input, "input").schema;
         },
         ...routeOptions(metadata),
-        ...editionRouteOptions({ edition }),
         download: metadata[HTTP_DOWNLOAD] === "true" ? jsonSchema(output, "output").schema : undefined,
         // Use the method's timeout only for unary calls. For a stream it should limit only the wait for the first item,
         // but here it would end the whole stream.

@@ -44,7 +44,7 @@ export class Admission {
   /** Handles a call that has arrived. */
   readonly accept = (call: IncomingCall): void => {
     if (asksForOptions(call)) return this.tellOptions(call);
-    const { namespace, refusalOf, queue } = this.#options;
+    const { namespace, queue } = this.#options;
     const { endpoints } = this.#dependencies;
     const namespaceError = wrongNamespace(call.head.namespaces, namespace);
     if (namespaceError !== undefined) return this.#refuseCall(call, namespaceError);
@@ -61,9 +61,7 @@ export class Admission {
       );
       return;
     }
-    const { internal, stats, service } = foundEndpoint.entry;
-    const accessError = refusalOf?.(call, service);
-    if (accessError !== undefined) return this.#refuseCall(call, accessError);
+    const { internal, stats } = foundEndpoint.entry;
     if (queue === undefined || internal) return this.#startOrRefuse(call, foundEndpoint);
     queue.submit(
       call,
@@ -75,10 +73,9 @@ export class Admission {
 
   /** Responds to a client that requests only the options of the service's methods. */
   tellOptions(call: IncomingCall): void {
-    const { namespace, refusalOf } = this.#options;
+    const { namespace } = this.#options;
     const service = this.#dependencies.endpoints.services.get(call.head.service)?.definition;
-    const refusal = wrongNamespace(call.head.namespaces, namespace) ??
-      (service && refusalOf?.(call, service));
+    const refusal = wrongNamespace(call.head.namespaces, namespace);
     replyWithOptions(call, refusal === undefined ? service : undefined);
   }
 

@@ -5,14 +5,11 @@
  */
 
 import type { Codecs } from "../codec/codecs.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
-import type { MuonError } from "../model/errors.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import type { Entropy } from "../system/entropy.ts";
 import type { Platform } from "../system/platform.ts";
 import type { InScope } from "../system/scopes.ts";
-import type { IncomingCall } from "../transport/transport.ts";
 import type { DebugInfo } from "./debug.ts";
 import type { CallQueue } from "./overload/call_queue.ts";
 import type { RunningStreams } from "./running_streams.ts";
@@ -30,13 +27,6 @@ export interface ServerOptions extends Pick<ServerCallHost, "clock" | "outgoing"
   readonly inScope?: InScope | undefined;
   /** Maximum number of concurrent calls over all transports. Further calls are refused. @default {Infinity} */
   readonly maxConcurrentCalls?: number;
-  /**
-   * Returns an error if a call must not reach any endpoint of its service, not even a `Debug` endpoint.
-   * @default {no call is refused}
-   */
-  readonly refusalOf?:
-    | ((call: IncomingCall, service: ServiceDefinition) => MuonError | undefined)
-    | undefined;
   /** Holds calls while the thread is busy. @default {each call starts when it arrives} */
   readonly queue?: Pick<CallQueue, "submit" | "ended"> | undefined;
   /** The namespace of the server. See `CallHandler.namespace`. */

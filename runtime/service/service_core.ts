@@ -16,7 +16,6 @@ import type {
 import { callDefaults } from "../client/client_options.ts";
 import { PendingCall } from "../client/pending_call.ts";
 import { type ClientMethod, createProxy } from "../client/proxy.ts";
-import { applies } from "../model/edition.ts";
 import type { ReadOptions, StoredEvent } from "../model/event.ts";
 import type { Context, Topic } from "../model/context.ts";
 import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../model/definition.ts";
@@ -271,13 +270,7 @@ export class ServiceCore implements Service {
     if (asksForHelp(platform.args)) {
       await catalog.load((kind) => findFlag(platform.args, kind)?.value);
       const { helpText } = await import("../config/help.ts");
-      const services = this.#handled.length > 0
-        ? this.#handled.map(({ definition }) => definition)
-        : [this.#options];
-      const ofEdition = services.every((one) => applies("expiringStream", one))
-        ? { authExpiredStreams: "end" }
-        : !services.some((one) => applies("expiringStream", one)) && { authExpiredStreams: "keep" };
-      const options = { ...this.#assembler.builtIn.defaults, ...ofEdition, ...this.#options };
+      const options = { ...this.#assembler.builtIn.defaults, ...this.#options };
       platform.write(helpText({ own, catalog, options }));
       return platform.exit(0);
     }

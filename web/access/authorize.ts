@@ -11,7 +11,6 @@ import { invalidToken } from "../../os/auth/auth.ts";
 import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
 import { denialReasonOf } from "../../os/auth/rules.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import { editionIn } from "../../runtime/model/edition.ts";
 import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
 import { schemeOf, tokenIn } from "../../runtime/model/token_scheme.ts";
 import { endpointOf } from "../../runtime/model/definition.ts";
@@ -284,12 +283,7 @@ function identifyByCredentials({ scheme, findKey, verify, optional }: {
           claims: admitted.claims,
         });
       if (!isMetadataValue(name)) throw invalidToken("its subject (sub) has a control character");
-      const caller = callerLimitedByKey(key, { name, scopes, claims, secrets: secretHeaderNames });
-      return admitted === undefined ? caller : {
-        ...caller,
-        refusal: (called) =>
-          verify.refusalByEdition({ claims }, editionIn(called.method.metadata)) ?? caller.refusal(called),
-      };
+      return callerLimitedByKey(key, { name, scopes, claims, secrets: secretHeaderNames });
     }
     if (key !== undefined) {
       return callerLimitedByKey(key, { name: key.name, scopes: key.scopes, secrets: secretHeaderNames });

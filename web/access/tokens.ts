@@ -39,7 +39,7 @@ export interface TokenOptions {
 }
 
 /** Finds the account for a value of `authorization`. */
-export type TokenVerifier = Pick<TokenCache, "authenticate" | "recheck" | "refusalByEdition">;
+export type TokenVerifier = Pick<TokenCache, "authenticate" | "recheck">;
 
 /**
  * Returns the authenticator of `allow`, with its tokens and rules. This process does not publish the events in the

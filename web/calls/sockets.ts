@@ -83,14 +83,12 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
     (bufferedBytes) =>
       refusal("resource_exhausted", `${bufferedBytes} bytes wait for the service: send more slowly`),
   );
-  const inputsFor = ({ input: schema, hasOneSpelling }: ExposedMethod) =>
+  const inputsFor = ({ input: schema }: ExposedMethod) =>
     new MappedStream(messages, (bytes) => {
       const body = { bytes, contentType: null };
-      const readInput: InputTarget["readInput"] = isTyped
-        ? (parts, decoding) => typedItem(parts, { ...decoding, hasOneSpelling })
-        : undefined;
+      const readInput: InputTarget["readInput"] = isTyped ? typedItem : undefined;
       return restInputOf(
-        { input: schema, hasOneSpelling, readInput },
+        { input: schema, readInput },
         { path, query, onlyFields: true, body },
         limits,
       );

@@ -162,8 +162,7 @@ function withReconnectHeaders(
 function adaptForTypedCall(method: ExposedMethod, callHeader: ParsedCallHeader): ExposedMethod {
   return {
     ...adaptForCallByName(method, "browser"),
-    readInput: (parts, decoding) =>
-      typedInput(callHeader, parts, { ...decoding, hasOneSpelling: method.hasOneSpelling }),
+    readInput: (parts, decoding) => typedInput(callHeader, parts, decoding),
     variant: TAGGED_OUTPUT,
   };
 }

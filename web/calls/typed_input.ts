@@ -10,7 +10,7 @@
 import { isObject } from "../../runtime/model/record/record.ts";
 import { isJsonContentType, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
 import { invalidFieldError, refusal, unsupportedMediaError } from "../../runtime/rest/errors.ts";
-import type { InputTarget, RequestParts } from "../../runtime/rest/input.ts";
+import type { RequestParts } from "../../runtime/rest/input.ts";
 import { checkPathSpellings } from "../../runtime/rest/path_spelling.ts";
 import { TAGS_IN_BODY, type TypedCallHeader, urlTextsOf } from "../client/route_protocol.ts";
 import { tag } from "../client/tagged_json.ts";
@@ -37,7 +37,7 @@ type Field = readonly [name: string, value: unknown];
 export function typedInput(
   callHeader: ParsedCallHeader,
   { path = {}, query = "", body }: RequestParts,
-  decoding: Reading & Pick<InputTarget, "hasOneSpelling">,
+  decoding: Reading,
 ): unknown {
   const declared = untagInput(parseJson(utf8(callHeader.fields), decoding));
   const declaredFields = new Map(isObject(declared) ? Object.entries(declared) : []);
@@ -70,7 +70,7 @@ export function typedInput(
     throw invalidFieldError(name, "has not arrived in the path or the query");
   }
   checkNoDuplicateFields(fields, decoding);
-  if (decoding.hasOneSpelling) checkPathSpellings(Object.fromEntries(fields), path, decoding.shape);
+  checkPathSpellings(Object.fromEntries(fields), path, decoding.shape);
   return tag(declared === undefined && fields.length === 0 ? undefined : Object.fromEntries(fields));
 }
 
@@ -82,7 +82,7 @@ export function typedInput(
  */
 export function typedItem(
   { path = {}, query = "", body }: RequestParts,
-  decoding: Reading & Pick<InputTarget, "hasOneSpelling">,
+  decoding: Reading,
 ): unknown {
   // Refuse a query, because a guard may have read it and assume that its fields override those of each message, as on a
   // plain socket.
@@ -98,7 +98,7 @@ export function typedItem(
   );
   const fields = [...inPath, ...remainingFields];
   checkNoDuplicateFields(fields, decoding);
-  if (decoding.hasOneSpelling) checkPathSpellings(Object.fromEntries(fields), path, decoding.shape);
+  checkPathSpellings(Object.fromEntries(fields), path, decoding.shape);
   return tag(Object.fromEntries(fields));
 }
 

@@ -56,20 +56,18 @@ async function imitateTypedCall(
 ): Promise<MiddlewareView> {
   const { origin } = new URL(request.url);
   const { bytes } = await readRequestBody(request, { clock, limits: limitsForBase64(limits) });
-  const { input, hasOneSpelling } = await backend.choose(target);
+  const { input } = await backend.choose(target);
   const callInput = taggedJson(limits).decode(bytes);
   const { method, path, body } = toRouteRequest(
     { ...target, input },
     callInput,
     backend.routes,
   );
-  if (hasOneSpelling) {
-    checkPathSpellings(
-      callInput,
-      backend.routes.match(method, path.split("?", 1)[0]!)!.parameters,
-      Shape.of(input),
-    );
-  }
+  checkPathSpellings(
+    callInput,
+    backend.routes.match(method, path.split("?", 1)[0]!)!.parameters,
+    Shape.of(input),
+  );
   const shownRequest = copyRequestWith(request, {
     url: origin + withPrefix(prefix, path),
     method,

@@ -9,7 +9,6 @@ import { applyChange } from "../../runtime/model/record/record_set.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import type { Mesh } from "../../mod.ts";
 import type { Description, Node, ServiceRecord } from "../../plugin.ts";
-import { EDITION } from "../../runtime/model/edition.ts";
 import { GUARDS } from "../../runtime/model/guard_description.ts";
 import { isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
 import { MethodPoller } from "./method_poller.ts";
@@ -103,7 +102,7 @@ export class Catalog implements AsyncDisposable {
       record.version,
       record.endpoints.map((
         { name, metadata },
-      ) => [name, metadata.schema, metadata[GUARDS], metadata[EDITION]]),
+      ) => [name, metadata.schema, metadata[GUARDS]]),
     ]);
     const cachedEntry = this.#descriptions.get(key);
     // Reuse a cached description only while one of its nodes still runs, because the record does not show whether a

@@ -6,7 +6,6 @@
  */
 
 import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import { EDITION } from "../../runtime/model/edition.ts";
 import { hasProtocol, isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
 import {
   HTTP_BODY,
@@ -43,8 +42,6 @@ export function withDescribedMethods<T extends ServiceRecord>(
   description: Description | null | undefined,
 ): T {
   if (!description || !isUnlisted(record)) return record;
-  const editionMetadata = typeof description.edition === "number" &&
-    { [EDITION]: String(description.edition) };
   const endpoints = description.endpoints.filter((endpoint) => typeof endpoint?.name === "string").map(
     (endpoint) => {
       const method = endpoint.name.slice(endpoint.name.indexOf(".") + 1);
@@ -54,7 +51,6 @@ export function withDescribedMethods<T extends ServiceRecord>(
         response: valueRecordOf(`${method}Response`, endpoint.output ?? {}, VALUE_LEVELS),
         metadata: {
           ...metadataOf(endpoint),
-          ...editionMetadata,
           idempotent: String(endpoint.idempotent),
           ...endpoint.guards && { [GUARDS]: jsonHash(endpoint.guards) },
           schema: schemaHash(endpoint),

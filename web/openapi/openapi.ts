@@ -5,7 +5,6 @@
  */
 
 import type { Description, EndpointDescription, ServiceRecord } from "../../plugin.ts";
-import { applies } from "../../runtime/model/edition.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { jsonSchema } from "../../runtime/model/schema/schema.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -35,10 +34,7 @@ export interface OpenApiOptions {
   readonly version?: string | undefined;
   /** An introduction, in Markdown. @default {none} */
   readonly description?: string | undefined;
-  /**
-   * Describes the site's errors. If it is set, all methods list their error statuses.
-   * @default {only the methods with the edition list them}
-   */
+  /** Describes the responses of the site's option `errors`. @default {muon's statuses} */
   readonly errors?: OpenApiErrors | undefined;
 }
 
@@ -95,15 +91,12 @@ export async function buildOpenApiDocument(
     });
   const errors = operations.map(({ method, described, input }, at) => {
     const { service, member } = method;
-    // List all error statuses only if the option `errors` or the edition asks for it, because a generated client may
-    // report an error differently once its status is listed.
-    const listsAll = siteErrors !== undefined || applies("listedErrors", serviceOf(method));
     const refusalStatuses = [
       ...input === undefined ? [] : ["invalid_argument" as const],
       ...security.refusalsOf(guards[at]!),
     ];
-    return errorResponses(hasOwnErrors && !listsAll ? undefined : described?.errors, {
-      refusals: listsAll ? refusalStatuses : [],
+    return errorResponses(described?.errors, {
+      refusals: refusalStatuses,
       statuses: siteErrors?.statuses,
       customErrorSchema: customErrorBody,
       add: (data, type) => components.add(data, { service, member: `${member}.${type}`, side: "output" }),

@@ -6,7 +6,6 @@
 
 import type { Context } from "hono";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { applies, commonEdition, type HasEditionRows } from "../../runtime/model/edition.ts";
 import {
   checkWeb,
   OPEN_DOOR,
@@ -58,7 +57,6 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   // Make the property non-enumerable, so that a copy such as `{ ...web, hosts }` is refused instead of silently
   // ignoring `hosts`.
   Object.defineProperty(web, OPEN_DOOR, { value: openEntryPoint.bind(undefined, settings) });
-  Object.defineProperty(web, "editionRows", { value: editionChangesOf(settings) });
   OPTIONS_BY_WEB.set(web, settings);
   return web;
 }
@@ -87,32 +85,18 @@ export function serverNeedsOf({ app, server, websocket, bun, handlers = [] }: We
   };
 }
 
-/** Returns the edition's changes of behavior that the middleware of a site can notice. */
-function editionChangesOf(
-  { app, trustedProxies, forwardedProto }: WebOptions,
-): HasEditionRows["editionRows"] {
-  if (app === undefined) return [];
-  const usesDefaultForwardedProto = trustedProxies && forwardedProto === undefined;
-  return [
-    "sharedResponses",
-    "errorsInContext",
-    ...usesDefaultForwardedProto ? ["forwardedProto" as const] : [],
-  ];
-}
-
 function openEntryPoint(
   web: WebOptions,
   services: readonly ServiceDefinition[],
   options: SiteEntryPointOptions,
 ): SiteEntryPoint {
   const { app, expose, rate, trustedProxies = 0, timeout = WEB_TIMEOUT } = web;
-  const { forwardedProto = applies("forwardedProto", commonEdition(services)) } = web;
   const limits = limitsOf(options.limits);
   const backend = localBackend(services, { ...options, limits, exposure: exposureOf(expose), timeout });
   const admission = rate === undefined && trustedProxies === 0
     ? { admit: () => DIRECT_ADMISSION }
     : new Admission({ rate, trustedProxies }, options.clock);
-  const site = new Site({ ...web, forwardedProto }, {
+  const site = new Site(web, {
     ...options,
     limits,
     backend,

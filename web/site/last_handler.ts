@@ -6,7 +6,6 @@
  */
 
 import type { Context } from "hono";
-import { applies, editionIn } from "../../runtime/model/edition.ts";
 import { isGetOrHead } from "../../runtime/rest/body.ts";
 import { restStatusOf } from "../../runtime/rest/errors.ts";
 import { pathOf } from "../../runtime/rest/entry_checks.ts";
@@ -146,12 +145,10 @@ export class LastHandler implements HonoDispatch {
       dispatchedResponse = { ...dispatchedResponse, body: this.streams.add(dispatchedResponse.body) };
     }
     this.answer = dispatchedResponse;
-    if (dispatchedResponse.error !== undefined) {
-      const exposesAllErrors = calledMethod !== undefined &&
-        applies("errorsInContext", editionIn(calledMethod.method.metadata));
-      if (exposesAllErrors || restStatusOf(dispatchedResponse.error) === 500) {
-        context.error = dispatchedResponse.error;
-      }
+    const { error } = dispatchedResponse;
+    // A refusal such as 404 for an unknown path is no error of the application, unless muon itself has failed.
+    if (error !== undefined && (calledMethod !== undefined || restStatusOf(error) === 500)) {
+      context.error = error;
     }
     const notFoundResponse = isUnserved ? await appNotFoundResponse(context) : undefined;
     if (notFoundResponse !== undefined) return notFoundResponse;

@@ -233,7 +233,7 @@ export class MiddlewareRunner {
   };
 
   #isForwardedHttps(request: BareRequest): boolean {
-    const { router, trustedProxies = 0, forwardedProto } = this.#options;
+    const { router, trustedProxies = 0, forwardedProto = true } = this.#options;
     if (!forwardedProto || trustedProxies === 0) return false;
     // Do not change the URL of the application's own WebSockets, because Deno can upgrade only the original request.
     if (wantsSocket(request) && !router.match(request)) return false;

@@ -70,11 +70,7 @@ export interface WebOptions<C = Context> {
   readonly rate?: string | undefined;
   /** The number of proxies in front of the site whose `X-Forwarded-For` entries are trusted. @default {0} */
   readonly trustedProxies?: number | undefined;
-  /**
-   * Whether `c.req.url` has `https:` if the trusted proxies say so in `X-Forwarded-Proto`.
-   *
-   * @default {true if all classes of the process have the edition; false at a gateway}
-   */
+  /** Whether `c.req.url` has `https:` if the trusted proxies say so in `X-Forwarded-Proto`. @default {true} */
   readonly forwardedProto?: boolean | undefined;
   /**
    * `"native"` serves the site with `Bun.serve` or `Deno.serve`. These servers have less overhead, but do not limit

@@ -8,7 +8,6 @@ import type { Context as HonoContext } from "hono";
 import { isCredential } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { commonEdition } from "../../runtime/model/edition.ts";
 import { checkStatus } from "../../runtime/model/http_response.ts";
 import {
   Metadata,
@@ -69,7 +68,7 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
   const { site, handler } = request;
   const process = request.site.process();
   const { services = [], system: { clock, entropy }, log } = process;
-  const service = { name: services[0]?.name ?? "muon.api", ...commonEdition(services), forward: [] };
+  const service = { name: services[0]?.name ?? "muon.api", forward: [] };
   const endpoint = `${honoContext.req.method} ${appPatternOf(site.app, honoContext)}`;
   const { all, ofUser: userMetadata } = metadataOf(honoContext, request);
   const trace = existingTrace ??

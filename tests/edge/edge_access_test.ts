@@ -1,0 +1,84 @@
+/** Who may call what on the edge. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { edge, Method, Service, Subscribe, system } from "../../edge.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
+import { SILENT } from "../../runtime/system/log.ts";
+import { createVirtualSystem, VirtualClock } from "../../testing.ts";
+
+const SECRET = "0123456789abcdef";
+const clock = new VirtualClock();
+
+@Service("shop")
+class Shop {
+  @Method({ http: "GET /shop" })
+  open() {
+    return "open";
+  }
+
+  @Method()
+  inner() {
+    return "inner";
+  }
+}
+
+@Service("mailer")
+class Mailer {
+  @Subscribe("placed", { queue: "mail" })
+  mail() {}
+}
+
+const serve = (options) => edge(Shop, { system: createVirtualSystem({ clock }), log: SILENT, ...options });
+const send = (app, path, init, variables = { MUON_EDGE_SECRET: SECRET }) =>
+  app.fetch(new Request(`https://shop.example${path}`, init), variables);
+const post = (app, path, headers) =>
+  send(app, path, {
+    method: "POST",
+    headers: { "content-type": "application/json", ...headers },
+    body: "{}",
+  });
+
+/** Returns the statuses of a route, a method without a route, `Debug` and the readiness. */
+const statuses = async (app, headers) =>
+  [
+    await send(app, "/shop"),
+    await post(app, "/shop.Shop/Inner", headers),
+    await post(app, "/shop.Debug/Describe", headers),
+    await send(app, "/readyz", { headers }),
+  ].map(({ status }) => status).join();
+
+test("strangers can call only the routes", async () => {
+  assert.equal(await statuses(serve()), "200,403,403,403");
+  assert.match((await (await post(serve(), "/shop.Shop/Inner")).json()).message, /MUON_EDGE_SECRET/);
+});
+
+test("a binding and a valid proof reach all methods, and no other proof does", async () => {
+  const proofOf = async (secret) => ({
+    [EDGE_PROOF]: await new EdgeKey(secret, clock).proofFor("shop.example:443"),
+  });
+  assert.equal(await statuses(serve().internal), "200,200,200,200");
+  assert.equal(await statuses(serve(), await proofOf(SECRET)), "200,200,200,200");
+  assert.equal(await statuses(serve(), await proofOf(`${SECRET}!`)), "200,403,403,403");
+});
+
+test('with public: "all", strangers can call all methods', async () => {
+  assert.equal(await statuses(serve({ public: "all" })), "200,200,200,200");
+});
+
+test('strangers cannot push events, even with public: "all"', async () => {
+  const app = edge([Mailer, Shop], {
+    log: SILENT,
+    public: "all",
+    registry: createMemoryRegistry({ system: system() }),
+    advertise: "https://shop.example",
+  });
+  assert.equal((await send(app, "/.muon/push", { method: "PUT", body: "{}" })).status, 403);
+});
+
+test("a subscription that gets no events fails the first request", async () => {
+  for (const options of [{}, { public: "all" }]) {
+    const app = edge([Mailer, Shop], { log: SILENT, ...options });
+    await assert.rejects(send(app, "/shop", {}, {}), /MUON_EDGE_SECRET/);
+  }
+});
