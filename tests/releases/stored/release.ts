@@ -21,6 +21,7 @@ export const RELEASES = [
   "e686ddfc",
   "1fa12b9b",
   "fca51196",
+  "d7ac3eb1",
 ] as const;
 
 /** The commit of a release. */

@@ -25,6 +25,7 @@ import {
 } from "./outbox_parts.ts";
 import { LONG, type Part } from "./part.ts";
 import type { ReleaseName } from "./release.ts";
+import { RUN_INDEX } from "./run_index_parts.ts";
 import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED, SESSIONS } from "./store_parts.ts";
 import { COMPOUND_INDEX, CURSOR, indexedRows, PARSED_UNIQUE_FIELDS, UNIQUE_FIELD } from "./table_parts.ts";
 import { CHILDREN, RESTARTED, RUNS_OF_ACCOUNTS } from "./workflow_format_2_parts.ts";
@@ -90,6 +91,7 @@ export const ALL_RUNS: readonly Part[] = [
   RUNS_OF_ACCOUNTS,
   RUNS_OF_THE_EDITION,
   RUN_WITH_NEW_KEY,
+  RUN_INDEX,
 ];
 
 /** The sample of a store that can run workflows. */
