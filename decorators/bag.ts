@@ -13,7 +13,7 @@ import type { Interceptor } from "../runtime/model/interceptor.ts";
 import type { JobDefinition } from "../runtime/model/job.ts";
 import type { AnySchema } from "../runtime/model/schema/schema.ts";
 import type { WorkflowContract } from "../runtime/model/workflow.ts";
-import type { UnknownOption } from "../runtime/util/unknown_options.ts";
+import { didYouMean } from "../runtime/util/suggest.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
 
 // Bun and Node do not have `Symbol.metadata` yet. Compiled code reads it when a decorated class is evaluated, which is
@@ -23,14 +23,23 @@ const METADATA: symbol = (Symbol as { metadata?: symbol }).metadata ??= Symbol.f
 // A global symbol, so that a class decorated with one copy of muon works with another copy.
 const NOTES = Symbol.for("muon.notes.v1");
 
-/** A note of a decorator that tolerates unknown options, because programs may have their own. */
-export interface Tolerant {
-  /** These options. A note from an earlier copy of muon lacks the list. */
-  readonly unknown?: readonly UnknownOption[];
+/** A note of a decorator that has checked the names of its options. */
+export interface CheckedNames {
+  /** The result of {@link unknownOptionProblems}. @default {none} */
+  readonly unknownOptions?: readonly string[];
+}
+
+/** Describes each option that a decorator does not know, in words that follow the decorator's name. */
+export function unknownOptionProblems(options: object, known: object): string[] {
+  const names = Object.keys(known);
+  return Object.keys(options).filter((name) => !names.includes(name))
+    .map((name) =>
+      `has no option ${JSON.stringify(name)}${didYouMean(name, names) || ": correct its name, or remove it"}`
+    );
 }
 
 /** The arguments of `@Service`. */
-export interface ServiceNote extends ServiceOptions, Tolerant {
+export interface ServiceNote extends ServiceOptions, CheckedNames {
   /** The service's name, not checked yet. */
   readonly name: string;
   /** The definition that the class implements, not checked yet. @default {its `@Method`s define the service} */
@@ -38,13 +47,13 @@ export interface ServiceNote extends ServiceOptions, Tolerant {
 }
 
 /** The arguments of one `@Method`. */
-export interface MethodNote extends MethodOptions, Tolerant {
+export interface MethodNote extends MethodOptions, CheckedNames {
   /** Distinguishes it from a {@link SubscribeNote}. */
   readonly as: "method";
 }
 
 /** The arguments of one `@Subscribe`. */
-export interface SubscribeNote extends SubscribeTopicOptions, RecordOptions, Tolerant {
+export interface SubscribeNote extends SubscribeTopicOptions, RecordOptions, CheckedNames {
   /** Distinguishes it from a {@link MethodNote}. */
   readonly as: "subscribe";
   /** The topic's name, not checked yet. */

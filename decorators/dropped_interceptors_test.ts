@@ -41,7 +41,7 @@ test("the start warns of each member whose interceptors a subclass drops without
     override moved() {}
     @Method()
     override plain() {}
-    @Subscribe("a")
+    @Subscribe("a", { everyNode: true })
     override heard() {}
   }
   const warned = [];

@@ -6,9 +6,7 @@
 
 import type { ErrorDeclarations } from "../runtime/model/declared_errors.ts";
 import type { Kind } from "../runtime/model/endpoint.ts";
-import { errorsProblem } from "../runtime/model/error_options.ts";
-import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
-import { given, type MethodNote, noteMember, optionsProblem } from "./bag.ts";
+import { given, type MethodNote, noteMember, optionsProblem, unknownOptionProblems } from "./bag.ts";
 import type { MethodOptions } from "./options.ts";
 import type { RouteFit } from "./route_types.ts";
 import type { MaybeSchema, MethodDecoratorOf } from "./types.ts";
@@ -71,15 +69,10 @@ export function Method(options: MethodOptions = {}, ...rest: unknown[]): unknown
   }
   const problem = optionsProblem(options, '@Method({ name: "Hello" })');
   if (problem !== undefined) return (...args: unknown[]) => noteMember(args, { decorator, note: problem });
-  // This mistake also fails the start without an edition.
-  if (errorsProblem({ errors: (options as { readonly error?: unknown }).error }) === undefined) {
-    return (...args: unknown[]) =>
-      noteMember(args, { decorator, note: 'there is no option "error": write "errors"' });
-  }
   const { name, idempotent, readOnly, http, body, download, kind, timeout, description, metadata } = options;
   const note: MethodNote = {
     as: "method",
-    unknown: unknownOptionsOf(options, Object.keys(OPTIONS)),
+    unknownOptions: unknownOptionProblems(options, OPTIONS),
     name,
     idempotent,
     readOnly,

@@ -158,7 +158,7 @@ export interface SubscribeTopicOptions {
    * fails. A broker that stores events does so for every queue, even without this option. `nsq` does not count as a
    * broker that stores events.
    *
-   * @default {false; with the edition, true for a queue}
+   * @default {true for a queue, otherwise false}
    */
   readonly durable?: boolean;
   /**

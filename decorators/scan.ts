@@ -13,11 +13,11 @@ import {
   checkTopicName,
   DEFAULT_VERSION,
   deliveryProblem,
-  DROPPED_INTERCEPTORS,
   type EndpointDefinition,
   handlerOf,
   type Kind,
   pascalCase,
+  receiversProblem,
   type ServiceDefinition,
   type SubscriptionDefinition,
   timeoutProblem,
@@ -34,7 +34,7 @@ import { type At, checkStrings, Problems } from "./problems.ts";
 import { type Class, descriptorOf, lineage, nameOf } from "./reflect.ts";
 import { readable } from "./readable.ts";
 import { schemaProblem } from "../runtime/model/schema/schema.ts";
-import { type MemberNote, ownNotes, type ServiceNote, type SubscribeNote, type Tolerant } from "./bag.ts";
+import { type MemberNote, ownNotes, type ServiceNote, type SubscribeNote } from "./bag.ts";
 import type { ServiceOf } from "./types.ts";
 
 /** The result of {@link scan}. */
@@ -115,10 +115,6 @@ function read(cls: Class, target: object): ServiceDefinition {
   const members = new Map<string, Member>();
   const interceptors: Interceptor[] = [];
   const uses = new Set<AnyResource>();
-  const unknownOptions: NonNullable<ServiceDefinition["unknownOptions"]>[number][] = [];
-  const noteUnknown = ({ unknown = [] }: Tolerant, at: string): void => {
-    for (const option of unknown) unknownOptions.push({ ...option, at });
-  };
   let service: ServiceNote | undefined;
   let edition: Edition | undefined;
   for (const owner of lineage(cls)) {
@@ -128,7 +124,7 @@ function read(cls: Class, target: object): ServiceDefinition {
     const [note] = notes.services;
     service = note ?? service;
     if (note !== undefined) {
-      noteUnknown(note, `@Service("${note.name}")`);
+      for (const problem of note.unknownOptions ?? []) problems.add(`@Service("${note.name}") ${problem}`);
       edition = note.edition ?? edition;
       const problem = editionProblem(note) ?? interceptorsProblem(note);
       if (problem !== undefined) problems.add(`@Service("${note.name}"): ${problem}`);
@@ -171,7 +167,11 @@ function read(cls: Class, target: object): ServiceDefinition {
     const at = owner === cls ? `member "${member}"` : `member "${member}" of base class ${nameOf(owner)}`;
     const seen = checkMember(target, { member, at, notes, problems });
     for (const note of notes) {
-      if ("unknown" in note) noteUnknown(note, `${DECORATORS[note.as]} at ${at}`);
+      if ("unknownOptions" in note) {
+        for (const problem of note.unknownOptions ?? []) {
+          problems.add(`${at}: ${DECORATORS[note.as]} ${problem}`);
+        }
+      }
       if (note.as === "method") {
         if (seen !== undefined && (note.kind === "unary" || note.kind === "client")) {
           problems.add(
@@ -234,8 +234,7 @@ function read(cls: Class, target: object): ServiceDefinition {
     ...(jobs.length === 0 ? {} : { jobs: Object.freeze(jobs) }),
     ...(interceptors.length === 0 ? {} : { interceptors: Object.freeze(interceptors) }),
     ...(uses.size === 0 ? {} : { uses: Object.freeze([...uses]) }),
-    ...(unknownOptions.length === 0 ? {} : { unknownOptions }),
-    ...(droppedInterceptors.length === 0 ? {} : { [DROPPED_INTERCEPTORS]: droppedInterceptors }),
+    ...(droppedInterceptors.length === 0 ? {} : { droppedInterceptors }),
   };
   return readable(definition === undefined ? own : implemented(definition, own, intercepted));
 }
@@ -371,7 +370,7 @@ function readSubscription(note: SubscribeNote, at: At & { readonly member: strin
       `${at.at}: queue must be a string that is not empty: current value is ${JSON.stringify(queue)}`,
     );
   }
-  const wrong = timeoutProblem(timeout) ?? deliveryProblem(note);
+  const wrong = timeoutProblem(timeout) ?? deliveryProblem(note) ?? receiversProblem(note);
   if (wrong !== undefined) problems.add(`${at.at}: ${wrong}`);
   return compact({
     topic,

@@ -296,7 +296,7 @@ describe("misuse", () => {
         return input;
       }
 
-      @Subscribe("lost", { input: lost })
+      @Subscribe("lost", { everyNode: true, input: lost })
       take(_: { name: string }) {}
     }
     for (const wrong of ["both.*input", "both.*output", "take.*input"]) {

@@ -5,10 +5,15 @@
  */
 
 import type { ImplementedBy, ServiceDefinition } from "../runtime/model/definition.ts";
-import { namesEdition } from "../runtime/model/edition.ts";
 import { valueText } from "../runtime/model/errors.ts";
-import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
-import { given, isStandard, notesOfClass, notesOfContext, optionsProblem } from "./bag.ts";
+import {
+  given,
+  isStandard,
+  notesOfClass,
+  notesOfContext,
+  optionsProblem,
+  unknownOptionProblems,
+} from "./bag.ts";
 import type { ServiceOptions } from "./options.ts";
 import type { ServiceDecorator } from "./types.ts";
 
@@ -77,9 +82,6 @@ export function Service(service: string | ServiceDefinition, options: ServiceOpt
   const problem = optionsProblem(options, '@Service("name", { version: "1.0.0" })');
   if (problem !== undefined) throw new TypeError(`@Service(${valueText(name)}): ${problem}`);
   const { edition, version, metadata, handler, forward } = options;
-  const unknown = unknownOptionsOf(options, Object.keys(OPTIONS));
-  const hasEdition = namesEdition(options);
-  if (edition !== undefined && !hasEdition) unknown.push({ option: "edition", meant: "edition: 2027" });
   return (...args: unknown[]): void => {
     const [target, context] = args;
     const standard = isStandard(context);
@@ -93,8 +95,8 @@ export function Service(service: string | ServiceDefinition, options: ServiceOpt
     notes.services.push({
       name,
       definition,
-      edition: hasEdition ? edition : undefined,
-      unknown,
+      edition,
+      unknownOptions: unknownOptionProblems(options, OPTIONS),
       version,
       metadata,
       handler,

@@ -119,4 +119,3 @@ export type {
   TlsMaterial,
 } from "../runtime/system/platform.ts";
 export type { Random } from "../runtime/system/random.ts";
-export type { UnknownOption } from "../runtime/util/unknown_options.ts";

@@ -7,8 +7,14 @@
 import type { Topic } from "../runtime/model/context.ts";
 import type { OrTombstone, RecordOptions, UntypedEvent } from "../runtime/model/event.ts";
 import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
-import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
-import { given, isStandard, noteMember, optionsProblem, type SubscribeNote } from "./bag.ts";
+import {
+  given,
+  isStandard,
+  noteMember,
+  optionsProblem,
+  type SubscribeNote,
+  unknownOptionProblems,
+} from "./bag.ts";
 import type { SubscribeNameOptions, SubscribeTopicOptions } from "./options.ts";
 import type { Parsed, SubscribeDecoratorOf } from "./types.ts";
 
@@ -77,7 +83,7 @@ function noteOf(
   if (problem !== undefined) return problem;
   const { queue, everyNode, durable, concurrency, timeout } = options;
   const said = {
-    unknown: unknownOptionsOf(options, Object.keys(OPTIONS)),
+    unknownOptions: unknownOptionProblems(options, OPTIONS),
     queue,
     everyNode,
     durable,

@@ -107,7 +107,7 @@ test("the dead letters of the default broker are iterated without await, also in
       broker: "sqlite",
       brokerAddress: join(folder, "events.db"),
       afterStop: [() => void (left = topics(service.deadLetters))],
-    }).subscribe("mail", () => ({ deadLetter: "down" }));
+    }).subscribe("mail", () => ({ deadLetter: "down" }), { everyNode: true });
     await service.start();
     await service.publish("mail", {});
     while (service.deadLetters.total === 0) await new Promise((resolve) => setImmediate(resolve));

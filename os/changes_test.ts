@@ -11,7 +11,7 @@ test("each change of a rule, account, token, key or route is logged and publishe
   const changes: RecordedChange[] = [];
   await world.serve((service) => {
     for (const topic of [authChanged, routeChanged]) {
-      service.subscribe(topic, (change) => void changes.push(change));
+      service.subscribe(topic, (change) => void changes.push(change), { everyNode: true });
     }
   }, { name: "audit" });
   const mesh = await world.mesh();

@@ -135,9 +135,12 @@ test("following logs reconnects after a cut, and neither repeats nor loses a lin
 test("muon.monitor publishes changes, and its watches fail when it stops", async () => {
   await using cluster = new VirtualCluster();
   const changes: NodeChange[] = [];
-  await cluster.start((service) => service.subscribe(nodeChanged, (change) => void changes.push(change)), {
-    name: "pager",
-  });
+  await cluster.start(
+    (service) => service.subscribe(nodeChanged, (change) => void changes.push(change), { everyNode: true }),
+    {
+      name: "pager",
+    },
+  );
   const shop = await cluster.start(testServiceOf("shop", () => {}));
   const os = await cluster.start((service) => serveOs(service, ["monitor"]));
   const states = () => changes.filter(({ service }) => service === "shop").map(({ state }) => state).join();

@@ -13,7 +13,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { Edition, FeatureSet_FieldPresence as Presence, isWrapperDesc } from "@bufbuild/protobuf/wkt";
-import type { Marshal, OnDroppedKey } from "../runtime/codec/codec.ts";
+import type { Marshal } from "../runtime/codec/codec.ts";
 import { protobufDecodeError, protobufEncodeError } from "../runtime/protobuf/errors.ts";
 import { type Field, fieldsOf, MessageType } from "../runtime/protobuf/message_type.ts";
 import { type FieldType, SCALARS } from "../runtime/protobuf/scalars.ts";
@@ -25,20 +25,13 @@ const messageTypes = new WeakMap<DescMessage, MessageType>();
 /**
  * Returns the encoder and decoder of a message type. muon's own codec handles proto3. protobuf-es handles types that
  * contain proto2, editions, wrappers or a `Struct`, which have special rules.
- *
- * @param report Called for each key that is dropped because it is spelled as in the `.proto` file, and not as in the
- *   generated type.
  */
-export function binaryMarshal(desc: DescMessage, report?: OnDroppedKey): Marshal {
-  if (messageTypes.has(desc) || isPlainProto3(desc)) {
-    const type = messageType(desc);
-    if (report === undefined) return type;
-    return { encode: (value) => type.encode(value, report), decode: (bytes) => type.decode(bytes) };
-  }
+export function binaryMarshal(desc: DescMessage): Marshal {
+  if (messageTypes.has(desc) || isPlainProto3(desc)) return messageType(desc);
   return {
     encode(value = {}) {
       try {
-        checkKeys(desc, value, report);
+        checkKeys(desc, value);
         return toBinary(desc, create(desc, fieldsOf(value)));
       } catch (cause) {
         throw protobufEncodeError(desc.typeName, cause);

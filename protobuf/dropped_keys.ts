@@ -1,12 +1,11 @@
 /**
- * Finds keys that an encoder would drop because they are spelled as in the `.proto` file or in the JSON form. The
+ * Refuses keys that an encoder would drop because they are spelled as in the `.proto` file or in the JSON form. The
  * encoders read only the names in the generated code.
  *
  * @module
  */
 
 import type { DescField, DescMessage } from "@bufbuild/protobuf";
-import type { DroppedKey, OnDroppedKey } from "../runtime/codec/codec.ts";
 import { type Fields, hasFields, type KeyCheck, valueIn } from "../runtime/protobuf/message_type.ts";
 import { throwExpected } from "../runtime/protobuf/scalars.ts";
 import { fieldsByAlias, fieldValueOf, isUnwrappedField, oneofIn } from "./fields.ts";
@@ -14,7 +13,7 @@ import { fieldsByAlias, fieldValueOf, isUnwrappedField, oneofIn } from "./fields
 const keyChecks = new WeakMap<DescMessage, KeyCheck | undefined>();
 
 /**
- * Returns a function that reports the misspelled keys of one message, without looking into nested messages. Returns
+ * Returns a function that throws for the misspelled keys of one message, without looking into nested messages. Returns
  * `undefined` if no field of the type has an alternative name.
  */
 export function keyCheckOf(desc: DescMessage): KeyCheck | undefined {
@@ -26,27 +25,26 @@ function createCheck(desc: DescMessage): KeyCheck | undefined {
   const aliasedFields = fieldsByAlias(desc);
   if (aliasedFields.size === 0) return undefined;
   const oneofs = desc.oneofs.map(({ localName }) => localName);
-  const droppedKeyOf = (key: string, { oneof, localName }: DescField): DroppedKey => ({
-    type: desc.typeName,
-    key,
-    write: oneof === undefined ? localName : `${oneof.localName}: { case: "${localName}", value }`,
-  });
-  return (message, report) => {
+  const refuse = (key: string, { oneof, localName }: DescField): never => {
+    const rightKey = oneof === undefined ? localName : `${oneof.localName}: { case: "${localName}", value }`;
+    throw new TypeError(`the key "${key}" of ${desc.typeName} would be dropped: write ${rightKey}`);
+  };
+  return (message) => {
     for (const key in message) {
       const field = aliasedFields.get(key);
       if (field === undefined || (message[key] ?? null) === null) continue;
-      // Report the key only if the field is not also set under its right name: a program may spread a database row, and
+      // Refuse the key only if the field is not also set under its right name: a program may spread a database row, and
       // add the right keys.
       const isSet = field.oneof === undefined
         ? valueIn(message, field.localName) !== undefined
         : oneofIn(message, field.oneof)?.case !== undefined;
-      if (!isSet) report(droppedKeyOf(key, field));
+      if (!isSet) refuse(key, field);
     }
     for (const oneof of oneofs) {
       const caseName = (message[oneof] as Fields | undefined)?.case as string;
       const field = aliasedFields.get(caseName);
       if (field?.oneof?.localName === oneof && field.localName !== caseName) {
-        report(droppedKeyOf(caseName, field));
+        refuse(caseName, field);
       }
     }
   };
@@ -55,13 +53,13 @@ function createCheck(desc: DescMessage): KeyCheck | undefined {
 /**
  * Checks the keys of a message and of all messages in it, for the encoders of protobuf-es.
  *
- * @throws {TypeError} For a `Date` in place of a message, or a scalar in place of a list. The encoders of protobuf-es
- *   would write those as empty values.
+ * @throws {TypeError} For a misspelled key, a `Date` in place of a message, or a scalar in place of a list. The encoders
+ *   of protobuf-es would write those as empty values.
  */
-export function checkKeys(desc: DescMessage, message: unknown, report: OnDroppedKey | undefined): void {
+export function checkKeys(desc: DescMessage, message: unknown): void {
   if (message instanceof Date) throwExpected("a plain object", message);
   if (!hasFields(message)) return;
-  if (report !== undefined) keyCheckOf(desc)?.(message, report);
+  keyCheckOf(desc)?.(message);
   for (const field of desc.fields) {
     const value = fieldValueOf(message, field) ?? null;
     if (value === null) continue;
@@ -69,7 +67,7 @@ export function checkKeys(desc: DescMessage, message: unknown, report: OnDropped
       throwExpected(`an array in ${field.localName}`, value);
     }
     if (field.message === undefined || isUnwrappedField(field)) continue;
-    if (field.fieldKind === "message") checkKeys(field.message, value, report);
-    else for (const item of Object.values(value)) checkKeys(field.message, item, report);
+    if (field.fieldKind === "message") checkKeys(field.message, value);
+    else for (const item of Object.values(value)) checkKeys(field.message, item);
   }
 }

@@ -7,4 +7,4 @@
 
 export type { Misfit } from "../decorators/types.ts";
 export type { ProtoErrors } from "./proto.ts";
-export type { DroppedKey, TypeInfo } from "../runtime/codec/codec.ts";
+export type { TypeInfo } from "../runtime/codec/codec.ts";

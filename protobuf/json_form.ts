@@ -14,7 +14,7 @@ import {
   ScalarType,
   toJson,
 } from "@bufbuild/protobuf";
-import type { Marshal, OnDroppedKey } from "../runtime/codec/codec.ts";
+import type { Marshal } from "../runtime/codec/codec.ts";
 import { messageOf } from "../runtime/model/errors.ts";
 import { protobufDecodeError, protobufEncodeError } from "../runtime/protobuf/errors.ts";
 import { type Fields, fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
@@ -35,18 +35,13 @@ export interface JsonMarshalOptions {
   readonly plain: Marshal;
   /** The types that an `Any` may contain. */
   readonly registry: Registry;
-  /**
-   * Called for each key that is dropped because it is spelled as in the `.proto` file, and not as in the generated
-   * type.
-   */
-  readonly report: OnDroppedKey | undefined;
 }
 
 /** Returns the encoder and decoder of a message type. */
-export function jsonMarshal(desc: DescMessage, { plain, registry, report }: JsonMarshalOptions): Marshal {
+export function jsonMarshal(desc: DescMessage, { plain, registry }: JsonMarshalOptions): Marshal {
   const toJsonForm = (value: unknown = {}): JsonValue => {
     try {
-      checkKeys(desc, value, report);
+      checkKeys(desc, value);
       return toJson(desc, create(desc, fieldsOf(value)), { registry });
     } catch (cause) {
       throw protobufEncodeError(desc.typeName, withTypesAdvice(cause));

@@ -65,7 +65,7 @@ export function message(desc: DescMessage, options: MessageOptions = {}): Messag
   }
   let { types } = options;
   const registry = (): Registry => types ??= registryOf(desc.file);
-  const binaryMarshals = new WeakMap<object, Marshal>();
+  let binary: Marshal | undefined;
   const validate = (input: unknown = {}): StandardResult<MessageShape<DescMessage>> => {
     const { value, issues } = objectFormOf(desc, input, registry);
     return issues.length > 0 ? { issues } : { value: create(desc, value as Fields) };
@@ -84,13 +84,12 @@ export function message(desc: DescMessage, options: MessageOptions = {}): Messag
         const detailType = registry().getMessage(name);
         return detailType && detailEncoder(detailType, registry());
       },
-      marshal(contentType, plain, report) {
+      marshal(contentType, plain) {
         if (contentType !== PROTOBUF && contentType !== "application/octet-stream") {
-          return jsonMarshal(desc, { plain, registry: registry(), report });
+          return jsonMarshal(desc, { plain, registry: registry() });
         }
         // Cache the binary codec, because it is requested for each event.
-        const key = report ?? desc;
-        return binaryMarshals.get(key) ?? binaryMarshals.set(key, binaryMarshal(desc, report)).get(key)!;
+        return binary ??= binaryMarshal(desc);
       },
       objectForm: (input) => objectFormOf(desc, input, registry).value,
       restore(input) {

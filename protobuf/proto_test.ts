@@ -177,12 +177,14 @@ test("a topic with a message sends protobuf, and accepts the JSON form, too", as
   const untyped = Promise.withResolvers<unknown>();
   @Service(ShopService)
   class Subscriber extends ProtoShop {
-    @Subscribe(added)
+    @Subscribe(added, { everyNode: true })
     onAdded(item: Item) {
       typed.resolve(item);
     }
   }
-  await using service = newService().handle(Subscriber).subscribe("item.added", untyped.resolve);
+  await using service = newService().handle(Subscriber).subscribe("item.added", untyped.resolve, {
+    everyNode: true,
+  });
   await service.start();
   await service.publish(added, { id: THING.id, name: "thing", price: THING.price });
   assert.deepEqual(await typed.promise, THING);
@@ -196,7 +198,9 @@ test("a message keeps its type on the way through an outbox", async () => {
   const added = topic("item.added", message(ItemSchema));
   const names = kv("names", z.string());
   const received = Promise.withResolvers<Item>();
-  await using service = newService().handle(ProtoShop).subscribe(added, received.resolve);
+  await using service = newService().handle(ProtoShop).subscribe(added, received.resolve, {
+    everyNode: true,
+  });
   await service.start();
   await service.use(names).set("1", "thing", { publish: event(added, THING) });
   assert.deepEqual(await received.promise, THING);

@@ -114,7 +114,9 @@ test("plain calls share their data, also with settings of their own", async () =
 test("an isolated result shares services, events and data with itself alone", async () => {
   for (const on of [machine(), { system: createVirtualSystem({ clock: new VirtualClock() }), log: SILENT }]) {
     const memory = { ...inMemory({ isolated: true }), ...on };
-    await using service = createService({ ...memory, name: "shop" }).subscribe("sold", () => {});
+    await using service = createService({ ...memory, name: "shop" }).subscribe("sold", () => {}, {
+      everyNode: true,
+    });
     await service.start();
     await service.use(counts).set("n", 10);
     const seen = async (options: MeshOptions) => {

@@ -131,6 +131,7 @@ describe("days on the virtual clock", () => {
     await using service = createService({ ...memory, name: "idle", registerTtl: 60_000 }).subscribe(
       "t",
       () => {},
+      { everyNode: true },
     );
     await service.start();
     await using mesh = await connect(memory);
@@ -178,7 +179,7 @@ describe("days on the virtual clock", () => {
       realSleep(15).then(() => sleep(clock, 1)).then(() => note(what));
     @Service("slow", { uses: [slow] })
     class Slow {
-      @Subscribe(noted)
+      @Subscribe(noted, { everyNode: true })
       receive(what: string) {
         return slowly(what);
       }

@@ -40,7 +40,7 @@ async function inNewDatabase(
   let saved = 0;
   let arrived = 0;
   await using service = createService({ ...inMemory(), name, log: SILENT, settings: { kv: url } })
-    .subscribe("order.placed", () => void arrived++);
+    .subscribe("order.placed", () => void arrived++, { everyNode: true });
   await service.start();
 
   const withOrder = (id: number, more: (tx: postgres.TransactionSql) => Promise<unknown>): Promise<void> =>

@@ -168,7 +168,10 @@ test("a service's token goes with its calls, but not with events or to unlisted 
   const { tokens } = await start(world);
   const inEvent = Promise.withResolvers();
   await world.serve(
-    (service) => service.subscribe("paid", (_, ctx) => inEvent.resolve(ctx.metadata.has("authorization"))),
+    (service) =>
+      service.subscribe("paid", (_, ctx) => inEvent.resolve(ctx.metadata.has("authorization")), {
+        everyNode: true,
+      }),
     { name: "audit" },
   );
   const mesh = await world.mesh({

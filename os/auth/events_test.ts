@@ -57,7 +57,7 @@ class Shop {
     await ctx.publish("first", {});
   }
 
-  @Subscribe("first")
+  @Subscribe("first", { everyNode: true })
   async second(_: unknown, ctx: Context) {
     await ctx.publish(placed, {});
   }
@@ -81,7 +81,7 @@ async function start(world: AuthWorld, { publisher = {}, subscriber = {} } = {})
   };
   @Service("billing")
   class Billing {
-    @Subscribe("placed", { interceptors: [noted, allow("staff")] })
+    @Subscribe("placed", { everyNode: true, interceptors: [noted, allow("staff")] })
     bill(_: unknown, ctx: Context) {
       results.push([accountOf(ctx).id, accountOf(ctx).claims.name].filter(Boolean).join());
     }
@@ -215,7 +215,9 @@ test("an event of the gateway has the caller's account and a webhook's signature
   const { mesh, user, next } = await start(world);
   const { clock } = world;
   const published = Promise.withResolvers();
-  await world.serve((service) => service.subscribe("placed", published.resolve), { name: "hooks" });
+  await world.serve((service) => service.subscribe("placed", published.resolve, { everyNode: true }), {
+    name: "hooks",
+  });
   const how = { mesh, system: createVirtualSystem({ clock }), log: SILENT, setting: () => undefined };
   const handlers = [events({ mesh, clock, topics: ["placed"] })];
   await using gateway = await createGateway({

@@ -15,7 +15,7 @@ class Shop {
   @Method()
   list() {}
 
-  @Subscribe("order.placed")
+  @Subscribe("order.placed", { everyNode: true })
   placed() {}
 }
 

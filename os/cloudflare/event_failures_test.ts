@@ -39,7 +39,7 @@ async function worker() {
       await ctx.publish("placed", "a", options);
     }
 
-    @Subscribe("placed", { retry: { attempts: 2 } })
+    @Subscribe("placed", { everyNode: true, retry: { attempts: 2 } })
     mail(text) {
       handled.push(text);
     }
@@ -131,7 +131,7 @@ describe("a deployment that cannot start", () => {
 describe("an event for a subscription that the consumer's version lacks", () => {
   @Service("shop")
   class Earlier {
-    @Subscribe("placed")
+    @Subscribe("placed", { everyNode: true })
     stock() {}
   }
 

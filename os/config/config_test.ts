@@ -290,9 +290,12 @@ test("a URL is read every 30 seconds, and its query is never shown", async () =>
 test("reports, errors and events contain no secrets", async () => {
   await using world = new AuthWorld();
   const changed = Promise.withResolvers<ConfigChange>();
-  const mesh = await world.serve((service) => service.subscribe(configChanged, changed.resolve), {
-    name: "audit",
-  });
+  const mesh = await world.serve(
+    (service) => service.subscribe(configChanged, changed.resolve, { everyNode: true }),
+    {
+      name: "audit",
+    },
+  );
   const secret = "hunter2";
   const values = {
     rate: 2,

@@ -66,7 +66,8 @@ test("services find each other, and get events, with the user's key file over a 
   const registry = `muon://${os.address}`;
   const got = Promise.withResolvers<unknown>();
   await cluster.start(
-    (service) => testServiceOf("shop", () => "hi")(service).subscribe("paid", got.resolve),
+    (service) =>
+      testServiceOf("shop", () => "hi")(service).subscribe("paid", got.resolve, { everyNode: true }),
     {
       registry,
     },

@@ -15,10 +15,13 @@ test("starts, stops and expired nodes are published in order, also after the bro
   const note = ({ action, service, version }) => void seen.push(`${action} ${service} ${version}`);
   const broker = createMemoryBroker({ system: cluster.options().system });
   const publish = broker.publish.bind(broker);
-  const earlier = await cluster.start((service) => service.subscribe(serviceChanged, note), {
-    name: "audit",
-    broker,
-  });
+  const earlier = await cluster.start(
+    (service) => service.subscribe(serviceChanged, note, { everyNode: true }),
+    {
+      name: "audit",
+      broker,
+    },
+  );
   await cluster.start((service) => serveOs(service, ["event"]), { broker, logLevel: "error" });
   await cluster.advance(100);
   broker.publish = () => Promise.reject(new MuonError("unavailable", "connection refused"));

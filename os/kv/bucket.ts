@@ -17,7 +17,6 @@ import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { AnyResource, BuiltInResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import { parseStored } from "../../runtime/model/schema/converted_json.ts";
 import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/model/schema/schema.ts";
-import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -182,7 +181,7 @@ export class BucketCore implements Bucket<unknown> {
     try {
       if (options.publish === undefined) return start(takeOptions(options) as CapturedWriteOptions);
       const { ttl, keepTtl, revision, lease } = options;
-      const capturedEvent = this.#options.store.take(options.publish, this.#call as Parent | undefined);
+      const capturedEvent = this.#options.store.take(options.publish);
       const pendingWrite = start(
         { ttl, keepTtl, revision, lease, publish: capturedEvent } as CapturedWriteOptions,
       );

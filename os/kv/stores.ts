@@ -246,8 +246,8 @@ export class Store {
   }
 
   /** Captures the event of a write from its caller, so that it can later be passed to {@link Store.publication}. */
-  take(event: EventToPublish, parent?: Parent): CapturedEvent {
-    return this.#outbox.captureEvent(event, parent);
+  take(event: EventToPublish): CapturedEvent {
+    return this.#outbox.captureEvent(event);
   }
 
   /** Returns the commit step that adds an event to the outbox. Call {@link Store.committed} after the commit. */

@@ -217,7 +217,7 @@ test("only the events of the committed attempt are published, in their order and
         system,
         settings: { kv: "sqlite:" },
       });
-      service.subscribe(paid, ({ n }) => void heard.push(n));
+      service.subscribe(paid, ({ n }) => void heard.push(n), { everyNode: true });
       await service.start();
       return service;
     }).result;

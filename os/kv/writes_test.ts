@@ -140,6 +140,7 @@ describe("a write", () => {
     const service = createService({ ...store.connection().options, name: "notes" }).subscribe(
       noted,
       (event) => void received.push(event),
+      { everyNode: true },
     );
     await service.start();
     for (const count of [1, 2]) {

@@ -153,9 +153,12 @@ test("an event that breaks by is refused by its schema", async () => {
   await using world = new LimitWorld();
   const interceptors = [limit({ rate: 1, shared: true, by: (_, event) => event.customer })];
   const topic = { name: "hook", schema: z.object({ customer: z.string() }) };
-  const node = await world.node((service) => service.subscribe(topic, () => {}, { interceptors }), {
-    name: "hooks",
-  });
+  const node = await world.node(
+    (service) => service.subscribe(topic, () => {}, { everyNode: true, interceptors }),
+    {
+      name: "hooks",
+    },
+  );
   await world.publish(node, null);
   assert.equal(world.logged(/event refused/).length, 1);
 });
@@ -190,6 +193,7 @@ test("the limits of two subscriptions count apart, also inside another intercept
     const { service } = await world.node((service) => {
       for (const topic of ["mail", "sms"]) {
         service.subscribe(topic, () => void got.push(topic), {
+          everyNode: true,
           interceptors: [wrap(limit({ rate: 1, shared: true }))],
         });
       }

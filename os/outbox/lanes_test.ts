@@ -29,7 +29,7 @@ test("each service of one process has its own lane, and no header of the outbox 
   const metadata = Promise.withResolvers();
   await using process = createService({ ...inMemory(), log: SILENT })
     .handle(serviceOf("billing")).handle(serviceOf("accounts"))
-    .subscribe("a", (_, ctx) => metadata.resolve(JSON.stringify(ctx.metadata)));
+    .subscribe("a", (_, ctx) => metadata.resolve(JSON.stringify(ctx.metadata)), { everyNode: true });
   await process.start();
   for (const name of ["billing", "accounts", "billing"]) await process.client(name).write(60_000);
   const lanes = await column("SELECT header ->> 'Micro-Outbox-Lane' FROM muon_outbox ORDER BY position");

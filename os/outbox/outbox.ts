@@ -6,7 +6,6 @@
  * @module
  */
 
-import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
@@ -385,11 +384,8 @@ class DatabaseOutboxImpl {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
-    const reportDroppedKey = onDroppedKey(this.#serverCall, this.#dependencies.context.log);
     const { codecs, context } = this.#dependencies;
-    const capturedEvents = events.map((event) =>
-      captureEvent(event, { codecs, report: reportDroppedKey, context })
-    );
+    const capturedEvents = events.map((event) => captureEvent(event, { codecs, context }));
     const validations = capturedEvents.map((event) => {
       const validation = checkEvent(event);
       event.passed.keep();

@@ -138,7 +138,7 @@ test("first records an id for each handler, under the names that other releases 
       return note(ctx);
     }
 
-    @Subscribe("paid")
+    @Subscribe("paid", { everyNode: true })
     count(_, ctx) {
       return note(ctx);
     }

@@ -126,7 +126,7 @@ test("a relay that cannot make sense of its rows says so", async () => {
 test("a write to a bucket publishes and cancels by the name of a topic", async () => {
   const heard = [];
   await using service = createService({ ...options(), name: "shop" })
-    .subscribe("placed", (text) => void heard.push(text));
+    .subscribe("placed", (text) => void heard.push(text), { everyNode: true });
   await service.start();
   const notes = service.use(kv("notes", z.string()));
   await notes.set("a", "one", { publish: event("placed", "later", { id: "1", delay: 60_000 }) });

@@ -5,7 +5,6 @@
  * @module
  */
 
-import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
@@ -101,10 +100,9 @@ export class StoreOutbox implements AsyncDisposable {
   }
 
   /** Captures an event that the caller has passed to a write, so that the caller's later changes do not affect it. */
-  captureEvent(event: EventToPublish, parent?: Parent): CapturedEvent {
+  captureEvent(event: EventToPublish): CapturedEvent {
     return captureEvent(event, {
       codecs: this.#codecs ??= createCodecs([], LIMITS),
-      report: onDroppedKey(parent, this.#context.log),
       context: this.#context,
     });
   }
@@ -114,7 +112,7 @@ export class StoreOutbox implements AsyncDisposable {
    * succeeded.
    */
   step(event: EventToPublish | CapturedEvent, parent: Parent | undefined): KvStep {
-    const waitingEvent = encodeWaitingEvent("passed" in event ? event : this.captureEvent(event, parent), {
+    const waitingEvent = encodeWaitingEvent("passed" in event ? event : this.captureEvent(event), {
       context: this.#context,
       parent,
     });

@@ -4,7 +4,6 @@
  * @module
  */
 
-import type { OnDroppedKey } from "../../runtime/codec/codec.ts";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
 import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/event_identity.ts";
 import { brokerOf, externalBrokerOf } from "../../runtime/broker/routes.ts";
@@ -116,9 +115,8 @@ export interface CapturedEvent extends Omit<EventToPublish, "event"> {
  */
 export function captureEvent(
   { topic, event, options }: EventToPublish,
-  { codecs, report, context }: {
+  { codecs, context }: {
     readonly codecs: Codecs;
-    readonly report: OnDroppedKey | undefined;
     readonly context: Partial<ResourceContext>;
   },
 ): CapturedEvent {
@@ -127,7 +125,6 @@ export function captureEvent(
   const passedEvent = new PassedEvent(event, {
     topic,
     codecs,
-    report,
     form: recordFormat,
     isExternal,
     log: context.log,

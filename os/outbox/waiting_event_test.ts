@@ -97,12 +97,12 @@ test("an event gets the metadata that its handler forwards, but not the fence of
   let metadata;
   @Service("shop", { forward: ["tenant", "color", FENCE] })
   class Shop {
-    @Subscribe("cause")
+    @Subscribe("cause", { everyNode: true })
     async cause(_, ctx) {
       await world.write(ctx, "effect", "x", { metadata: { color: "red" } });
     }
 
-    @Subscribe("effect")
+    @Subscribe("effect", { everyNode: true })
     effect(_, ctx) {
       metadata = ctx.metadata;
     }

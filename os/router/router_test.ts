@@ -151,7 +151,8 @@ test("limit admits exactly its burst at any rate, and never refuses events", asy
     await using cluster = new VirtualCluster();
     const got = Promise.withResolvers<unknown>();
     const shop = await cluster.start(
-      (service) => testServiceOf("shop", () => {})(service).subscribe("paid", got.resolve),
+      (service) =>
+        testServiceOf("shop", () => {})(service).subscribe("paid", got.resolve, { everyNode: true }),
       { interceptors: [limit({ rate })] },
     );
     await callMany(shop, admitted);

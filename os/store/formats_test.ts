@@ -39,7 +39,7 @@ async function start() {
     log: jsonLogger((line) => lines.push(line)),
     plugins: [definePlugin({ kind: "kv", name: "kept", create })],
     settings: { kv: "kept://user:secret@host" },
-  }).subscribe(said, (word) => void heard.push(word));
+  }).subscribe(said, (word) => void heard.push(word), { everyNode: true });
   await service.start();
   const put = (key: string, value: string | null) =>
     raw.commit([{ key, value: value === null ? null : utf8(value) }]);

@@ -222,7 +222,7 @@ describe("the metadata of a lease", () => {
     const both = Promise.withResolvers<void>();
     await using service = createService(world().options).handle(Ledger).subscribe(booked, (_, ctx) => {
       if (fences.push(ctx.metadata.get("muon-fence")) === 2) both.resolve();
-    });
+    }, { everyNode: true });
     await service.start();
     const { metadata } = await service.use(nightly).acquire();
     await service.client<Ledger>("ledger").announce(1, { metadata });

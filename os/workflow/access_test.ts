@@ -29,7 +29,8 @@ describe("the steps of a run", () => {
     );
     const publishers = [];
     await world.serve(
-      (service) => service.subscribe("placed", (_, ctx) => void publishers.push(accountOf(ctx).id)),
+      (service) =>
+        service.subscribe("placed", (_, ctx) => void publishers.push(accountOf(ctx).id), { everyNode: true }),
       { name: "mailer", interceptors: [allow("customer")] },
     );
     const ada = await login(node, "ada");

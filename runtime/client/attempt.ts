@@ -4,6 +4,7 @@
  * @module
  */
 
+import { typeOf } from "../codec/codec.ts";
 import { isDebug } from "../model/definition.ts";
 import { MuonError, ofCall } from "../model/errors.ts";
 import { Metadata } from "../model/metadata.ts";
@@ -366,7 +367,10 @@ export class Attempt implements ReplySink, CalledMethod {
       },
     });
     const { options, target } = this.#plan;
-    if (!target.takesMessages || options?.address === undefined || this.#transportName !== undefined) {
+    if (
+      typeOf(target.input) === undefined || options?.address === undefined ||
+      this.#transportName !== undefined
+    ) {
       return pendingConnection;
     }
     return pendingConnection.catch((error) => Promise.reject(withGrpcAdvice(error, this.node.address)));

@@ -5,14 +5,12 @@
  */
 
 import { DEFAULT_VERSION } from "../model/definition.ts";
-import { applies } from "../model/edition.ts";
 import { isEndlessStreamStop } from "../model/endless.ts";
 import { givenReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../model/idempotency.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import type { Metadata } from "../model/metadata.ts";
 import { backoff } from "../model/policy.ts";
-import { hasDefaultTimeout } from "../model/policy_provider.ts";
 import { isRenewal } from "../model/renewal.ts";
 import type { Filter } from "../model/selection.ts";
 import { TRACEPARENT } from "../model/trace.ts";
@@ -316,13 +314,13 @@ export class CallAttempts implements AttemptedCall {
   }
 
   /**
-   * Returns the policy's timeout. If the edition enables `inheritedDeadline`, the deadline of the handler that makes
-   * this call replaces muon's default timeout, and the result is `Infinity`.
+   * Returns the policy's timeout. The deadline of the method that makes this call replaces muon's default timeout. The
+   * result is then `Infinity`.
    */
   #policyTimeout(endpoint: string): number {
     const { client: { policy }, parent, target } = this.#plan;
     const inheritsDeadline = parent?.deadline !== undefined && parent.invocation?.kind !== "event" &&
-      applies("inheritedDeadline", parent) && hasDefaultTimeout(policy);
+      policy.hasDefaultTimeout;
     return inheritsDeadline ? Infinity : policy.call(target.service, endpoint).timeout;
   }
 
@@ -369,7 +367,7 @@ export class CallAttempts implements AttemptedCall {
 
   /** Waits until the call may be repeated. Throws the call's error if it may not. */
   async #beforeRetry(error: MuonError): Promise<void> {
-    const { client: { aroundAttempt, calls, policy, system }, options, parent, target } = this.#plan;
+    const { client: { aroundAttempt, calls, policy, system }, options, target } = this.#plan;
     const attempt = this.current;
     // An attempt's interceptor may have changed the input for the next attempt.
     if (aroundAttempt !== undefined) this.passed.takeBack();
@@ -386,7 +384,7 @@ export class CallAttempts implements AttemptedCall {
       idempotent: this.route?.idempotent === true,
       keyed: this.#usesIdempotencyKey,
       direct: hasFixedNode,
-      likeGrpc: attempt?.isGrpc === true && applies("grpcRetries", parent),
+      isGrpc: attempt?.isGrpc === true,
     });
     if (
       // If no node was found, a retry does not help. The exception is a call whose earlier attempt had a node, because

@@ -5,7 +5,6 @@
  */
 
 import { CBOR, type Marshal, PACKED_CBOR, PACKED_CBOR_FOR_JSON, TAKES_JSON } from "../codec/codec.ts";
-import { onDroppedKey } from "../codec/dropped_keys.ts";
 import type { Connection } from "../transport/transport.ts";
 import type { CallPlan } from "./client_core.ts";
 
@@ -31,12 +30,7 @@ export function encodingOf(plan: CallPlan, connection: Connection): CallEncoding
 /** Returns the encoding that a call will probably have, before its connection is known. */
 export function expectedEncoding(plan: CallPlan): CallEncoding {
   const lastEncoding = plan.options?.contentType === undefined ? plan.target.lastEncoding : undefined;
-  if (lastEncoding === undefined) return chooseEncoding(plan, {});
-  if (!plan.target.takesMessages) return lastEncoding;
-  // Choose the encoder again, because for Protobuf messages it depends on the edition of the caller.
-  return chooseEncoding(plan, {
-    contentType: isPacked(lastEncoding.contentType) ? CBOR : lastEncoding.contentType,
-  });
+  return lastEncoding ?? chooseEncoding(plan, {});
 }
 
 /**
@@ -88,8 +82,7 @@ function chooseEncoding(
   const { client, options, target } = plan;
   const contentType = options?.contentType ?? client.contentType ?? target.contentType ??
     connection.contentType ?? CBOR;
-  const reportDroppedKey = target.takesMessages ? onDroppedKey(plan.parent, client.log) : undefined;
-  const marshal = target.marshal(contentType, client.codecs, reportDroppedKey);
+  const marshal = target.marshal(contentType, client.codecs);
   const { packer } = client.codecs;
   const limits = contentType === CBOR ? connection.packing : undefined;
   if (packer === undefined || limits === undefined) return { contentType, marshal };

@@ -7,7 +7,6 @@
 import type { CallOptions } from "../model/call.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import { isDebug } from "../model/definition.ts";
-import { applies, type HasEdition } from "../model/edition.ts";
 import type { MuonError } from "../model/errors.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import type { Decision } from "../model/selection.ts";
@@ -24,10 +23,7 @@ import type { CallPlan } from "./client_core.ts";
 import { transportOfAddress, withoutScheme } from "./direct_address.ts";
 
 /** What {@link spanOf} needs to know about a call. */
-export interface StartedCall extends Pick<CallPlan, "target" | "options" | "parent"> {
-  /** The service that makes the call. */
-  readonly caller: HasEdition | undefined;
-}
+export type StartedCall = Pick<CallPlan, "target" | "options" | "parent">;
 
 /** Opens the span of a call. Returns `undefined` if its trace is not sampled. */
 export function spanOf(recorder: SpanRecorder, call: StartedCall): CallSpan | undefined {
@@ -83,8 +79,7 @@ export class CallSpan {
   }
 
   #grpcNames(endpoint: string): OverGrpc["grpc"] {
-    const { target, options, caller } = this.#call;
-    if (!applies("grpcSpans", caller)) return undefined;
+    const { target, options } = this.#call;
     const address = withoutScheme(options?.address ?? "");
     return { method: target.grpcMethod(endpoint), ...isHostPort(address) && { address } };
   }

@@ -7,7 +7,6 @@
 
 import { captureContext, clockInContext, type RunInContext } from "../system/async_context.ts";
 import type { CallOptions } from "../model/call.ts";
-import type { HasEdition } from "../model/edition.ts";
 import { cutStream, IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Candidate, PickContext } from "../model/selection.ts";
@@ -63,8 +62,6 @@ export interface RpcClientOptions extends Pick<ClientCore, "system" | "selector"
   readonly choosers?: boolean;
   /** Records the calls of sampled traces, and those that fail. @default {nothing is recorded} */
   readonly recorder?: SpanRecorder | undefined;
-  /** Has the edition of the calls that no handler makes. @default {none} */
-  readonly process?: HasEdition | undefined;
   /** Handles calls that nodes make over the connections of this client. */
   readonly accept?: CallHandler;
   /** Returns the headers for a node. @default {none} */
@@ -142,10 +139,8 @@ export class RpcClient implements AsyncDisposable {
       ? { ...this.#core, aroundCall: undefined, aroundAttempt: undefined }
       : this.#core;
     const given = context.options ? checkOptions(takeOptions(context.options)) : undefined;
-    const { recorder, process } = this.#options;
-    const span = recorder === undefined
-      ? undefined
-      : spanOf(recorder, { target, options: given, parent, caller: parent ?? process });
+    const { recorder } = this.#options;
+    const span = recorder === undefined ? undefined : spanOf(recorder, { target, options: given, parent });
     const options = span === undefined ? given : span.options;
     const pending = new PendingCall<T>(this.#unobserved, span);
     const call = new ClientCall({

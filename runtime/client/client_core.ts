@@ -108,8 +108,6 @@ export interface CallParent {
   readonly span?: OpenSpan | undefined;
   /** The call as the interceptors of its service see it. */
   readonly invocation?: Invocation;
-  /** The edition of the handler's service. */
-  readonly edition?: number | undefined;
 }
 
 /** What a call needs to start. */

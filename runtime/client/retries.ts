@@ -33,17 +33,17 @@ export interface RetryFacts {
   readonly keyed: boolean;
   /** Whether its address names a single node. */
   readonly direct: boolean;
-  /** Whether it is retried after the errors that gRPC's clients retry. */
-  readonly likeGrpc: boolean;
+  /** Whether the attempt went over gRPC. It is then retried after the errors that gRPC's clients retry. */
+  readonly isGrpc: boolean;
 }
 
 /** Returns whether a call may be repeated after an error: at any node, only at a node that honours its key, or never. */
 export function judgeRetry(
   error: MuonError,
-  { idempotent, keyed, direct, likeGrpc }: RetryFacts,
+  { idempotent, keyed, direct, isGrpc }: RetryFacts,
 ): "anywhere" | "with its key" | "never" {
   if (direct && isMisdirected(error)) return "never";
-  if (mayRetry(error, idempotent) || (idempotent && likeGrpc && isUnavailableInGrpc(error))) {
+  if (mayRetry(error, idempotent) || (idempotent && isGrpc && isUnavailableInGrpc(error))) {
     return "anywhere";
   }
   return mayRetry(error, keyed) ? "with its key" : "never";

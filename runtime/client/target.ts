@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Marshal, type OnDroppedKey, PROTOBUF, typeOf } from "../codec/codec.ts";
+import { type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { readingNativeTypes } from "../codec/native_types.ts";
 import { isEndless } from "../model/endless.ts";
@@ -74,15 +74,12 @@ export class Target {
   readonly contentType: string | undefined;
   /** The encoding of the last call that has not chosen its own. */
   lastEncoding: { readonly contentType: string; readonly marshal: Marshal } | undefined = undefined;
-  /** Whether its input is a protobuf message. */
-  readonly takesMessages: boolean;
   readonly #defined: Endpoint | undefined;
   readonly #hasContract: boolean;
   readonly #package: string | undefined;
   #codec: {
     readonly contentType: string;
     readonly marshal: Marshal;
-    readonly report: OnDroppedKey | undefined;
   } | undefined;
   /** Context for the selector, for calls without options of their own. */
   readonly #pick: PickContext;
@@ -125,8 +122,7 @@ export class Target {
     this.#defined = defined;
     this.#hasContract = what.definition?.isContract === true;
     this.#package = what.definition?.type === undefined ? undefined : packageOf(what.definition);
-    this.takesMessages = typeOf(defined?.input) !== undefined;
-    const isProtobuf = this.takesMessages && typeOf(defined?.output) !== undefined;
+    const isProtobuf = typeOf(defined?.input) !== undefined && typeOf(defined?.output) !== undefined;
     this.contentType = isProtobuf ? PROTOBUF : undefined;
     // In protobuf, field numbers decide what is compatible. JSON Schemas do not have them.
     this.versions = isProtobuf ? undefined : what.compatibility?.endpoint(this.endpoint);
@@ -181,19 +177,18 @@ export class Target {
    *
    * @throws {MuonError} If there is no codec for the content type.
    */
-  marshal(contentType: string, codecs: Codecs, report?: OnDroppedKey): Marshal {
-    if (this.#codec?.contentType === contentType && this.#codec.report === report) return this.#codec.marshal;
+  marshal(contentType: string, codecs: Codecs): Marshal {
+    if (this.#codec?.contentType === contentType) return this.#codec.marshal;
     let marshal = codecs.between(contentType, {
       reads: this.#defined?.output,
       writes: this.#defined?.input,
-      report,
     });
     if (marshal === undefined) throw codecs.unknown(contentType);
     // The types of a contract promise a date or a bigint, also where the call goes as JSON.
     if (this.#hasContract && codecs.find(contentType) === codecs.find("application/json")) {
       marshal = readingNativeTypes(marshal, this.#defined?.output, "output");
     }
-    this.#codec = { contentType, marshal, report };
+    this.#codec = { contentType, marshal };
     return marshal;
   }
 

@@ -99,9 +99,8 @@ export interface TypeInfo {
    * Returns the encoder and decoder for a content type.
    *
    * @param plain The codec of that content type for values without a type.
-   * @param report Gets each key that the encoder drops although the type has that name. @default {none}
    */
-  marshal(contentType: string, plain: Marshal, report?: OnDroppedKey): Marshal;
+  marshal(contentType: string, plain: Marshal): Marshal;
   /** Returns the encoder of another message, for a detail of an error; `undefined` if no message has that name. @default {none} */
   detailEncoder?(name: string): ((value: unknown) => Uint8Array) | undefined;
   /** Converts what it can of a value to the form of the type's values, and adds no defaults. @default {there is one form} */
@@ -109,19 +108,6 @@ export interface TypeInfo {
   /** As the schema, for a value that is stored already. It keeps wrong fields, and returns `undefined` for no message. @default {the schema} */
   readonly restore?: (value: unknown) => unknown;
 }
-
-/** A key of a message that is spelled as in the `.proto` file, and not as in the generated code. */
-export interface DroppedKey {
-  /** Full name of the message's type. */
-  readonly type: string;
-  /** The key. */
-  readonly key: string;
-  /** What to write instead. */
-  readonly write: string;
-}
-
-/** Logs a dropped key, or throws to refuse the message. */
-export type OnDroppedKey = (dropped: DroppedKey) => void;
 
 /** Returns the type of a schema that has its own codec; `undefined` for other schemas. */
 export function typeOf(schema: AnySchema | undefined): TypeInfo | undefined {

@@ -6,14 +6,7 @@
 
 import { MuonError } from "../model/errors.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
-import {
-  type Codec,
-  joinMarshals,
-  type Marshal,
-  type OnDroppedKey,
-  type PackingLimits,
-  typeOf,
-} from "./codec.ts";
+import { type Codec, joinMarshals, type Marshal, type PackingLimits, typeOf } from "./codec.ts";
 
 /** Encodes and decodes packed CBOR. */
 export interface Packer {
@@ -81,12 +74,11 @@ export class Codecs {
    *
    * @param contentType Value of a `Content-Type` header.
    * @param schema Schema of the values. If it has its own codec, that one is used.
-   * @param report Gets the keys that such a codec drops.
    */
-  find(contentType: string, schema?: AnySchema, report?: OnDroppedKey): Marshal | undefined {
+  find(contentType: string, schema?: AnySchema): Marshal | undefined {
     const plain = this.#marshals.get(contentType) ?? this.#marshals.get(essence(contentType));
     return plain &&
-      (typeOf(schema)?.marshal(essence(contentType), plain, report) ??
+      (typeOf(schema)?.marshal(essence(contentType), plain) ??
         (schema && plain.forSchema?.(schema)) ??
         plain);
   }
@@ -94,14 +86,13 @@ export class Codecs {
   /** As {@link Codecs.find}, for one side of a call: it decodes values of one schema and encodes values of another. */
   between(
     contentType: string,
-    { reads, writes, report }: {
+    { reads, writes }: {
       readonly reads: AnySchema | undefined;
       readonly writes: AnySchema | undefined;
-      readonly report?: OnDroppedKey | undefined;
     },
   ): Marshal | undefined {
     const reader = this.find(contentType, reads);
-    return reader && joinMarshals(reader, this.find(contentType, writes, report)!);
+    return reader && joinMarshals(reader, this.find(contentType, writes)!);
   }
 
   /** Returns the error for a content type without a codec: `invalid_argument`, with the list of known types. */

@@ -70,12 +70,18 @@ test("a service rejects undefined schemas and parts instead of ignoring them", a
       new RegExp(`Cannot serve "a": A.B: ${field} must be a Standard Schema .* undefined`),
     );
   }
-  assert.throws(() => service().subscribe("t", b, { input: missing }), /subscribe to "t": input must be/);
   assert.throws(
-    () => service().subscribe({ name: "t", schema: missing }, b),
+    () => service().subscribe("t", b, { everyNode: true, input: missing }),
+    /subscribe to "t": input must be/,
+  );
+  assert.throws(
+    () => service().subscribe({ name: "t", schema: missing }, b, { everyNode: true }),
     /subscribe to "t": schema must be/,
   );
-  assert.throws(() => service().subscribe(missing, b), /Topic name must be .* undefined/);
+  assert.throws(
+    () => service().subscribe(missing, b, { everyNode: true }),
+    /Topic name must be .* undefined/,
+  );
   for (const name of ["filters", "weights", "codecs"]) {
     assert.throws(
       () => createService({ ...memory, [name]: [missing] }),

@@ -7,7 +7,7 @@
 import { type Message, TOMBSTONE_HEADER } from "../broker/broker.ts";
 import { OCCURRENCE_HEADER } from "../broker/event_identity.ts";
 import { contentTypeOf } from "../broker/headers.ts";
-import { type Marshal, type OnDroppedKey, PROTOBUF, typeOf } from "../codec/codec.ts";
+import { type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { InvalidJson } from "../codec/json.ts";
 import type { Topic } from "../model/context.ts";
@@ -47,10 +47,7 @@ export const FORMAT_HEADER = "Muon-Event-Format";
 const JSON_SUFFIX = /^[^;]+\+json(?=\s*(;|$))/i;
 
 /** The topic of an event, with its schema if it has one. */
-export type EventTopic = Pick<Topic, "name"> & Partial<Pick<Topic, "schema">> & {
-  /** Called with each key that the encoder of a protobuf message drops. @default {none} */
-  readonly report?: OnDroppedKey | undefined;
-};
+export type EventTopic = Pick<Topic, "name"> & Partial<Pick<Topic, "schema">>;
 
 /** An encoded event: the body, and the headers that say how to decode it. */
 export type EncodedEvent = Pick<Message, "header" | "body">;
@@ -104,10 +101,10 @@ export function encodeAs(
 function marshalOf(
   contentType: string,
   codecs: Codecs,
-  { schema, report }: { readonly schema?: AnySchema | undefined; readonly report?: OnDroppedKey | undefined },
+  { schema }: { readonly schema?: AnySchema | undefined },
 ): Marshal {
-  const marshal = codecs.find(contentType, schema, report) ??
-    codecs.find(contentType.replace(JSON_SUFFIX, EVENT_CONTENT_TYPE), schema, report);
+  const marshal = codecs.find(contentType, schema) ??
+    codecs.find(contentType.replace(JSON_SUFFIX, EVENT_CONTENT_TYPE), schema);
   if (marshal === undefined) throw codecs.unknown(contentType);
   return marshal;
 }

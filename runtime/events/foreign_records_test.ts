@@ -77,7 +77,7 @@ test("raw gives the bytes, also to a schema, and each delivery gets a copy", asy
   const seen = [];
   @Service("shop")
   class Feed {
-    @Subscribe("orders", { raw: true, tombstones: true })
+    @Subscribe("orders", { everyNode: true, raw: true, tombstones: true })
     changed(body, ctx) {
       seen.push(body && [...body]);
       if (body?.fill(1).length > 0 && ctx.eventAttempt === 1) return { retry: 1 };
@@ -92,7 +92,7 @@ test("a handler gets the key and all headers, and their bytes", async () => {
   const header = { __TypeId__: "Order", "a count": "\0\x01", "Micro-Verified-Account": "sealed" };
   const seen = [];
   const handle = (_, ctx) => void seen.push(bytesOfText(ctx.eventKey), ctx.eventHeaders);
-  await using _ = await receive((one) => one.subscribe(orders, handle), [{
+  await using _ = await receive((one) => one.subscribe(orders, handle, { everyNode: true }), [{
     ...ORDER,
     header,
     key: textOfBytes(bytes),
@@ -105,7 +105,10 @@ test("a handler gets the key and all headers, and their bytes", async () => {
 });
 
 test("a read takes the same options", async () => {
-  await using service = await receive((one) => one.subscribe("other", () => {}), [ORDER, TOMBSTONE]);
+  await using service = await receive((one) => one.subscribe("other", () => {}, { everyNode: true }), [
+    ORDER,
+    TOMBSTONE,
+  ]);
   const read = (from, options) => Array.fromAsync(service.read(from, options), ({ event }) => event);
   assert.deepEqual(await read(orders, { tombstones: true }), [{ id: 1 }, null]);
   assert.deepEqual(await read("orders", { tombstones: true, raw: true }), [ORDER.body, null]);

@@ -17,8 +17,10 @@ test("an event comes after its delay or at its time, unless it is canceled or re
   const start = clock.wall();
   const heard = [];
   await using service = createService({ ...inMemory(), name: "shop", system, broker, log: SILENT })
-    .subscribe("due", (word) => void heard.push([word, clock.wall() - start]))
-    .subscribe("paid", async (id, ctx) => void heard.push(await ctx.cancelEvent("due", id)));
+    .subscribe("due", (word) => void heard.push([word, clock.wall() - start]), { everyNode: true })
+    .subscribe("paid", async (id, ctx) => void heard.push(await ctx.cancelEvent("due", id)), {
+      everyNode: true,
+    });
   await service.start();
   await service.publish("due", "at", { at: new Date(start + 2_000) });
   await service.publish("due", "replaced", { delay: 500, id: "1" });

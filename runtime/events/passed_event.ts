@@ -6,7 +6,7 @@
 
 import { TOMBSTONE_HEADER } from "../broker/broker.ts";
 import { contentTypeOf } from "../broker/headers.ts";
-import { type OnDroppedKey, typeOf } from "../codec/codec.ts";
+import { typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { PassedValue } from "../model/passed_value.ts";
 import { LIMITS } from "../model/policy.ts";
@@ -35,8 +35,6 @@ export interface EventEncoding {
   readonly codecs: Codecs;
   /** @default {as `encodeEvent` chooses} */
   readonly contentType?: string | undefined;
-  /** Called with each key that the encoder of a protobuf message drops. @default {none} */
-  readonly report?: OnDroppedKey | undefined;
   /**
    * The options `headers`, `raw` and `tombstone`, which write a record as other programs expect it.
    * @default {none is set}
@@ -102,8 +100,8 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
   }
 
   protected encode(): EncodedEvent {
-    const { topic: { name, schema }, codecs, report, form, isExternal } = this.#encoding;
-    const topic = { name, schema, report };
+    const { topic: { name, schema }, codecs, form, isExternal } = this.#encoding;
+    const topic = { name, schema };
     const contentType = this.#encoding.contentType ?? (form?.headers && contentTypeOf(form.headers));
     if (form?.tombstone) return { header: { [TOMBSTONE_HEADER]: "true" }, body: new Uint8Array(0) };
     if (form?.raw) {

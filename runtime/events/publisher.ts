@@ -10,7 +10,6 @@ import { CallStats } from "../model/call_stats.ts";
 import { canceled } from "../client/pending_call.ts";
 import { typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import { onDroppedKey } from "../codec/dropped_keys.ts";
 import { type Topic, Values } from "../model/context.ts";
 import { checkSingleTopic, checkTopicName } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
@@ -237,7 +236,6 @@ export class Publisher {
       form,
       isExternal,
       log: this.#options.log,
-      report: typeOf(schema) && onDroppedKey(parent, this.#options.log),
     });
     const send: Handler = (final) =>
       this.#send(final, { id, schema, passed, options, form, signal, vouched, at, occurrence });

@@ -13,7 +13,6 @@ import {
 } from "../broker/broker.ts";
 import { uniqueIdOf } from "../broker/event_identity.ts";
 import type { SubscriptionDefinition } from "../model/definition.ts";
-import { applies, type HasEdition } from "../model/edition.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Handled } from "../server/served.ts";
 import type { RunInContext } from "../system/async_context.ts";
@@ -123,15 +122,10 @@ function combineOptional(
   return a === undefined || b === undefined ? a ?? b : choose(a, b);
 }
 
-/** Returns a subscription with the defaults of its service's edition applied. */
-export function withEditionDefaults(
-  subscription: SubscriptionDefinition,
-  service: HasEdition,
-): SubscriptionDefinition {
+/** Returns a subscription with the default of `durable`: a queue is durable. */
+export function withDurableDefault(subscription: SubscriptionDefinition): SubscriptionDefinition {
   const isDurabilityUnset = subscription.queue !== undefined && subscription.durable === undefined;
-  return isDurabilityUnset && applies("durableQueue", service)
-    ? { ...subscription, durable: true }
-    : subscription;
+  return isDurabilityUnset ? { ...subscription, durable: true } : subscription;
 }
 
 /**
@@ -142,7 +136,7 @@ export function groupMethodsByQueue(handled: readonly Handled[]): Iterable<reado
   const methods = handled.flatMap((service) =>
     service.definition.subscriptions.map((declared) => ({
       ...service,
-      subscription: withEditionDefaults(declared, service.definition),
+      subscription: withDurableDefault(declared),
     }))
   );
   return Map.groupBy(

@@ -126,8 +126,10 @@ test("a deaf subscription is in the log, the health and the metrics, and takes o
     @Method()
     buy() {}
   }
-  const shop = await the.start((it) => it.handle(Shop).subscribe("t", () => {}));
-  const mailer = await the.start((it) => it.subscribe("t", () => {}), { name: "mailer" });
+  const shop = await the.start((it) => it.handle(Shop).subscribe("t", () => {}, { everyNode: true }));
+  const mailer = await the.start((it) => it.subscribe("t", () => {}, { everyNode: true }), {
+    name: "mailer",
+  });
   const gauges = async (service) =>
     (await service.metrics()).match(/(?<=^muon_(service_ready|subscription_up)\S* )\d/gm).join();
   assert.equal(await gauges(shop), "1,1");

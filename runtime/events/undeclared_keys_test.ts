@@ -45,7 +45,7 @@ for (const [way, publish] of Object.entries(WAYS)) {
       name: "users",
       uses: [events],
     })
-      .subscribe("joined", (user) => void heard.push(user));
+      .subscribe("joined", (user) => void heard.push(user), { everyNode: true });
     await service.start();
     for (const _ of [1, 2]) await publish(service, joined);
     await until(() => heard.length === 2);

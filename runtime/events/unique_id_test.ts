@@ -18,7 +18,7 @@ async function start(handle: (event: unknown, ctx: Context) => unknown = () => {
     service.subscribe(topic, (event, ctx) => {
       seen.push(ctx);
       return handle(event, ctx);
-    });
+    }, { everyNode: true });
   }
   await service.start();
   return {

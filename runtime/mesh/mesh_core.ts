@@ -29,7 +29,6 @@ import {
   serviceNameOf,
 } from "../model/definition.ts";
 import { type CallStats, mistakesOf } from "../model/call_stats.ts";
-import { commonEdition } from "../model/edition.ts";
 import { MuonError } from "../model/errors.ts";
 import type { ReadOptions, StoredEvent } from "../model/event.ts";
 import { namedNamespace } from "../model/peer_namespace.ts";
@@ -126,7 +125,6 @@ export class MeshCore implements Mesh, Outgoing {
       log,
       use,
       recorder,
-      process: commonEdition(services ?? []),
       ...(options.contentType === undefined ? {} : { contentType: options.contentType }),
       ...(accept === undefined ? {} : { accept }),
     });

@@ -15,7 +15,7 @@ export interface CallOptions {
   /**
    * Timeout of the whole call in ms, including retries. For a stream: timeout of the first response.
    *
-   * @default {5000; with the edition, a call that a method makes gets the time that its own caller has left}
+   * @default {5000; a call that a method makes gets the time that its own caller has left}
    */
   readonly timeout?: number;
   /**

@@ -5,7 +5,6 @@
  * @module
  */
 
-import type { UnknownOption } from "../util/unknown_options.ts";
 import { type Edition, editionProblem, namesEdition } from "./edition.ts";
 import type { RecordOptions } from "./event.ts";
 import type { Context } from "./context.ts";
@@ -42,9 +41,9 @@ export interface SubscriptionDefinition extends RecordOptions {
    * Name of a queue: only one of its subscribers receives each event. Without a queue, every node receives each event.
    */
   readonly queue?: string | undefined;
-  /** Says that the subscription has no queue on purpose. @default {false} */
+  /** Says that every node receives every event. A subscription needs this or a `queue`. @default {false} */
   readonly everyNode?: boolean | undefined;
-  /** Whether events are kept while no subscriber of the queue runs. @default {false; with the edition, true for a queue} */
+  /** Whether events are kept while no subscriber of the queue runs. @default {true for a queue, otherwise false} */
   readonly durable?: boolean | undefined;
   /** Maximum number of events that are handled at the same time. @default {the broker's} */
   readonly concurrency?: number | undefined;
@@ -101,8 +100,8 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   readonly isContract?: boolean;
   /** The workflows of a contract, which its class must have. @default {none} */
   readonly workflows?: Readonly<Record<string, WorkflowContract>>;
-  /** The options of its decorators that muon does not know, each with its decorator and member. @default {none} */
-  readonly unknownOptions?: readonly (UnknownOption & { readonly at: string })[];
+  /** Each `Class.member` that a subclass has decorated again without its interceptors. @default {none} */
+  readonly droppedInterceptors?: readonly string[];
 }
 
 /** A definition whose implementation has the type `I`. For a `.proto` file, that differs from what clients see. */
@@ -191,6 +190,12 @@ export function checkDefinition(definition: ServiceDefinition): void {
         const value = Reflect.get(Object(part), text);
         if (typeof value !== "string") throw wrong(`${list}[${index}].${text}, a string`, value);
       }
+    }
+  }
+  for (const subscription of definition.subscriptions) {
+    const problem = receiversProblem(subscription);
+    if (problem !== undefined) {
+      throw new TypeError(`The definition of service "${name}", topic "${subscription.topic}": ${problem}`);
     }
   }
 }
@@ -292,6 +297,14 @@ export function deliveryProblem(
   return retryProblem(retry) ?? fromProblem(from);
 }
 
+/** Returns the problem of a subscription that does not say who receives an event, or `undefined` if it does. */
+export function receiversProblem(
+  { queue, everyNode = false }: Pick<SubscriptionDefinition, "queue" | "everyNode">,
+): string | undefined {
+  if ((queue !== undefined) !== everyNode) return undefined;
+  return 'say whether one node or every node gets an event: write either queue: "NAME" or everyNode: true';
+}
+
 const ANY_RETRY: RetryPolicy = { attempts: 1, backoff: 0, maxBackoff: 0 };
 
 /** Returns what is wrong with `retry` of a subscription or `eventRetry` of a service, or `undefined` if it is valid. */
@@ -326,6 +339,3 @@ export function checkMethodName(name: string, member: string, way = `@Method({ n
     );
   }
 }
-
-/** Key under which a definition names each `Class.member` that a subclass has decorated again without its interceptors. */
-export const DROPPED_INTERCEPTORS: unique symbol = Symbol.for("muon.droppedInterceptors");

@@ -88,12 +88,6 @@ export const EDITION_ROWS = {
     what: "The service gets a lane of its own. Across lanes, only events with the same key keep their order.",
     write: 'To keep one order for all events, write outbox(…, { lane: "common" }).',
   },
-  durableQueue: {
-    since: 2027,
-    asks: false,
-    what: "The queue is durable, so the start fails with a broker that does not keep events.",
-    write: "To accept such a broker, write durable: false.",
-  },
   expiringStream: {
     since: 2027,
     asks: false,
@@ -137,34 +131,6 @@ export const EDITION_ROWS = {
       "a middleware builds from it has https:, too.",
     write: "To keep http:, write forwardedProto: false in defineWeb.",
   },
-  grpcReadiness: {
-    since: 2027,
-    asks: false,
-    what:
-      "gRPC's health check reports readiness for the names of the service. It also does for the empty name, if all classes " +
-      "of the process have the edition.",
-    write: 'In a liveness probe, write service: "liveness". Otherwise a failing check restarts the process.',
-  },
-  grpcRetries: {
-    since: 2027,
-    asks: false,
-    what:
-      "A handler's call of an idempotent method is retried if a proxy or a server without muon responds with UNAVAILABLE over gRPC.",
-    write: "To keep one attempt, write retries: 0 in the options of the call.",
-  },
-  grpcSpans: {
-    since: 2027,
-    asks: false,
-    what: 'Spans of calls over gRPC have names such as shop.Cart/AddItem, and the system "grpc".',
-    write: "Change the queries and alerts that use the names of these spans.",
-  },
-  inheritedDeadline: {
-    since: 2027,
-    asks: false,
-    what:
-      "A call that a method makes gets all the time that its own caller has left, also if that is more than 5 s.",
-    write: "To keep the limit, write policy: { timeout: 5_000 } in the options of the process.",
-  },
   listedErrors: {
     since: 2027,
     asks: false,
@@ -172,12 +138,6 @@ export const EDITION_ROWS = {
       "The OpenAPI document lists 400 for a method with an input, and 401 and 403 for its guards. A client that you generate " +
       "again may report these errors by their status, and no longer as the default response.",
     write: "Check the error handling of such a client.",
-  },
-  knownOptions: {
-    since: 2027,
-    asks: true,
-    what: "muon does not know this option.",
-    write: "Correct its name, or remove it.",
   },
   sharedBy: {
     since: 2027,
@@ -204,13 +164,6 @@ export const EDITION_ROWS = {
       "Write perAccount: true, or perAccount: false if all callers share the runs. With true, each caller needs an account. An existing " +
       "run belongs to the account that has started it, and only operators reach a run without an account.",
   },
-  receivers: {
-    since: 2027,
-    asks: true,
-    what: "The subscription does not say whether one node or every node gets an event.",
-    write:
-      'Write either queue: "NAME" or everyNode: true. A new queue begins with the events after its start.',
-  },
   scopedFirst: {
     since: 2027,
     asks: false,
@@ -222,15 +175,6 @@ export const EDITION_ROWS = {
       'For an id of your own, write first(tx, { key, scope: "NAME", adopt: true }). For the event, write first(tx), or ' +
       'where that throws, first(tx, { key: ctx.uniqueEventId!, scope: "NAME" }) with another scope in each method. These ' +
       "forms find the existing records. Neither rename nor reorder the methods for 30 days, and then remove adopt.",
-  },
-  droppedKeys: {
-    since: 2027,
-    asks: false,
-    refusesCall: true,
-    what:
-      "A protobuf message is refused if a key is spelled as in the .proto file, or the member of a oneof is a plain " +
-      "field. Without the edition, that field is not sent, and the log has a warning.",
-    write: 'Write the names of the generated code: currencyCode, and price: { case: "euros", value }.',
   },
 } as const satisfies Record<string, EditionRow>;
 

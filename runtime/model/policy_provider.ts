@@ -16,19 +16,19 @@ export interface PolicyProvider {
    * @param mesh The resources of the mesh or service that makes the call.
    */
   call(service: string, endpoint: string, mesh?: Pick<Caller, "use">): CallPolicy;
+  /**
+   * Whether the timeout is muon's default, because neither an option nor a flag has set it. A call that a method makes
+   * then gets the time that the method's caller has left.
+   *
+   * @default {false}
+   */
+  readonly hasDefaultTimeout?: boolean;
 }
 
 /** Whether the option `policy` is a provider rather than a policy. */
 export function isProvider(policy: unknown): policy is PolicyProvider {
   return typeof (policy as Partial<PolicyProvider> | null | undefined)?.call === "function" &&
     typeof policy === "object";
-}
-
-const WITH_DEFAULT_TIMEOUT = new WeakSet<PolicyProvider>();
-
-/** Whether the timeout of a provider is muon's default, because neither an option nor a flag has set it. */
-export function hasDefaultTimeout(provider: PolicyProvider): boolean {
-  return WITH_DEFAULT_TIMEOUT.has(provider);
 }
 
 /**
@@ -43,9 +43,7 @@ export function hasDefaultTimeout(provider: PolicyProvider): boolean {
  */
 export function fixedPolicy(overrides: Partial<CallPolicy> = {}): PolicyProvider {
   const policy = callPolicyOf(overrides);
-  const provider = { call: () => policy };
-  if ((overrides?.timeout ?? undefined) === undefined) WITH_DEFAULT_TIMEOUT.add(provider);
-  return provider;
+  return { call: () => policy, hasDefaultTimeout: (overrides?.timeout ?? undefined) === undefined };
 }
 
 /**
@@ -55,7 +53,7 @@ export function fixedPolicy(overrides: Partial<CallPolicy> = {}): PolicyProvider
  * @returns A provider whose `call` throws `failed_precondition` if a value is out of range.
  */
 export function checkedPolicy(provider: PolicyProvider, mesh?: Pick<Caller, "use">): PolicyProvider {
-  if (hasDefaultTimeout(provider)) return provider;
+  if (provider.hasDefaultTimeout) return provider;
   return {
     call(service, endpoint) {
       const policy = provider.call(service, endpoint, mesh);

@@ -132,8 +132,7 @@ export interface PayloadRecorder {
 /** The gRPC details of a span, which are passed only to OpenTelemetry. */
 export interface OverGrpc {
   /**
-   * gRPC's name of the method, and the `host:port` that the caller has named. It is set only for a call over gRPC, and
-   * only if the service has the edition.
+   * gRPC's name of the method, and the `host:port` that the caller has named. It is set only for a call over gRPC.
    */
   readonly grpc?: { readonly method: string; readonly address?: string };
 }

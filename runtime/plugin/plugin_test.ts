@@ -173,7 +173,7 @@ describe("a plugin", () => {
       log: SILENT,
     });
     const heard: unknown[] = [];
-    service.subscribe("topic", (event) => void heard.push(event));
+    service.subscribe("topic", (event) => void heard.push(event), { everyNode: true });
     await service.start();
     const [record] = await service.registry.getService("all");
     const { broker, transport } = record!.nodes[0]!.metadata;
@@ -433,7 +433,7 @@ describe("a broker plugin", () => {
     const system = createVirtualSystem();
     const service = createService({ ...memory, name: "mail", system, log: SILENT, broker: durable(asked)() })
       .subscribe("order.placed", () => {}, { queue: "mail", durable: true, concurrency: 1 })
-      .subscribe("order.sent", () => {});
+      .subscribe("order.sent", () => {}, { everyNode: true });
     await service.start();
     await service.stop();
     assert.deepEqual(asked, [{ queue: "mail", durable: true, concurrency: 1 }, { queue: undefined }]);

@@ -5,7 +5,6 @@
  */
 
 import type { Context } from "../model/context.ts";
-import { applies, commonEdition, type HasEdition } from "../model/edition.ts";
 import { valueText } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 import { type Clock, sleep } from "../system/clock.ts";
@@ -21,8 +20,8 @@ export interface HealthOptions {
   health(): string;
   /** Resolves to whether the readiness checks pass. */
   isReady(): Promise<boolean>;
-  /** The services whose health callers may query, by name. */
-  readonly services: ReadonlyMap<string, HasEdition>;
+  /** The names of the services whose health callers may query. */
+  readonly services: ReadonlySet<string>;
 }
 
 /** How often `Watch` checks for a change, in ms. A stop of the service is reported immediately. */
@@ -64,15 +63,12 @@ type Request = { readonly service?: string } | undefined;
  * `readiness` respond as `/healthz` and `/readyz` do, unless a service has that name.
  */
 export function healthService({ clock, health, isReady, services }: HealthOptions): StandardService {
-  const processEdition = commonEdition([...services.values()]);
   const statusOf = async (request: Request): Promise<string> => {
     const name = request?.service ?? "";
-    const service = name === "" ? processEdition : services.get(name);
-    if (service === undefined && name !== "readiness") {
+    if (name !== "" && name !== "readiness" && !services.has(name)) {
       return name === "liveness" ? "SERVING" : "SERVICE_UNKNOWN";
     }
-    const needsChecks = service === undefined || applies("grpcReadiness", service);
-    return health() === "ok" && (!needsChecks || await isReady()) ? "SERVING" : "NOT_SERVING";
+    return health() === "ok" && await isReady() ? "SERVING" : "NOT_SERVING";
   };
   const implementation = {
     async Check(request: Request) {
@@ -81,7 +77,7 @@ export function healthService({ clock, health, isReady, services }: HealthOption
       throw ownError(
         "not_found",
         `This node does not serve ${valueText(request?.service).slice(0, 200)}; it serves ${
-          [...services.keys()].join(", ")
+          [...services].join(", ")
         }`,
       );
     },

@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { Marshal, OnDroppedKey } from "../codec/codec.ts";
+import type { Marshal } from "../codec/codec.ts";
 import { messageOf } from "../model/errors.ts";
 import { isPromise } from "../util/async.ts";
 import { EMPTY, isBytes } from "../util/bytes.ts";
@@ -57,12 +57,12 @@ export interface MessageShape {
   readonly unwrap?: (fields: Fields) => unknown;
   /** Whether `null` is a value of this type. */
   readonly nullable?: boolean;
-  /** Called for a message that has keys which were not written, to report misspelled keys. */
+  /** Called for a message that has keys which were not written, to refuse misspelled keys. */
   readonly checkKeys?: KeyCheck | undefined;
 }
 
-/** Reports the keys of one message that are alternative names of its fields, and would be dropped. */
-export type KeyCheck = (message: Fields, report: OnDroppedKey) => void;
+/** Throws for the keys of one message that are alternative names of its fields, and would be dropped. */
+export type KeyCheck = (message: Fields) => void;
 
 /** Reads and writes one field. */
 interface FieldCodec {
@@ -135,12 +135,10 @@ export class MessageType implements FieldType, Marshal {
     return this;
   }
 
-  /** @param report Called for each misspelled key that {@link MessageShape.checkKeys} finds, also in nested messages. */
-  encode(value: unknown, report?: OnDroppedKey): Uint8Array {
+  encode(value: unknown): Uint8Array {
     if (value === undefined) return EMPTY;
     const writer = idleWriter ?? new Writer();
     idleWriter = undefined;
-    writer.report = report;
     try {
       this.#writeFields(writer, value);
     } catch (cause) {
@@ -194,8 +192,8 @@ export class MessageType implements FieldType, Marshal {
         throw new FieldError(`field "${codec.key}": ${messageOf(cause)}`);
       }
     }
-    if (checkKeys !== undefined && writer.report !== undefined && countKeys(message) !== usedKeys) {
-      checkKeys(message, writer.report);
+    if (checkKeys !== undefined && countKeys(message) !== usedKeys) {
+      checkKeys(message);
     }
     if (!generated || message.$unknown === undefined || message.$typeName !== this.name) return;
     for (const { no, wireType, data } of message.$unknown as UnknownField[]) {

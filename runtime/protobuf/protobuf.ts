@@ -30,12 +30,7 @@ export class ProtobufServices {
   #index: ReflectionIndex | undefined;
 
   constructor(definitions: readonly ServiceDefinition[], options: Omit<HealthOptions, "services">) {
-    const services = new Map([
-      ...definitions.map((definition) => [definition.name, definition] as const),
-      ...definitions.flatMap((definition) =>
-        fullNames([definition]).map((name) => [name, definition] as const)
-      ),
-    ]);
+    const services = new Set([...definitions.map(({ name }) => name), ...fullNames(definitions)]);
     const index = () => this.#index ??= this.#createIndex();
     this.standard = [
       healthService({ ...options, services }),

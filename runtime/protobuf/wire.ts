@@ -4,7 +4,6 @@
  * @module
  */
 
-import type { OnDroppedKey } from "../codec/codec.ts";
 import { text, utf8, utf8Into } from "../util/bytes.ts";
 
 /** Wire types: how a reader finds the end of a value. */
@@ -38,8 +37,6 @@ const scratchView = new DataView(scratchBytes.buffer);
 
 /** Writes protobuf messages, one after another, into a shared buffer. */
 export class Writer {
-  /** Called for each misspelled key of the current message, which is not written. */
-  report: OnDroppedKey | undefined = undefined;
   /** How deep the current message is nested. */
   depth = 0;
   #bytes = new Uint8Array(0);

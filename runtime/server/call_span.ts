@@ -4,7 +4,6 @@
  * @module
  */
 
-import { applies } from "../model/edition.ts";
 import { grpcMethodOf, packageOf } from "../model/proto_file.ts";
 import type { OpenSpan, SpanRecorder, SpanStart } from "../model/span.ts";
 import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
@@ -32,9 +31,7 @@ export function spanOf(
     isInRequest: (call as Partial<HttpCall>).joinsRequestSpan === true,
   };
   return recorder.open(
-    call.isGrpc && applies("grpcSpans", service)
-      ? { ...spanStart, grpc: { method: grpcMethodOf(packageOf(service), endpoint) } }
-      : spanStart,
+    call.isGrpc ? { ...spanStart, grpc: { method: grpcMethodOf(packageOf(service), endpoint) } } : spanStart,
     callerTraceparent ?? call.traceparent,
     metadata,
   );

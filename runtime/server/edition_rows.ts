@@ -6,20 +6,13 @@
  * @module
  */
 
-import { typeOf } from "../codec/codec.ts";
-import {
-  DROPPED_INTERCEPTORS,
-  type EndpointDefinition,
-  type ServiceDefinition,
-} from "../model/definition.ts";
+import { type EndpointDefinition, type ServiceDefinition } from "../model/definition.ts";
 import { applies, EDITION_ROWS, type EditionRowName, type HasEditionRows } from "../model/edition.ts";
 import { parseHttpRoute } from "../model/http_route.ts";
 import type { Guard } from "../model/interceptor.ts";
-import { CALL_POLICY } from "../model/policy.ts";
 import { Shape } from "../model/schema/json_shape.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
 import type { Logger } from "../system/log.ts";
-import { warnOfAllNames } from "../util/unknown_options.ts";
 import { takeChangeableDefaults } from "../model/context.ts";
 import { describeGuards } from "./guards.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
@@ -64,7 +57,6 @@ export function openRowsOf(service: string, served: readonly Handled[], process:
  * @throws {TypeError} If choices are missing. The message lists each, with the line to add.
  */
 export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
-  if (definitions.some((definition) => applies("knownOptions", definition))) warnOfAllNames();
   const editionConcerns = definitions.flatMap((definition) =>
     concernsOf(definition, {}).filter(({ row }) => EDITION_ROWS[row].asks && applies(row, definition))
       .map(({ row, at }) =>
@@ -77,16 +69,11 @@ export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
 }
 
 /**
- * Logs warnings about likely mistakes: interceptors that a subclass drops, value keys whose mutable default all calls
- * share, and unknown options whose names are close to known options. Other unknown options are not reported, because
- * they may be the program's own.
+ * Logs warnings about likely mistakes: interceptors that a subclass drops, and value keys whose mutable default all
+ * calls share.
  */
 export function warnOfMistakes(
-  { name, unknownOptions = [], [DROPPED_INTERCEPTORS]: membersWithDroppedInterceptors = [] }:
-    & ServiceDefinition
-    & {
-      readonly [DROPPED_INTERCEPTORS]?: readonly string[];
-    },
+  { name, droppedInterceptors = [] }: ServiceDefinition,
   log: Logger,
 ): void {
   for (const key of takeChangeableDefaults()) {
@@ -95,26 +82,16 @@ export function warnOfMistakes(
       { key },
     );
   }
-  for (const member of membersWithDroppedInterceptors) {
+  for (const member of droppedInterceptors) {
     log.warn(
       "a subclass drops the interceptors of a method, including its guards: repeat them, or write interceptors: []",
       { service: name, member },
     );
   }
-  for (const { at, option, meant } of unknownOptions) {
-    if (meant !== undefined) {
-      log.warn("an unknown option has no effect, and is probably misspelt", {
-        service: name,
-        at,
-        option,
-        meant,
-      });
-    }
-  }
 }
 
 function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Concern[] {
-  const { endpoints, subscriptions, jobs = [], uses = [], unknownOptions = [] } = definition;
+  const { endpoints, jobs = [], uses = [] } = definition;
   const concerns: Concern[] = [];
   const add = (memberLabel: string, rows: readonly EditionRowName[] = []): void => {
     for (const row of rows) concerns.push({ row, at: memberLabel });
@@ -122,39 +99,22 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
   const rowsOf = (part: object | undefined): readonly EditionRowName[] | undefined =>
     (part as HasEditionRows)?.editionRows;
 
-  for (const { at: memberLabel, option, meant } of unknownOptions) {
-    add(`option "${option}" of ${memberLabel}${meant === undefined ? "" : ` (did you mean "${meant}"?)`}`, [
-      "knownOptions",
-    ]);
-  }
   for (const endpoint of endpoints) {
     const memberLabel = `member "${endpoint.member}"`;
     for (const interceptor of interceptorsOf(endpoint)) add(memberLabel, rowsOf(interceptor));
-    if ((endpoint.timeout ?? 0) > CALL_POLICY.timeout) add(memberLabel, ["inheritedDeadline"]);
     const isStream = (endpoint.kind ?? "unary") !== "unary";
     const takesTokens = endpoint.http !== undefined || [process, definition, endpoint].some(hasGuard);
     if (isStream && takesTokens && process.settings?.auth_expired_streams === undefined) {
       add(memberLabel, ["expiringStream"]);
     }
   }
-  if (endpoints.some(({ input, output }) => typeOf(input) ?? typeOf(output))) {
-    add("protobuf messages", ["droppedKeys"]);
-  }
   const mayRejectRequest = (endpoint: EndpointDefinition): boolean =>
     endpoint.input !== undefined || describeGuards([process, definition, endpoint]).length > 0;
   if (endpoints.some((endpoint) => endpoint.http !== undefined && mayRejectRequest(endpoint))) {
     add("OpenAPI", ["listedErrors"]);
   }
-  for (const { topic, queue, everyNode = false, durable } of subscriptions) {
-    const memberLabel = `subscription to "${topic}"`;
-    if ((queue !== undefined) === everyNode) add(memberLabel, ["receivers"]);
-    if (queue !== undefined && durable === undefined) add(memberLabel, ["durableQueue"]);
-  }
   for (const { member, workflow } of jobs) add(`member "${member}"`, rowsOf(workflow));
   for (const resource of new Set([...uses, ...process.uses ?? []])) add("outbox", rowsOf(resource));
-  if (process.grpc ?? definition.file !== undefined) {
-    add("gRPC", ["grpcReadiness", "grpcRetries", "grpcSpans", "inheritedDeadline"]);
-  }
   if (endpoints.length > 0) add("edge", process.editionRows);
   add("web", rowsOf(process.web));
   return concerns;

@@ -8,7 +8,6 @@ import { honoursKeys } from "../model/idempotency.ts";
 import { CBOR, joinMarshals, type Marshal, PACKED_CBOR_FOR_JSON, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { readingNativeTypes } from "../codec/native_types.ts";
-import { onDroppedKey } from "../codec/dropped_keys.ts";
 import { isDebug, type ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
@@ -16,7 +15,6 @@ import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts"
 import { packageOf } from "../model/proto_file.ts";
 import type { ProtobufServices } from "../protobuf/protobuf.ts";
 import type { Clock } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
 import type { IncomingCall, RequestHeader } from "../transport/transport.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { debugEntries, type DebugInfo } from "./debug.ts";
@@ -67,17 +65,15 @@ export class EndpointLookup {
    */
   #lastFound: FoundEndpoint | undefined;
   #protobuf: ProtobufServices | undefined;
-  readonly #log: Logger;
   readonly #loadProtobuf: LoadProtobuf;
 
   constructor(
-    { codecs, clock, debug, log }: Pick<ServerOptions, "codecs" | "clock" | "debug" | "log">,
+    { codecs, clock, debug }: Pick<ServerOptions, "codecs" | "clock" | "debug">,
     loadProtobuf: LoadProtobuf,
   ) {
     this.#loadProtobuf = loadProtobuf;
     this.#codecs = codecs;
     this.#clock = clock;
-    this.#log = log;
     this.#debugInfo = debug;
   }
 
@@ -207,12 +203,7 @@ export class EndpointLookup {
     const cachedMarshal = this.#lastMarshalByEntry.get(entry);
     if (cachedMarshal?.contentType === contentType) return cachedMarshal.marshal;
     const { input, output } = entry.definition;
-    const reportDroppedKey = onDroppedKey(entry.service, this.#log);
-    let marshal = this.#codecs.between(contentType, {
-      reads: input,
-      writes: output,
-      report: reportDroppedKey,
-    });
+    let marshal = this.#codecs.between(contentType, { reads: input, writes: output });
     if (marshal === undefined) throw this.#codecs.unknown(contentType);
     const isProtobuf = this.#codecs.find(contentType) === this.#codecs.find(PROTOBUF);
     if (

@@ -8,7 +8,7 @@ import { mayAcceptPattern, suggestBrokersWith } from "../broker/abilities.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import { postponeRefusal } from "../broker/delivery_policy.ts";
 import { brokerOf } from "../broker/routes.ts";
-import { withEditionDefaults } from "../events/queue_handlers.ts";
+import { withDurableDefault } from "../events/queue_handlers.ts";
 import { isPattern, patternRefusal, type ServiceDefinition } from "../model/definition.ts";
 import type { Origins } from "../config/setting_source.ts";
 import type { PluginDefinition } from "../plugin/plugin.ts";
@@ -47,7 +47,7 @@ export function checkAbilities(
     );
   };
   for (const subscription of subscriptions) {
-    const { topic, durable, retry, from, interceptors } = withEditionDefaults(subscription, definition);
+    const { topic, durable, retry, from, interceptors } = withDurableDefault(subscription);
     const broker = brokerOf(setup.broker, topic);
     // Check only for an explicit `false`. A broker in plain JavaScript may have no `can`, which is harmless here: it
     // throws its own error, and no event is lost.
@@ -55,12 +55,10 @@ export function checkAbilities(
       refuseMissingAbility(patternRefusal(topic, broker.name), "wildcard");
     }
     if (durable === true && broker.can?.durable !== true && !broker.can?.simulatesDurable) {
-      const [cause, remedy] = subscription.durable
-        ? ["has durable: true", "leave it out"]
-        : ["has a queue, which the edition makes durable", "write durable: false"];
+      const cause = subscription.durable ? "has durable: true" : "has a queue, which is durable by default";
       refuseMissingAbility(
         `"${topic}" ${cause}, and the ${broker.name} broker does not keep events for subscribers that are not running. ` +
-          `Choose a broker that does, or ${remedy}`,
+          "Choose a broker that does, or write durable: false",
         "durable",
       );
     }

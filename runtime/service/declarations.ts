@@ -11,6 +11,7 @@ import {
   checkServiceName,
   checkTopicName,
   deliveryProblem,
+  receiversProblem,
   type ServiceDefinition,
   timeoutProblem,
 } from "../model/definition.ts";
@@ -99,7 +100,8 @@ export function subscribedOf(
   checkNames(options, { names: Object.keys(SUBSCRIBE_OPTIONS), of: "subscribe" });
   const problem = deliveryProblem(options) ?? timeoutProblem(options.timeout) ??
     interceptorsProblem(options) ??
-    (typeof topic === "string" ? schemaProblem(options, "input") : schemaProblem(topic, "schema"));
+    (typeof topic === "string" ? schemaProblem(options, "input") : schemaProblem(topic, "schema")) ??
+    receiversProblem(options);
   if (problem !== undefined) throw new TypeError(`subscribe to "${topicName}": ${problem}`);
   const { queue, everyNode, timeout, durable, concurrency, retry, from, tombstones, raw, interceptors = [] } =
     options;

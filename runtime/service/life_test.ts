@@ -151,6 +151,7 @@ describe("a start", () => {
     const one = createService({ ...inMemory(), name: "s", plugins, broker: "plain" }).subscribe(
       "t.*",
       () => {},
+      { everyNode: true },
     );
     await assert.rejects(one.start(), /Cannot subscribe/);
     assert.equal(closed, 1);

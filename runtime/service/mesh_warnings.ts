@@ -8,12 +8,7 @@ import { readRegisteredServices } from "../events/other_brokers.ts";
 import type { Logger } from "../system/log.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
-import {
-  losesEvents,
-  SEPARATE_STORES_WARNING,
-  servicesWithSeparateStores,
-  UNSTORED_QUEUES_WARNING,
-} from "./one_host.ts";
+import { SEPARATE_STORES_WARNING, servicesWithSeparateStores } from "./one_host.ts";
 
 /**
  * Reads the registry once, and logs a warning for each problem.
@@ -30,7 +25,6 @@ export async function warnOfMesh(
     readonly signal: AbortSignal;
   },
 ): Promise<void> {
-  for (const { name } of own.filter(losesEvents)) log.warn(UNSTORED_QUEUES_WARNING, { service: name });
   // Ignore a failure of the registry here, because the components that need the registry log it.
   const registeredServices = await readRegisteredServices(registry, signal).catch((): ServiceRecord[] => []);
   for (const service of servicesWithSeparateStores([...own, ...registeredServices])) {

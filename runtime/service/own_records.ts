@@ -100,7 +100,7 @@ export class OwnRecords {
             : {},
         metadata: {
           ...queueSchemas(definition.name, this.#runtimeOptions.handled),
-          ...oneHostMetadata(definition, processInfo),
+          ...oneHostMetadata(processInfo),
           ...metadata,
         },
       })

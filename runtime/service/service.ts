@@ -18,13 +18,13 @@ import type { Routes } from "./routes.ts";
 export interface SubscribeToOptions {
   /** Group of subscribers; only one of them receives each event. @default {none: every node receives it} */
   readonly queue?: string;
-  /** Says that every node receives every event. With the edition, a subscription needs this or a `queue`. @default {false} */
+  /** Says that every node receives every event. A subscription needs this or a `queue`. @default {false} */
   readonly everyNode?: boolean;
   /**
    * Requires a broker that keeps events while no subscriber of the queue is running; with another broker, the start
    * fails. `sqlite` keeps the events of every queue.
    *
-   * @default {false; with the edition, true for a queue}
+   * @default {true for a queue, otherwise false}
    */
   readonly durable?: boolean;
   /** Maximum number of events handled at the same time. @default {the broker's: 64} */

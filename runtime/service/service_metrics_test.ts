@@ -12,7 +12,7 @@ test("muon_dead_letters follows the server, and keeps its value while the server
   const store = { size: 0, refreshSize: async () => void (store.size = await respond()) };
   const broker = Object.assign(createMemoryBroker({ system }), { deadLetters: new StoredDeadLetters(store) });
   await using service = createService({ ...inMemory(), name: "shop", broker, system, log: SILENT })
-    .subscribe("t", () => {});
+    .subscribe("t", () => {}, { everyNode: true });
   await service.start();
   const shown = [];
   for (respond of [() => 7, () => Promise.reject(new Error("down")), () => 0, () => new Promise(() => {})]) {

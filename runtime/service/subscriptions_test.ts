@@ -21,7 +21,7 @@ async function start(topics) {
     return await made.at(-1);
   };
   const service = createService({ ...inMemory(), name: "shop", broker, system, log: SILENT });
-  for (const topic of topics) service.subscribe(topic, () => {});
+  for (const topic of topics) service.subscribe(topic, () => {}, { everyNode: true });
   const started = service.start().catch((error) => error);
   await asked.promise;
   await clock.advance(3_000);

@@ -19,7 +19,10 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     const topic = newTopic();
     const whenReceived = Promise.withResolvers<unknown>();
     await start(
-      (service) => service.subscribe(topic, (event, ctx) => whenReceived.resolve([event, ctx.eventId])),
+      (service) =>
+        service.subscribe(topic, (event, ctx) => whenReceived.resolve([event, ctx.eventId]), {
+          everyNode: true,
+        }),
       {
         name: "mailer",
       },

@@ -29,7 +29,9 @@ export function testTraces(suite: PartSuite<Traces>): void {
     const { part, start } = harness;
     await start(
       (service) =>
-        testServiceOf("stock", () => ({}))(service).subscribe("taken", (_, ctx) => ctx.log.info("handled")),
+        testServiceOf("stock", () => ({}))(service).subscribe("taken", (_, ctx) => ctx.log.info("handled"), {
+          everyNode: true,
+        }),
       { name: "stock", id: "a" },
     );
     const shopService = await start(

@@ -59,7 +59,7 @@ class Who {
     for await (const _ of items);
   }
 
-  @Subscribe("seen")
+  @Subscribe("seen", { everyNode: true })
   async seen(event: unknown) {
     seen.push(`${event}: ${current()}`);
     await undefined;

@@ -30,7 +30,7 @@ class Teller {
     for (let n = 1; n <= to; n++) yield n;
   }
 
-  @Subscribe("told")
+  @Subscribe("told", { everyNode: true })
   told(event: unknown) {
     this.seen.push(event);
   }

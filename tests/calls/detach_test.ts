@@ -24,7 +24,7 @@ class Back {
     });
   }
 
-  @Subscribe("undone")
+  @Subscribe("undone", { everyNode: true })
   undone(event) {
     this.heard.resolve(event);
   }

@@ -30,7 +30,7 @@ for (const [name, operate] of Object.entries(OPERATIONS)) {
         const detached = ctx.detach({ timeout: 60_000 });
         clock.after(1_000, () => void operate(detached).then(() => steps.push("used")));
         handled.resolve();
-      });
+      }, { everyNode: true });
     await service.start();
     await service.publish("undo", 1);
     await clock.advance(0);

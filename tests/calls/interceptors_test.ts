@@ -45,7 +45,10 @@ class Around {
     yield 1;
   }
 
-  @Subscribe("around.event", { interceptors: [named("subscription 1"), named("subscription 2")] })
+  @Subscribe("around.event", {
+    everyNode: true,
+    interceptors: [named("subscription 1"), named("subscription 2")],
+  })
   event() {
     heard.shift()?.();
   }
@@ -63,7 +66,7 @@ class Guarded {
     return "open";
   }
 
-  @Subscribe("guarded.event")
+  @Subscribe("guarded.event", { everyNode: true })
   event() {
     heard.shift()?.();
   }
@@ -95,7 +98,10 @@ async function publish(mesh: Awaited<ReturnType<typeof connect>>, topic: string)
 describe("interceptors", () => {
   test("of the process run outermost, then those of the class, then those of the method", async () => {
     await using service = createService({ ...options, interceptors: [named("process")] }).handle(Around)
-      .subscribe("around.function", () => heard.shift()?.(), { interceptors: [named("function")] });
+      .subscribe("around.function", () => heard.shift()?.(), {
+        everyNode: true,
+        interceptors: [named("function")],
+      });
     await service.start();
     await using mesh = await connect(options);
     const around = mesh.client<Around>("around");
@@ -199,7 +205,8 @@ describe("interceptors", () => {
       /Option "interceptors" of createService: interc/,
     );
     assert.throws(
-      () => createService({ ...options, name: "x" }).subscribe("x", () => {}, { interceptors }),
+      () =>
+        createService({ ...options, name: "x" }).subscribe("x", () => {}, { everyNode: true, interceptors }),
       /subscribe to "x": interceptors\[0\]/,
     );
   });
@@ -221,7 +228,7 @@ test("a method, a stream and a subscriber get their input and context through a 
       yield [n, ctx.metadata.get("user")];
     }
 
-    @Subscribe("copied", { interceptors })
+    @Subscribe("copied", { everyNode: true, interceptors })
     handle(n, ctx) {
       event.resolve([n, ctx?.metadata.get("user")]);
     }

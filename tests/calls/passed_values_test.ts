@@ -117,7 +117,7 @@ async function world(own = {}, { transport } = {}) {
     log: SILENT,
   };
   const service = createService({ ...options, address: transport && "127.0.0.1:0" })
-    .handle(Taker).subscribe("passed", (input) => void got.push(input));
+    .handle(Taker).subscribe("passed", (input) => void got.push(input), { everyNode: true });
   await service.start();
   const mesh = await connect({ ...options, ...own });
   return {

@@ -310,6 +310,7 @@ test("a service without a class handles events under its own name", async () => 
     .subscribe(
       shouted,
       ({ text }, ctx) => void heard.push([text, ctx.service, ctx.metadata.get("x-from"), ctx.eventId]),
+      { everyNode: true },
     );
   await service.start();
   const { id } = await service.publish(shouted, { text: "hi" }, { metadata: { "x-from": "test" } });

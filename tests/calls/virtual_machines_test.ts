@@ -46,7 +46,7 @@ class Counter {
     this.left++;
   }
 
-  @Subscribe(happened)
+  @Subscribe(happened, { everyNode: true })
   happens({ id }: { id: string }) {
     this.seen.push(id);
   }

@@ -86,7 +86,7 @@ class Office {
   readonly seen: Record<string, string> = {};
   steps = 0;
 
-  @Subscribe("wanted", { input: z.string() })
+  @Subscribe("wanted", { everyNode: true, input: z.string() })
   async wanted(slug: string, ctx: Context) {
     this.seen.subscriber = await ctx.use(library).read(slug);
   }

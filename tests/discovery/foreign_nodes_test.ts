@@ -38,7 +38,7 @@ const created = topic("created", z.object({}));
 
 @Service("listener")
 class Listener {
-  @Subscribe(created)
+  @Subscribe(created, { everyNode: true })
   hear() {}
 }
 

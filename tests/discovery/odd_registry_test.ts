@@ -73,7 +73,7 @@ describe("a registry that hangs in every method", () => {
     const made = world();
     const registry = registryThat(made.registry, hangs);
     const { service: one } = service(made, { registry, broker: "http", stopTimeout: 1_000 });
-    one.subscribe("user.created", () => {});
+    one.subscribe("user.created", () => {}, { everyNode: true });
     await one.start();
     await assert.rejects(within(made.clock, Promise.resolve(one.call("other", "Other.Do"))), /unavailable/);
     await within(made.clock, one.stop(), 1_100);
@@ -91,14 +91,14 @@ describe("a registry that hangs in every method", () => {
     const made = world();
     const registry = registryThat(made.registry, { ...hangs, register: never });
     const { service: one } = service(made, { registry, broker: "http", stopTimeout: 1_000 });
-    one.subscribe("user.created", () => {});
+    one.subscribe("user.created", () => {}, { everyNode: true });
     await assert.rejects(
       within(made.clock, one.start(), 60_000),
       /odd registry has not responded within 30000 ms/,
     );
 
     const { service: two } = service(made, { registry, broker: "http", stopTimeout: 1_000 });
-    two.subscribe("user.created", () => {});
+    two.subscribe("user.created", () => {}, { everyNode: true });
     const starting = assert.rejects(two.start(), { status: "canceled" });
     await made.clock.advance(1_000);
     await within(made.clock, two.stop(), 1_100);

@@ -43,12 +43,12 @@ class Shop {
     return { host: "db", password: "s3cret" };
   }
 
-  @Subscribe("paid", { interceptors: [allow("staff")] })
+  @Subscribe("paid", { everyNode: true, interceptors: [allow("staff")] })
   paid(_: unknown, ctx: Context) {
     accounts.push(`${accountOf(ctx).id} ${ctx.metadata.has("authorization")}`);
   }
 
-  @Subscribe("broken")
+  @Subscribe("broken", { everyNode: true })
   broken() {
     return { deadLetter: DATABASE };
   }

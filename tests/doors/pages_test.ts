@@ -17,7 +17,7 @@ describe("a browser's page", () => {
       log: SILENT,
       cors: ["https://shop.example"],
     }).handle(definition, { hello: () => "hi", hang: () => {} })
-      .subscribe("user.created", () => {});
+      .subscribe("user.created", () => {}, { everyNode: true });
     await service.start();
     origin = `http://${service.address}`;
   });

@@ -41,7 +41,7 @@ class Bank {
 
 @Service("mail")
 class Mail {
-  @Subscribe("paid")
+  @Subscribe("paid", { everyNode: true })
   paid(_, ctx) {
     events.push(ctx.metadata.toJSON());
   }

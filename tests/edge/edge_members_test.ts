@@ -323,7 +323,7 @@ describe("leanEdge", () => {
 
     @Service("mail")
     class Mail {
-      @Subscribe("sold")
+      @Subscribe("sold", { everyNode: true })
       sold() {}
     }
     await assert.rejects(leanEdge(Mail).fetch(new Request("http://edge/")), /add withEvents/);

@@ -281,7 +281,7 @@ describe("@Subscribe on the edge", () => {
     );
     @Service("lean")
     class Lean {
-      @Subscribe("due")
+      @Subscribe("due", { everyNode: true })
       mail() {}
     }
     await assert.rejects(
@@ -297,7 +297,7 @@ describe("traces through the edge", () => {
   test("one trace has the call, the event and its handler, and failed calls are kept", async () => {
     await using w = await edgeSystem();
     const site = await w.deploy(mailer("due", { queue: "mail" }, () => {}));
-    const shop = await w.process((service) => service.subscribe("other", () => {}));
+    const shop = await w.process((service) => service.subscribe("other", () => {}, { everyNode: true }));
     await joined(w, "due");
     await shop.call("mailer", "Mailer.Order", 1, {
       metadata: { traceparent: `00-${trace}-b7ad6b7169203331-01` },

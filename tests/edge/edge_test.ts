@@ -65,7 +65,7 @@ class Greeter {
     }
   }
 
-  @Subscribe("user.created")
+  @Subscribe("user.created", { everyNode: true })
   welcome() {}
 }
 

@@ -54,7 +54,9 @@ for (const broker of ["memory", "http"] as const) {
     test("events reach both of two services that share one node id", async () => {
       const options = { registry: "memory", broker, log: SILENT, name: "events.twin", id: "1" } as const;
       await using stack = new AsyncDisposableStack();
-      const services = [1, 2].map(() => stack.use(createService(options).subscribe(placed, () => {})));
+      const services = [1, 2].map(() =>
+        stack.use(createService(options).subscribe(placed, () => {}, { everyNode: true }))
+      );
       for (const service of services) await service.start();
       assert.equal((await services[0]!.publish(placed, { id: "0" })).accepted, 2);
     });
@@ -198,14 +200,16 @@ for (const broker of ["memory", "http"] as const) {
     const options = { registry: "memory", broker, log: SILENT } as const;
     @Service("events.all")
     class All {
-      @Subscribe("events.*")
+      @Subscribe("events.*", { everyNode: true })
       any(_: unknown) {}
     }
     const message = new RegExp(
       `^Cannot subscribe "events.all": "events\\.\\*" is a pattern, and the ${broker} broker has none: .*Subscribe to each`,
     );
     await assert.rejects(createService(options).handle(All).start(), { name: "TypeError", message });
-    const service = createService({ ...options, name: "events.all" }).subscribe("events.*", () => {});
+    const service = createService({ ...options, name: "events.all" }).subscribe("events.*", () => {}, {
+      everyNode: true,
+    });
     await assert.rejects(service.start(), { name: "TypeError", message });
   });
 
@@ -233,7 +237,7 @@ for (const broker of ["memory", "http"] as const) {
       .subscribe("events.early", () => {
         began.resolve();
         return new Promise(() => {});
-      });
+      }, { everyNode: true });
     await assert.rejects(service.start(), /no room/);
     assert.equal(service.deadLetters.size, 1);
   });
@@ -304,13 +308,16 @@ test("retry options that make no sense are refused before the start", () => {
   );
   const service = createService({ registry: "memory", broker: "memory" });
   const retry = { tries: 3 } as object;
-  assert.throws(() => service.subscribe("t", () => {}, { retry }), /retry has no "tries"/);
-  assert.throws(() => service.subscribe("t", () => {}, { from: { after: "" } }), /from must be "first"/);
+  assert.throws(() => service.subscribe("t", () => {}, { everyNode: true, retry }), /retry has no "tries"/);
+  assert.throws(
+    () => service.subscribe("t", () => {}, { everyNode: true, from: { after: "" } }),
+    /from must be "first"/,
+  );
 });
 
 test("subscribing to old events fails with a broker that does not keep events", async () => {
   const service = createService({ name: "events.old", registry: "memory", broker: "memory", log: SILENT })
-    .subscribe("t", () => {}, { from: "first" });
+    .subscribe("t", () => {}, { everyNode: true, from: "first" });
   await assert.rejects(
     service.start(),
     /"t" has the option from, and the memory broker does not keep events/,
@@ -332,10 +339,13 @@ test("a service that finds others with another broker logs a warning that names 
   };
   const system = createVirtualSystem();
   const options = { system, registry: "memory", transport: "memory", log } as const;
-  const first = createService({ ...options, name: "events.first", broker: "http" }).subscribe("t", () => {});
+  const first = createService({ ...options, name: "events.first", broker: "http" }).subscribe("t", () => {}, {
+    everyNode: true,
+  });
   const second = createService({ ...options, name: "events.second", broker: "memory" }).subscribe(
     "t",
     () => {},
+    { everyNode: true },
   );
   await first.start();
   await second.start();

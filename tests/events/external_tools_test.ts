@@ -41,7 +41,9 @@ const fail = () => ({ deadLetter: "a bug" });
 
 test("the commands show the broker that responds, and name the broker that fails", async () => {
   await using world = await setUp();
-  const shop = world.service().subscribe("mail", fail, { queue: "mailer" }).subscribe("orders", () => {});
+  const shop = world.service().subscribe("mail", fail, { queue: "mailer" }).subscribe("orders", () => {}, {
+    everyNode: true,
+  });
   await shop.start();
   await shop.publish("mail", 1);
   await until(() => shop.deadLetters.total === 1);
@@ -145,7 +147,7 @@ async function twoTeams(world, namespace, ours = {}) {
         fail,
         { queue },
       )
-        .subscribe(everywhere, fail)
+        .subscribe(everywhere, fail, { everyNode: true })
     );
   // A queue of this name on another broker is not that queue.
   teams[0].subscribe("reminder", () => {}, { queue: "theirs" });

@@ -54,6 +54,7 @@ test("an external topic gets plain JSON, and the other topics keep their bytes",
       service.subscribe(
         orders,
         (order, { eventTime }) => void got.push([order.at, Date.now() - eventTime < 60_000]),
+        { everyNode: true },
       ),
   );
   const order = { at: new Date(0), note: "x".repeat(30_000) };
@@ -87,6 +88,7 @@ test("an external topic neither accepts nor carries an account, a token or a fen
   await using service = await shop({ settings: { event_credentials: "keep" } }, (service) => {
     for (const name of ["orders", "own"]) {
       service.subscribe(name, (_, ctx) => void (got[name] = [accountOf(ctx)?.id, ctx.eventHeaders]), {
+        everyNode: true,
         interceptors: [allowAnyone],
       });
     }

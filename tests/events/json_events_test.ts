@@ -10,7 +10,7 @@ async function subscribed(input) {
   const got = [];
   @Service("shop")
   class Shop {
-    @Subscribe("sold", { input })
+    @Subscribe("sold", { everyNode: true, input })
     sold(event) {
       got.push(event);
     }

@@ -119,13 +119,13 @@ class Greeter {
     yield 2;
   }
 
-  @Subscribe("t.muon", { input: Name })
+  @Subscribe("t.muon", { everyNode: true, input: Name })
   broadcast(event: { name: string }, ctx: Context) {
     heard.push({ topic: "t.muon", event, note: ctx.metadata.get("x-note") });
     listening();
   }
 
-  @Subscribe("t.bytes", { input: Bytes })
+  @Subscribe("t.bytes", { everyNode: true, input: Bytes })
   bytes(event: Bytes) {
     heard.push({ topic: "t.bytes", event: valueOf(event), note: undefined });
     listening();

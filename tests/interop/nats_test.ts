@@ -68,7 +68,9 @@ describe("Go Micro v5.12.0 on NATS", { skip: without("go", "nats") }, () => {
     services.push(createService({ ...at, broker: `jetstream://${server.address}` }).handle(new Greeter()));
     services.push(
       createService({ ...at, broker: `nats://${server.address}`, name: "auditor" })
-        .subscribe("user.*", (event, ctx) => void heard.push(`${ctx.endpoint} ${JSON.stringify(event)}`)),
+        .subscribe("user.*", (event, ctx) => void heard.push(`${ctx.endpoint} ${JSON.stringify(event)}`), {
+          everyNode: true,
+        }),
     );
     for (const service of services) await service.start();
     mesh = await connect({ ...at, broker: `jetstream://${server.address}` });

@@ -33,7 +33,7 @@ function shopOn(database, options) {
   const log = jsonLogger((line) => void lines.push(line), { level: "warn" });
   const uses = [events, replace(db, database)];
   const service = createService({ ...inMemory({ isolated: true }), ...options, log, name: "shop", uses })
-    .subscribe("placed", (word) => void heard.push(word));
+    .subscribe("placed", (word) => void heard.push(word), { everyNode: true });
   return { service, heard, lines, [Symbol.asyncDispose]: () => service[Symbol.asyncDispose]() };
 }
 

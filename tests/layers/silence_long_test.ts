@@ -66,7 +66,7 @@ for (const [name, open] of Object.entries(POOLS)) {
     const [heard, lines] = [[], []];
     const log = jsonLogger((line) => lines.push(line));
     await using service = createService({ ...inMemory(), name: "shop", log, uses: [events] })
-      .subscribe("a", (word) => void heard.push(word));
+      .subscribe("a", (word) => void heard.push(word), { everyNode: true });
     await service.start();
     await transact((open) => service.use(events).publish(open, "a", "timer", { delay: 2_000 }));
     proxy.strand();

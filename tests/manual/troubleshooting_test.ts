@@ -94,7 +94,7 @@ async function gossipLog(first, second, fault = () => {}) {
           insecure: true,
           logLevel: "debug",
           ...options,
-        }).handle(Shop).subscribe("a", () => {}, { queue: "q" }).start(), {
+        }).handle(Shop).subscribe("a", () => {}, { queue: "q", durable: false }).start(), {
         machine: `host${index}`,
         env: { MUON_GOSSIP_KEY: btoa(key) },
       })
@@ -226,13 +226,15 @@ const MISTAKES = {
   "event became a dead letter": () =>
     logOf(async (options, clock) => {
       await using service = createService({ ...options, name: "mailer" })
-        .subscribe("a", () => Promise.reject(new Error("a bug")));
+        .subscribe("a", () => Promise.reject(new Error("a bug")), { everyNode: true });
       await service.start();
       await service.publish("a", {});
       await clock.advance(10_000);
     }),
   "other services use another broker": () => gossipLog({ broker: "http" }, { broker: "memory" }),
-  "with this registry the default broker is http": () => gossipLog({}, {}),
+  "has a queue, which is durable by default": () =>
+    createService({ ...inMemory(), name: "shop", broker: "http", log: SILENT })
+      .subscribe("a", () => {}, { queue: "q" }).start().catch(({ message }) => message),
   "The journal has …, but the code …": () =>
     workflowLog((flow) => flow.sleep("trial", 60_000), (flow) => flow.sleep("renamed", 60_000)),
   "run blocked": () => workflowLog(() => Promise.reject(new TypeError("a bug"))),

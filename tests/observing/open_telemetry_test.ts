@@ -127,7 +127,7 @@ test("a handler's span keeps what withScope has put into the context, as Sentry 
     name: "scoped",
     log: SILENT,
     withScope: (begin) => context.with(trace.setSpan(context.active(), outer).setValue(scope, "own"), begin),
-  }).subscribe("placed", () => seen.resolve(context.active()));
+  }).subscribe("placed", () => seen.resolve(context.active()), { everyNode: true });
   await service.start();
   await service.publish("placed", {});
   const active = await seen.promise;
@@ -413,7 +413,7 @@ test("each failed handler gives its exception the stack, without secrets, and mu
       throw new Error("x".repeat(100_000));
     }
 
-    @Subscribe("failing.event")
+    @Subscribe("failing.event", { everyNode: true })
     event() {
       failInHandler();
     }

@@ -81,7 +81,7 @@ class Mail {
     await ctx.publish(Sent, "sent");
   }
 
-  @Subscribe(Sent)
+  @Subscribe(Sent, { everyNode: true })
   archive(_: string, ctx: Context) {
     see("event of an event", ctx);
   }

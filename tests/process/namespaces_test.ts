@@ -155,7 +155,7 @@ describe("two namespaces and none get only their own events from the broker", ()
       const heard = NAMESPACES.map(() => []);
       await using services = await inEach((namespace, at) =>
         createService({ ...BASE, name: "mail", broker, namespace })
-          .subscribe("order.placed", (event) => void heard[at].push(event))
+          .subscribe("order.placed", (event) => void heard[at].push(event), { everyNode: true })
       );
       await Promise.all(services.map((service) => service.start()));
       for (const [at, service] of services.entries()) {

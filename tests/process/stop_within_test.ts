@@ -15,14 +15,14 @@ class Users {
     done.push("found");
   }
 
-  @Subscribe("order.placed")
+  @Subscribe("order.placed", { everyNode: true })
   async placed(_: unknown, ctx: Context) {
     done.push("placed");
     // A chain: one event leads to another.
     done.push(`shipped to ${(await ctx.publish("order.shipped", {})).accepted}`);
   }
 
-  @Subscribe("order.shipped")
+  @Subscribe("order.shipped", { everyNode: true })
   shipped() {
     done.push("shipped");
   }
@@ -38,7 +38,7 @@ class Orders {
     done.push(`placed to ${(await ctx.publish("order.placed", {})).accepted}`);
   }
 
-  @Subscribe("cart.full")
+  @Subscribe("cart.full", { everyNode: true })
   async full(_: unknown, ctx: Context) {
     begun.resolve();
     await gate.promise;

@@ -127,7 +127,7 @@ test("an event's handler learns from ctx.stopping that its service stops", async
       began.resolve();
       await aborted(ctx.stopping);
       handled.resolve("handled");
-    });
+    }, { everyNode: true });
   await service.start();
   await service.publish("booked", {});
   await began.promise;

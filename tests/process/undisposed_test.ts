@@ -37,7 +37,7 @@ describe("a program that calls", () => {
         await sleep(300);
         yield 2;
       },
-    }).subscribe("said", () => {});
+    }).subscribe("said", () => {}, { everyNode: true });
     await service.start();
   });
   after(async () => {

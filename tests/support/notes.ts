@@ -52,7 +52,7 @@ export class Notes {
     await canceled;
   }
 
-  @Subscribe("review.scored")
+  @Subscribe("review.scored", { everyNode: true })
   onScored(event: unknown, ctx: Context) {
     this.events.push({ event, metadata: Object.fromEntries(ctx.metadata) });
   }

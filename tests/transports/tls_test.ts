@@ -172,7 +172,7 @@ test("events are published over TLS only if the publisher trusts the subscriber'
   };
   const heard = Promise.withResolvers<unknown>();
   const service = createService({ ...shared, name: "test.hearing" })
-    .subscribe("secure.said", (event) => heard.resolve(event));
+    .subscribe("secure.said", (event) => heard.resolve(event), { everyNode: true });
   await service.start();
   await using mesh = await connect({
     ...shared,
@@ -254,7 +254,7 @@ test(
       // A record cannot choose another name than the flag.
       const metadata = name === "other.example" ? { muon_server_names: "localhost" } : {};
       await using service = createService({ ...options, tls, metadata, address: `${host}:0` })
-        .handle(definition, { hello: () => "hi" }).subscribe("a", () => {});
+        .handle(definition, { hello: () => "hi" }).subscribe("a", () => {}, { everyNode: true });
       await service.start();
       for (const transport of ["ws", "http", "mucp", "grpc"]) {
         const { grpc: _, ...client } = options;

@@ -137,7 +137,7 @@ export class Inputs {
     return limit;
   }
 
-  @Subscribe("listed", { input: List })
+  @Subscribe("listed", { everyNode: true, input: List })
   listed({ limit }: Input<typeof List>) {
     limit.toFixed();
   }

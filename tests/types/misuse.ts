@@ -350,39 +350,39 @@ export class Options {
 
 export class Subscribers {
   // @ts-expect-error: another event than the topic's
-  @Subscribe(named)
+  @Subscribe(named, { everyNode: true })
   wrongTopic(_: { id: string }) {}
 
   // @ts-expect-error: another event than the schema's
-  @Subscribe("named", { input: Name })
+  @Subscribe("named", { everyNode: true, input: Name })
   wrongSchema(_: { id: string }) {}
 
   // @ts-expect-error: a bare name carries `unknown`
-  @Subscribe("named")
+  @Subscribe("named", { everyNode: true })
   bareName(_: Name) {}
 
   // @ts-expect-error: a topic has its schema
-  @Subscribe(named, { input: Name })
+  @Subscribe(named, { everyNode: true, input: Name })
   twoSchemas(_: Name) {}
 
   // @ts-expect-error: an event is not answered
-  @Subscribe(named)
+  @Subscribe(named, { everyNode: true })
   answer(_: Name) {
     return 1;
   }
 
   // @ts-expect-error: nor with a stream
-  @Subscribe(named)
+  @Subscribe(named, { everyNode: true })
   async *stream(_: Name) {
     yield 1;
   }
 
   // @ts-expect-error: a static method
-  @Subscribe(named)
+  @Subscribe(named, { everyNode: true })
   static shared(_: Name) {}
 
   // @ts-expect-error: a field
-  @Subscribe(named)
+  @Subscribe(named, { everyNode: true })
   field = (_: Name) => {};
 }
 

@@ -96,13 +96,13 @@ export class Kinds {
     await ctx.call("kinds", "Kinds.Nothing", id);
   }
 
-  @Subscribe("user.removed", { input: z.object({ id: z.coerce.number() }) })
+  @Subscribe("user.removed", { everyNode: true, input: z.object({ id: z.coerce.number() }) })
   schema({ id }: { id: number }) {
     void id;
   }
 
-  @Subscribe("user.*")
-  @Subscribe("user.changed")
+  @Subscribe("user.*", { everyNode: true })
+  @Subscribe("user.changed", { everyNode: true })
   bare(_event: unknown) {}
 
   #text(name: string) {
@@ -275,7 +275,7 @@ export class Valibot {
     return 1;
   }
 
-  @Subscribe(topic("valibot", v.object({ id: v.string() })))
+  @Subscribe(topic("valibot", v.object({ id: v.string() })), { everyNode: true })
   event({ id }: { id: string }) {
     void id;
   }

@@ -65,7 +65,8 @@ for (const [isDelivered, expected] of [[true, ["done", [900], 1]], [false, ["fai
         };
         const back = sim.spawn("back", (system) =>
           createService({ system }).handle(paymentsWith(charges))
-            .subscribe("review.wanted", (_, ctx) => void reviews.add(ctx.uniqueEventId)).start());
+            .subscribe("review.wanted", (_, ctx) => void reviews.add(ctx.uniqueEventId), { everyNode: true })
+            .start());
         const orders = sim.spawn(
           "orders",
           (system) => createService({ system, callInterceptors: [crashing] }).handle(guide.Orders).start(),

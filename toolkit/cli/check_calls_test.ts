@@ -310,7 +310,7 @@ test("a node that counts only since its start is reported, but not blamed beside
 test("a subscription whose handler fails is found", async () => {
   @Service("mailer")
   class Mailer {
-    @Subscribe("placed")
+    @Subscribe("placed", { everyNode: true })
     placed() {
       fail();
     }

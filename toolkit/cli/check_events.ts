@@ -8,12 +8,7 @@ import type { ServiceRecord } from "../../plugin.ts";
 import { failureOf as engineFailureOf } from "../../runtime/engine_support/errors.ts";
 import { ANY_BROKER, type LetterList, stuckSince } from "../../runtime/model/event.ts";
 import { servicesWithOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
-import {
-  losesEvents,
-  SEPARATE_STORES_WARNING,
-  servicesWithSeparateStores,
-  UNSTORED_QUEUES_WARNING,
-} from "../../runtime/service/one_host.ts";
+import { SEPARATE_STORES_WARNING, servicesWithSeparateStores } from "../../runtime/service/one_host.ts";
 import { UNSHARED_WARNINGS } from "../../runtime/system/unshared_files.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
 import type { Health } from "../../runtime/server/debug.ts";
@@ -32,15 +27,9 @@ import { formatDuration } from "./view/duration.ts";
 const MAX_EVENT_AGE = 900_000;
 const EVENTS_SUBJECT: FindingSubject = { kind: "events" };
 
-/** Returns a finding for each service that uses a default broker or store that is meant for a single host. */
+/** Returns a finding for each service that uses the default store, which is meant for a single host, on several. */
 export function checkSingleHostDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
-  return [
-    ...Array.from(
-      new Set(records.filter(losesEvents).map(({ name }) => name)),
-      findingFactoryOf(UNSTORED_QUEUES_WARNING),
-    ),
-    ...servicesWithSeparateStores(records).map(findingFactoryOf(SEPARATE_STORES_WARNING)),
-  ];
+  return servicesWithSeparateStores(records).map(findingFactoryOf(SEPARATE_STORES_WARNING));
 }
 
 /** Returns a finding for each service that reports that it uses a default file that other nodes cannot read. */

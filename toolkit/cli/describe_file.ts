@@ -106,21 +106,25 @@ async function describeOnRuntime<T>(
     // The last line is not a list of services. The code below reports that as an error.
   }
   // Find the error message in stderr. Each runtime has its own prefix: "Error:", "error:", "error: Uncaught (in
-  // promise) Error:".
-  const errorMessage = /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+)/im.exec(
-    stderr,
-  )
-    ?.[1];
+  // promise) Error:". A message with several mistakes continues with one line for each.
+  const errorMessage =
+    /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+(?:\n {2}- .+)*)/im.exec(
+      stderr,
+    )
+      ?.[1];
   if (errorMessage !== undefined) {
     const runtimeHintText = runtimeHint(path, runtime);
     const applicableRuntimeHints = runtimeHintText === undefined || await nodeCanLoad(path)
       ? []
       : [runtimeHintText];
     const adviceSteps = [...applicableRuntimeHints, `run ${file} with ${flag} to see the whole error`];
-    throw new CommandError(`${file} failed before it described its services: ${sanitize(errorMessage)}`, {
-      next: adviceSteps.join(", or "),
-      status: "failed_precondition",
-    });
+    throw new CommandError(
+      `${file} failed before it described its services: ${sanitize(errorMessage)}`,
+      {
+        next: adviceSteps.join(", or "),
+        status: "failed_precondition",
+      },
+    );
   }
   const advice = isWorker
     ? "name the entry file, which calls run(…), edge(…) or cloudflare(…)"

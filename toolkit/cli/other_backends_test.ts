@@ -26,7 +26,7 @@ async function startShop(kv: string) {
   const uses = [config("prices", z.object({ discount: z.number().max(1).default(0) }))];
   @Service("shop", { uses })
   class Shop {
-    @Subscribe("placed")
+    @Subscribe("placed", { everyNode: true })
     placed() {}
   }
   const service = createService({ ...codeOf("ada"), logLevel: "error", settings: { kv } }).handle(Shop);

@@ -14,7 +14,11 @@ test("a warning fails the health checks while it lasts, and leaves the node read
   broker.subscribe = async (...what) => Object.assign(await subscribe(...what), { warnings });
   const lines = [];
   const log = lineLogger((line) => lines.push(line), { time: false });
-  const service = await cluster.start((one) => one.subscribe("t", () => {}), { name: "shop", broker, log });
+  const service = await cluster.start((one) => one.subscribe("t", () => {}, { everyNode: true }), {
+    name: "shop",
+    broker,
+    log,
+  });
   const get = (path) => cluster.network.fetch(new Request(`http://${service.address}${path}`));
   await cluster.clock.advance(10_000);
 

@@ -41,7 +41,8 @@ function virtualProcess() {
 test("pages get failed deliveries and the causes of errors, callers get no cause, and closing a page logs nothing", async () => {
   const { clock, lines, options } = virtualProcess();
   await using orders = createService({ ...options, name: "orders" }).handle(Orders);
-  await orders.subscribe("paid", () => new Orders().list(), { retry: { attempts: 1 } }).start();
+  await orders.subscribe("paid", () => new Orders().list(), { everyNode: true, retry: { attempts: 1 } })
+    .start();
   await using line = await readCommandLine([], {
     flags: {},
     system: options.system,

@@ -13,7 +13,7 @@ test("nodes are asked once a second however many pages are open, and not at all 
   const shared = { clock, network: new VirtualNetwork(), files: new VirtualFiles(clock) };
   const machine = (pid: number) => createVirtualSystem({ ...shared, seed: pid, pid });
   const service = createService({ system: machine(1), name: "greeter", broker: "memory", logLevel: "error" });
-  service.subscribe("a", () => {});
+  service.subscribe("a", () => {}, { everyNode: true });
   await service.start();
   const asked: string[] = [];
   const counting: Interceptor = (next) => (invocation) => {
@@ -58,7 +58,7 @@ test("pages get the failing check of a node with its reason, and not as a label"
     logLevel: "error",
     checks,
   });
-  await service.subscribe("a", () => {}).start();
+  await service.subscribe("a", () => {}, { everyNode: true }).start();
   await using line = await readCommandLine([], { flags: {}, system, code: { broker: "memory" } });
   await using monitor = new MeshMonitor(line);
   const first = Promise.withResolvers<string>();

@@ -51,10 +51,10 @@ class Orders {
 
 @Service("shop.mailer")
 class Mailer {
-  @Subscribe("order.placed")
+  @Subscribe("order.placed", { everyNode: true })
   placed() {}
 
-  @Subscribe("reminder.due")
+  @Subscribe("reminder.due", { everyNode: true })
   due() {}
 }
 

@@ -202,7 +202,7 @@ describe("the page of muon web", { skip }, () => {
   test("finds an event for later by its id, and delivers it now", async () => {
     const handled: unknown[] = [];
     await using trials = createService({ ...shop.options, name: "shop.trials" })
-      .subscribe("trial.ended", (event) => void handled.push(event));
+      .subscribe("trial.ended", (event) => void handled.push(event), { everyNode: true });
     await trials.start();
     for (const user of ["ada", "bob"]) {
       await trials.publish("trial.ended", { user }, { id: `trial-${user}`, delay: 14.5 * 86_400_000 });

@@ -21,7 +21,6 @@ const BUILT_IN_METADATA_KEYS = new Set([
   "secure",
   "muon_event_schemas",
   "muon_local_store",
-  "muon_queues",
   UNREADY,
   "server",
   "broker",

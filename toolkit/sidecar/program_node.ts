@@ -27,6 +27,10 @@ import { networkReason } from "../process/network_error.ts";
 import { Semaphore } from "./semaphore.ts";
 import type { Workload } from "./workload.ts";
 
+const UNSTORED_QUEUE_WARNING =
+  "with this registry the default broker is http, so queues lose the events that are published while no member runs; " +
+  "choose --broker redis or --broker jetstream, or --broker http to accept that";
+
 /** How long callers need to learn from the registry that a node has left, in ms. */
 const DEREGISTRATION_DELAY = 250;
 
@@ -106,13 +110,16 @@ export class ProgramNode implements AsyncDisposable {
     // With a concurrency limit, turn off the subscription's timeout, because it would include the wait for a free slot.
     const limits = concurrency === undefined ? {} : { concurrency, timeout: Infinity };
     for (const [topic, path] of Object.entries(subscriptions)) {
+      const { durable, postpone } = brokerOf(service.broker, topic).can;
+      if (!durable && this.#line.options.broker === undefined && service.broker.name === "http") {
+        this.#line.log.warn(UNSTORED_QUEUE_WARNING, { service: name, topic });
+      }
       service.subscribe(topic, async (event, context): Promise<DeliveryResult> => {
         if (await this.#deliverEvent(path, { event, context })) return;
         // Leave the attempt uncounted only if the broker is durable and can postpone. Any other broker would deliver
         // the event to this node again and again.
-        const { durable, postpone } = brokerOf(service.broker, topic).can;
         return { retry: 0, counted: !(concurrency !== undefined && durable && postpone) };
-      }, { queue: name, ...limits });
+      }, { queue: name, durable, ...limits });
     }
     return service;
   }

@@ -72,7 +72,7 @@ class Web {
     return data.length;
   }
 
-  @Subscribe("hooks")
+  @Subscribe("hooks", { everyNode: true })
   hook(event) {
     heard.resolve(event);
   }

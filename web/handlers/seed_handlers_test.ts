@@ -28,7 +28,7 @@ class Say {
 describe("Go Micro's handlers", () => {
   const received: { name: string; data: string; header: Record<string, { values: string[] }> }[] = [];
   const service = createService({ ...memory, name: "shop", publicAddress: "127.0.0.1:0" })
-    .subscribe("user", (event) => void received.push(event as typeof received[number]))
+    .subscribe("user", (event) => void received.push(event as typeof received[number]), { everyNode: true })
     .app((app) => {
       app.all("*", async (c) => {
         const { method, path } = c.req;

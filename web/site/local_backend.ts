@@ -6,7 +6,6 @@
  */
 
 import { joinMarshals, type Marshal, typeOf } from "../../runtime/codec/codec.ts";
-import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../../runtime/model/definition.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
@@ -53,8 +52,8 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
   const endpointOf = ({ record, endpoint }: ExposedMethod): EndpointDefinition =>
     definitionsByRecord.get(record)!.endpoints.find(({ name }) => name === endpoint)!;
   const taggedCodec = taggedJson(limits);
-  const taggedCodecFor = (schema: AnySchema | undefined, { record }: ExposedMethod): Marshal =>
-    typeOf(schema)?.marshal(JSON_TYPE, taggedCodec, onDroppedKey(definitionsByRecord.get(record), log)) ??
+  const taggedCodecFor = (schema: AnySchema | undefined): Marshal =>
+    typeOf(schema)?.marshal(JSON_TYPE, taggedCodec) ??
       taggedCodec;
   // Prepare a method only when it is used. Otherwise an edge isolate would convert every schema for its first request.
   const preparedMethods = new Map<ExposedMethod["method"], ExposedMethod>();
@@ -62,8 +61,8 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
     const taggedEndpoint = target.tagged ? endpointOf(target) : undefined;
     const marshal = taggedEndpoint &&
       joinMarshals(
-        taggedCodecFor(taggedEndpoint.input, target),
-        taggedCodecFor(taggedEndpoint.output, target),
+        taggedCodecFor(taggedEndpoint.input),
+        taggedCodecFor(taggedEndpoint.output),
       );
     return { marshal, shown: createFailureFilter(target) };
   };

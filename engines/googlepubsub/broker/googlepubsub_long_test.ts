@@ -218,6 +218,7 @@ describe("googlepubsub broker", { skip }, () => {
     await using service = createService({ ...options, name: "dates" }).subscribe(
       "dates",
       (event) => void got.push(event),
+      { everyNode: true },
     );
     await service.start();
     await using mesh = await connect(options);

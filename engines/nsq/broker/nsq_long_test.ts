@@ -152,7 +152,10 @@ describe("nsq broker", { skip }, () => {
     await publisher.publish("t", messageOf("2"));
     await until(() => got.length === 2);
     await lookupd.kill();
-    await assert.rejects(subscriber.subscribe("u", () => {}), /nsqlookupd cannot look up "u"/);
+    await assert.rejects(
+      subscriber.subscribe("u", () => {}, { everyNode: true }),
+      /nsqlookupd cannot look up "u"/,
+    );
   });
 
   test("a subscription reports a server that is gone, and a queue's events outlive an orderly restart", async () => {

@@ -32,7 +32,7 @@ describe("an outbox on the program's pool", { skip: without("postgres") }, () =>
     const [heard, lines] = [[], []];
     const log = jsonLogger((line) => lines.push(line));
     const service = createService({ ...inMemory(), name: "shop", log, uses: isLazy ? [] : [events] })
-      .subscribe("a", (word) => void heard.push(word), { concurrency: 1 });
+      .subscribe("a", (word) => void heard.push(word), { everyNode: true, concurrency: 1 });
     await service.start();
     return {
       owner,

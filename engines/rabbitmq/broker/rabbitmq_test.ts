@@ -31,7 +31,7 @@ describe("rabbitmq broker", { skip }, () => {
   test("another client reads muon's events, and muon keeps a Date", async () => {
     const [topic, got] = [unique(), []];
     await using service = createService({ name: "s", registry: "memory", broker: url, log: SILENT })
-      .subscribe(topic, (event) => void got.push(event));
+      .subscribe(topic, (event) => void got.push(event), { everyNode: true });
     await service.start();
     await using client = await foreignClient(url);
     const { queue } = await client.assertQueue("", { exclusive: true });

@@ -50,7 +50,7 @@ function shopOn(client) {
     name: "shop",
     uses: [events],
   })
-    .subscribe("placed", (word) => void heard.push(word));
+    .subscribe("placed", (word) => void heard.push(word), { everyNode: true });
   async function assertDelivers() {
     client.exec("BEGIN");
     service.use(events).publish(client, "placed", "ü 😀");

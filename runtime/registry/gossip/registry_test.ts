@@ -55,7 +55,7 @@ simulated("variables are enough for a call and an event between two machines", a
   const env = { MUON_REGISTRY: "gossip://b,c", MUON_GOSSIP_KEY: KEY };
   await sim.spawn("server", (system) => {
     const service = createService({ system, address: "0.0.0.0:80", insecure: true }).handle(Clock);
-    service.subscribe("ticks", () => {});
+    service.subscribe("ticks", () => {}, { everyNode: true });
     return service.start();
   }, { machine: "a", env }).result;
   const mesh = await sim.spawn("client", (system) => connect({ system }), { machine: "b", env }).result;

@@ -75,7 +75,7 @@ export const HANDLED: Part = {
     assert.equal(await isFirstFor(muon, options, { key: "paid" }), false);
     const placed: unknown[] = [];
     await using service = muon.createService({ ...options, name: "mailer" })
-      .subscribe("placed", (event) => void placed.push(event));
+      .subscribe("placed", (event) => void placed.push(event), { everyNode: true });
     await service.start();
     await openDatabase(muon, service, options.settings!.sql!);
     await until(() => placed.length > 0, { what: "the event in the outbox" });
@@ -262,7 +262,9 @@ export const FOR_ONE_BROKER: Part = {
       name: "mailer",
       broker: namedBroker(muon, options),
     });
-    for (const topic of ["oversized", "reminded", "packed"]) service.subscribe(topic, receive);
+    for (const topic of ["oversized", "reminded", "packed"]) {
+      service.subscribe(topic, receive, { everyNode: true });
+    }
     await service.start();
     const outbox = await openOutbox(muon, service, options.settings!.sql);
     await until(() => received.size >= 2, { what: "the events in the outbox" });

@@ -48,7 +48,7 @@ export const ENTRIES: Part = {
   async check(muon, options, { token = "", revoked = "", secret = "" }) {
     const placed: unknown[] = [];
     await using mesh = muon.createService({ ...options, name: "mailer" })
-      .subscribe("placed", (event) => void placed.push(event));
+      .subscribe("placed", (event) => void placed.push(event), { everyNode: true });
     await mesh.start();
     const notes = mesh.use(muon.kv("notes", z.string()));
     const entries = await Array.fromAsync(notes.list(), ({ key, value }) => [key, value]);

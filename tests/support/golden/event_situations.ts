@@ -61,7 +61,7 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
     const subscribe = broker.subscribe.bind(broker);
     const problem = new Error("connection refused");
     broker.subscribe = async (...what) => Object.assign(await subscribe(...what), { problem });
-    await shop.start((service) => service.subscribe("order.placed", () => {}), {
+    await shop.start((service) => service.subscribe("order.placed", () => {}, { everyNode: true }), {
       name: "shop.mailer",
       broker,
     });

@@ -247,7 +247,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
     writeFileSync("started.txt", "");
     interruptAfter(run, async () => {
       const [id] = (await until(() => readFileSync("started.txt", "utf8"))).split(" ");
-      await run.shop.start((service) => service.subscribe("placed", () => {}), {
+      await run.shop.start((service) => service.subscribe("placed", () => {}, { everyNode: true }), {
         name: "idle",
         id,
         logLevel: "error",

@@ -22,7 +22,7 @@ export async function relays<Client>(
   const warnings: string[] = [];
   const log = lineLogger((line) => /warn|error/i.test(line) && /outbox/.test(line) && warnings.push(line));
   await using service = createService({ ...inMemory(), log, name: "shop", uses: [events] })
-    .subscribe("placed", (text) => void heard.push(text));
+    .subscribe("placed", (text) => void heard.push(text), { everyNode: true });
   await service.start();
   for (const more of [{ key: "a" }, { delay: 20 }]) {
     const count = heard.length;

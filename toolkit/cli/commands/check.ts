@@ -1,6 +1,5 @@
 /** `muon check` */
 import { defineCommand } from "../command.ts";
-import { writeEditionAdvice } from "../edition_advice.ts";
 import { writeNote } from "../errors.ts";
 import { saveServices } from "../saved_services.ts";
 import { jsonLine } from "../view/json.ts";
@@ -48,11 +47,7 @@ export default defineCommand({
         accepted: acceptedNames,
         against: baselinePath,
       });}
-    for (const service of checkedServices) writeEditionAdvice(io, service);
-    const violatesItsEdition = checkedServices.some(({ edition, editionRows }) =>
-      edition !== undefined && editionRows !== undefined
-    );
-    if (findings.length > 0 || isOffline && violatesItsEdition) return 1;
+    if (findings.length > 0) return 1;
     if (savePath !== undefined) {
       await saveServices(savePath, checkedServices);
       if (!io.json) {

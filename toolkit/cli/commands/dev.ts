@@ -4,7 +4,6 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
 import { checked, defineCommand, type Io, untilInterrupted, wrongUse } from "../command.ts";
-import { EditionHint } from "../dev/edition_hint.ts";
 import { findEntries, NAME_ENTRIES_ADVICE, requireEntries } from "../dev/entries.ts";
 import type { DevServers } from "../dev/servers.ts";
 import { type DevEvent, NO_SERVICE_DETAIL, Supervisor } from "../dev/supervisor.ts";
@@ -79,7 +78,6 @@ export default defineCommand({
       runtimeArgs: commandLine.afterDashes,
       runtimes: fileRuntimes,
     });
-    const editionHint = new EditionHint(io, commandLine);
     await using supervisor = new Supervisor({
       registry,
       clock: commandLine.system.clock,
@@ -89,10 +87,7 @@ export default defineCommand({
       runtimeArgs: commandLine.afterDashes,
       stdoutTarget: io.json ? 2 : 1,
       findBrokenFile: (file) => workspace.brokenFile(file),
-      report(event) {
-        reportDevEvent(io, event, { isGuess: entryPaths.length === 0 });
-        if (event.event === "ready") editionHint.checkProcess(event);
-      },
+      report: (event) => reportDevEvent(io, event, { isGuess: entryPaths.length === 0 }),
     });
     await Promise.all([
       ...initialEntryFiles.map((file) => supervisor.replace(file)),

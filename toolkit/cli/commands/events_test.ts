@@ -85,7 +85,7 @@ test("muon health and muon doctor ask the nodes although the broker cannot be op
   const create = () => Promise.reject(new Error("its server is down"));
   const code = { registry: "memory", plugins: [definePlugin({ kind: "broker", name: "down", create })] };
   await using service = createService({ registry: "memory", name: "mailer", logLevel: "error" })
-    .subscribe("placed", () => {});
+    .subscribe("placed", () => {}, { everyNode: true });
   await service.start();
   assert.match(await runMuon("health --broker down --timeout 30s", { code }), /mailer .* ok/);
   assert.match(
@@ -136,7 +136,7 @@ test("muon events and muon doctor show the queues to an account that may not rea
     name: "mailer",
     logLevel: "error",
   })
-    .subscribe("placed", () => {});
+    .subscribe("placed", () => {}, { everyNode: true });
   await service.start();
   const deny = () => Promise.reject(DENIED);
   const members = {

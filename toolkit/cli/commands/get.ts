@@ -34,7 +34,6 @@ const HIDDEN_METADATA_KEYS = new Set([
   "secure",
   "muon_event_schemas",
   "muon_local_store",
-  "muon_queues",
   "sidecar",
 ]);
 

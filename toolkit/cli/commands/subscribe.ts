@@ -1,4 +1,5 @@
 /** `muon subscribe` */
+import { brokerOf } from "../../../runtime/broker/routes.ts";
 import type { Context } from "../../../mod.ts";
 import { checked, defineCommand, untilInterrupted, wrongUse } from "../command.ts";
 import { withoutOwnRecord } from "../own_record.ts";
@@ -54,7 +55,10 @@ export default defineCommand({
       if (++eventCount >= maxEventCount) limitReachedResolvers.resolve();
     };
     await checked(async () => {
-      service.subscribe(topic, printEvent, { tombstones: true, ...queue !== undefined && { queue } });
+      const receivers = queue === undefined
+        ? { everyNode: true }
+        : { queue, durable: brokerOf(service.broker, topic).can.durable };
+      service.subscribe(topic, printEvent, { tombstones: true, ...receivers });
       io.signal.throwIfAborted();
       await service.start();
     }, "muon help subscribe");
