@@ -13,7 +13,6 @@ import { setUp } from "./setup.ts";
 const FILES: Readonly<Record<string, string>> = {
   demo: "tools/demo/main.ts",
   test: "tools/test/main.ts",
-  "test:released": "tests/releases/released_tests/main.ts",
   mutate: "tools/mutate/main.ts",
   ok: "tools/check/ok.ts",
   check: "tools/check/main.ts",

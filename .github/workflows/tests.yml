@@ -116,5 +116,3 @@ jobs:
       # What .ci/run leaves out.
       - if: ${{ !cancelled() && matrix.group == 'others' }}
         run: npx -y deno@2.9.6 task test:all --stage=rest
-      - if: ${{ !cancelled() && matrix.group == 'releases' }}
-        run: npx -y deno@2.9.6 task test:released

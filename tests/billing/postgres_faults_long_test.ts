@@ -10,7 +10,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { psql } from "../../tools/servers/postgres.ts";
 import type { Spawned } from "../support/processes.ts";
-import { release } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 import { behindPgBouncer, withStandby } from "./databases.ts";
 import { type BillingOptions, billingProject } from "./project.ts";
 import { CHANGES, PERIODS, runYear, SLOW_CHARGES, subscribe } from "./year.ts";
@@ -190,7 +190,7 @@ test("nobody is charged twice or refunded after a refused login, a restore and a
   timeout,
 }, recoverYear);
 
-for (const old of [undefined, release("00c1d0e5")]) {
+for (const old of [undefined, lastRelease()]) {
   test(`each charge is refunded after an outage during the refunds${old ? `, beside ${old.commit}` : ""}`, {
     skip: skip || old?.skip,
     timeout,

@@ -4,12 +4,11 @@
 import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
 import { runYear } from "../billing/year.ts";
-import { release } from "../support/releases.ts";
-import { releasesSince } from "./stored/fixture.ts";
+import { lastRelease } from "../support/releases.ts";
 
-for (const old of releasesSince("eefecb9").map(release)) {
-  test(`no customer is charged twice or not at all, and each change has its event, beside ${old.commit}`, {
-    skip: without("postgres") || old.skip,
-    timeout: 600_000,
-  }, () => runYear({ release: old }));
-}
+const old = lastRelease();
+
+test(`no customer is charged twice or not at all, and each change has its event, beside ${old.commit}`, {
+  skip: without("postgres") || old.skip,
+  timeout: 600_000,
+}, () => runYear({ release: old }));

@@ -1,12 +1,11 @@
-/** The details of errors between the current code and each release since 793fbd99, in both directions and over each protocol. */
+/** The details of errors between the current code and the last release, in both directions and over each protocol. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { ROOT } from "../../tools/runtimes.ts";
-import { releasesSince } from "./stored/fixture.ts";
-import { release } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 
 const details = [
   { type: "acme.shop.v1.Offer", value: { $typeName: "acme.shop.v1.Offer", euros: 2 } },
@@ -22,30 +21,30 @@ async function load(folder) {
   return { ...muon, cart: proto(CartService), options: { registry: "memory", log: muon.SILENT } };
 }
 
-for (const { commit, folder, skip } of releasesSince("793fbd99").map(release)) {
-  for (const [side, folders] of Object.entries({ client: [ROOT, folder], server: [folder, ROOT] })) {
-    test(
-      `the details of an error arrive as they were thrown, with a ${side} of ${commit}`,
-      { skip },
-      async () => {
-        const [server, client] = await Promise.all(folders.map(load));
-        const getItem = () => Promise.reject(new server.MuonError("not_found", "no such item", { details }));
-        await using service = server.createService(server.options).handle(server.cart, { getItem });
-        await service.start();
-        await using mesh = await client.connect(client.options);
-        for (const scheme of ["ws", "http", "grpc", "grpc-web"]) {
-          const cart = mesh.client(client.cart, {
-            address: `${scheme}://${service.address}`,
-            timeout: 60_000,
-          });
-          const error = await cart.getItem({}).catch((error) => error);
-          const plain = ({ type, value }) => ({
-            type,
-            value: ArrayBuffer.isView(value) ? Uint8Array.from(value) : value,
-          });
-          assert.deepEqual(error.details.map(plain), details, scheme);
-        }
-      },
-    );
-  }
+const { commit, folder, skip } = lastRelease();
+
+for (const [side, folders] of Object.entries({ client: [ROOT, folder], server: [folder, ROOT] })) {
+  test(
+    `the details of an error arrive as they were thrown, with a ${side} of ${commit}`,
+    { skip },
+    async () => {
+      const [server, client] = await Promise.all(folders.map(load));
+      const getItem = () => Promise.reject(new server.MuonError("not_found", "no such item", { details }));
+      await using service = server.createService(server.options).handle(server.cart, { getItem });
+      await service.start();
+      await using mesh = await client.connect(client.options);
+      for (const scheme of ["ws", "http", "grpc", "grpc-web"]) {
+        const cart = mesh.client(client.cart, {
+          address: `${scheme}://${service.address}`,
+          timeout: 60_000,
+        });
+        const error = await cart.getItem({}).catch((error) => error);
+        const plain = ({ type, value }) => ({
+          type,
+          value: ArrayBuffer.isView(value) ? Uint8Array.from(value) : value,
+        });
+        assert.deepEqual(error.details.map(plain), details, scheme);
+      }
+    },
+  );
 }

@@ -5,8 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as current from "../../mod.ts";
-import { RELEASES } from "./stored/release.ts";
-import { release } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 
 const OPTIONS = { registry: "memory", broker: "memory" };
 
@@ -31,12 +30,12 @@ async function callsOf(scheme, { server, client }) {
   return [await shop.own().catch((error) => error.status), await shop.plain()];
 }
 
-for (const { commit, folder, skip } of RELEASES.map(release)) {
-  for (const scheme of ["ws", "http"]) {
-    test(`calls by address to and from ${commit} over ${scheme}`, { skip }, async () => {
-      const released = await import(pathToFileURL(join(folder, "mod.ts")).href);
-      assert.deepEqual(await callsOf(scheme, { server: released, client: current }), ["own", "plain"]);
-      assert.equal((await callsOf(scheme, { server: current, client: released }))[1], "plain");
-    });
-  }
+const { commit, folder, skip } = lastRelease();
+
+for (const scheme of ["ws", "http"]) {
+  test(`calls by address to and from ${commit} over ${scheme}`, { skip }, async () => {
+    const released = await import(pathToFileURL(join(folder, "mod.ts")).href);
+    assert.deepEqual(await callsOf(scheme, { server: released, client: current }), ["own", "plain"]);
+    assert.equal((await callsOf(scheme, { server: current, client: released }))[1], "plain");
+  });
 }

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { cpSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { LAST_RELEASE } from "../../tools/releases.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
 import type { Unpacked } from "../support/releases.ts";
@@ -26,8 +27,12 @@ export interface PartnersOptions {
   readonly skip?: string | false;
 }
 
-/** Tests updates, a lock, a watch, calls with idempotency keys, events and the store's outbox, in both directions. */
+/**
+ * Tests updates, a lock, a watch, calls with idempotency keys, events and the store's outbox, in both directions. It
+ * adds no test for a release before the last one.
+ */
 export function testPartners(name: string, { old, variables = {}, skip = false }: PartnersOptions): void {
+  if (old.commit !== LAST_RELEASE) return;
   test(`${name}: a process of ${old.commit} works beside a current one`, {
     skip: old.skip || skip,
     timeout: 180_000,

@@ -1,5 +1,6 @@
 /** A release and the current code on PostgreSQL. */
 // test: once
+import { LAST_RELEASE } from "../../tools/releases.ts";
 import { testLive } from "./stored/live.ts";
 import { BROKER, OUTBOX, STORE_WITH_TABLES } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
@@ -14,6 +15,7 @@ for (const { old, skip, url } of await recentReleasesOn(() => serverOrSkip("post
   testLive("outbox in PostgreSQL", { old, sample: OUTBOX, url, skip });
   testSharedWork("postgres", { old, url, skip });
   testPartners("postgres", { old, variables: { MUON_KV: url, MUON_BROKER: url }, skip });
+  if (old.commit !== LAST_RELEASE) continue;
   testChaos({ events: 4_000, rounds: 1, pause: 200, old }, [{
     broker: "postgres",
     server: "postgres",

@@ -1,5 +1,6 @@
 /** A release and the current code on RabbitMQ. */
 // test: once
+import { LAST_RELEASE } from "../../tools/releases.ts";
 import { foreignClient } from "../../engines/rabbitmq/test_support/brokers.ts";
 import { DEAD_LETTER, QUEUE, RETRY } from "./stored/broker_parts.ts";
 import { testExternalLetter } from "./stored/external_letter.ts";
@@ -23,6 +24,7 @@ for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrS
   });
   const rabbitmq = `rabbitmq://${address}`;
   testPartners("rabbitmq", { old, variables: { MUON_BROKER: rabbitmq, MUON_TRANSPORT: rabbitmq }, skip });
+  if (old.commit !== LAST_RELEASE) continue;
   // In a shorter run, the server is killed just after it has created the retry queue: see "Known failures" in docs/tested.md.
   testChaos({ events: 20_000, rounds: 1, pause: 200, old }, [{
     broker: "rabbitmq",

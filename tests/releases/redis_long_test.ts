@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
+import { LAST_RELEASE } from "../../tools/releases.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -21,6 +22,7 @@ for (const { old, skip, url } of await recentReleasesOn(() => serverOrSkip("redi
   testLive("broker redis", { old, sample: BROKER, url, skip });
   testSharedWork("redis", { old, url, skip });
   testPartners("redis", { old, variables: { MUON_KV: url, MUON_BROKER: url }, skip });
+  if (old.commit !== LAST_RELEASE) continue;
 
   test(`store redis: ${old.commit} and the current code write the same keys, and watch each other`, {
     skip: old.skip || skip,

@@ -1,4 +1,4 @@
-/** Processes of the released commits, taken from git, together with current ones. */
+/** Processes of the last release, taken from git, together with current ones. */
 import assert from "node:assert/strict";
 import { cp, mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -7,34 +7,20 @@ import { after, test } from "node:test";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
 import { testPartners } from "./partners.ts";
-import { recentReleases, release } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
+import { testChaos } from "../support/suites/event_chaos.ts";
 
 const PEER = "tests/fixtures/releases/peer.ts";
 const SIZES = [10, 70_000, 1_000_000, 1_400_000, 4_000_000, 10];
-const recent = recentReleases();
-const releases = [release("216e56d"), release("d510b07"), ...recent];
-
-const skip = releases.find((old) => old.skip)?.skip ?? false;
+const old = lastRelease();
+const { skip } = old;
 const scratch = await mkdtemp(join(tmpdir(), "muon-releases-"));
 after(() => rm(scratch, { recursive: true }));
-for (const { folder } of releases) await cp(join(ROOT, PEER), join(folder, PEER));
+await cp(join(ROOT, PEER), join(old.folder, PEER));
 
-/** Caller, service, and the variables of both. Those with 216e56d are the steps of docs/guides/upgrading.md. */
-const PAIRS: [string, string, Record<string, string>][] = [
-  ["current", "216e56d", { MUON_BROKER: "http" }],
-  ["current", "216e56d", { MUON_BROKER: "http", XDG_RUNTIME_DIR: "" }],
-  ["current", "216e56d", { MUON_REGISTRY: "kv" }],
-  ["216e56d", "current", { MUON_REGISTRY: "kv" }],
-  ["current", "d510b07", {}],
-  ["d510b07", "current", {}],
-  ["current", "d510b07", { MUON_REGISTRY: "denokv" }],
-  ["d510b07", "current", { MUON_REGISTRY: "denokv" }],
-];
-for (const { commit } of recent) {
-  for (const variables of [{}, { MUON_BROKER: "http" }, { MUON_REGISTRY: "denokv" }]) {
-    PAIRS.push(["current", commit, variables], [commit, "current", variables]);
-  }
-}
+/** Caller, service, and the variables of both. */
+const PAIRS = [{}, { MUON_BROKER: "http" }, { MUON_REGISTRY: "denokv" }]
+  .flatMap((variables) => [["current", old.commit, variables], [old.commit, "current", variables]]);
 
 for (const [caller, callee, variables] of PAIRS) {
   for (const transport of ["ws", "http"]) {
@@ -53,7 +39,7 @@ for (const [caller, callee, variables] of PAIRS) {
           ...variables,
         };
         const start = (commit: string, role: string) => {
-          const cwd = commit === "current" ? ROOT : releases.find((old) => old.commit === commit).folder;
+          const cwd = commit === "current" ? ROOT : old.folder;
           return spawnOn(currentRuntime(), join(cwd, PEER), { args: [role], env, cwd });
         };
         await using service = start(callee, "serve");
@@ -76,4 +62,5 @@ for (const [caller, callee, variables] of PAIRS) {
 }
 
 // The files in tests/releases/ do the same on each server.
-for (const old of recent) testPartners("the default store and broker", { old });
+testPartners("the default store and broker", { old });
+testChaos({ events: 10_000, rounds: 1, pause: 100, old });

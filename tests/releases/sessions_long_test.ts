@@ -1,4 +1,4 @@
-/** A node of an earlier release honours the logouts of a current process that shares its store. */
+/** A node of the last release honours the logouts of a current process that shares its store. */
 // test: once
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -10,53 +10,48 @@ import { pathToFileURL } from "node:url";
 import { connect, SILENT } from "../../mod.ts";
 import { sessions } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { releasesSince } from "./stored/fixture.ts";
-import { RELEASES } from "./stored/release.ts";
-import { release } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 import { bearer, statusOf } from "../support/worlds/auth_world.ts";
 import { shopWith } from "../support/worlds/shortcuts.ts";
 
-for (const commit of RELEASES) {
-  const { skip, folder } = release(commit);
-  test(`a node of ${commit} refuses the tokens of ended sessions`, { skip }, async (t) => {
-    const load = (path) => import(pathToFileURL(join(folder, path)).href);
-    const old = { ...await load("mod.ts"), ...await load("os/mod.ts") };
-    const data = mkdtempSync(join(tmpdir(), "muon-sessions-"));
-    t.after(() => rmSync(data, { recursive: true }));
-    const options = {
-      registry: "memory",
-      broker: "memory",
-      settings: { kv: `sqlite:${join(data, "kv.db")}` },
-      log: SILENT,
-    };
-    await using node = old.createService(options).handle(
-      shopWith({ kind: "server", interceptors: [old.allow("*")] }),
-      {
-        async *run(stays, { signal }) {
-          yield 1;
-          if (stays) await once(signal, "abort");
-        },
+const { commit, folder, skip } = lastRelease();
+
+test(`a node of ${commit} refuses the tokens of ended sessions`, { skip }, async (t) => {
+  const load = (path) => import(pathToFileURL(join(folder, path)).href);
+  const old = { ...await load("mod.ts"), ...await load("os/mod.ts") };
+  const data = mkdtempSync(join(tmpdir(), "muon-sessions-"));
+  t.after(() => rmSync(data, { recursive: true }));
+  const options = {
+    registry: "memory",
+    broker: "memory",
+    settings: { kv: `sqlite:${join(data, "kv.db")}` },
+    log: SILENT,
+  };
+  await using node = old.createService(options).handle(
+    shopWith({ kind: "server", interceptors: [old.allow("*")] }),
+    {
+      async *run(stays, { signal }) {
+        yield 1;
+        if (stays) await once(signal, "abort");
       },
-    );
-    await node.start();
-    await using mesh = await connect(options);
-    const call = (token, stays) =>
-      mesh.call("shop", "Shop.Run", stays, { ...bearer(token), address: node.address, timeout: Infinity });
-    const status = (token) => statusOf(Array.fromAsync(call(token, false)));
+    },
+  );
+  await node.start();
+  await using mesh = await connect(options);
+  const call = (token, stays) =>
+    mesh.call("shop", "Shop.Run", stays, { ...bearer(token), address: node.address, timeout: Infinity });
+  const status = (token) => statusOf(Array.fromAsync(call(token, false)));
 
-    const logins = mesh.use(sessions);
-    const [laptop, phone] = [await logins.start({ id: "ada" }), await logins.start({ id: "ada" })];
-    const stream = call(laptop, true)[Symbol.asyncIterator]();
-    await stream.next();
-    await logins.end(await logins.extend(laptop));
-    await until(async () => await status(laptop) === "unauthenticated");
-    // The releases before eefecb9 do not check open streams again.
-    if (!releasesSince("eefecb9").includes(commit)) await stream.return();
-    else await assert.rejects(stream.next(), { status: "unauthenticated" });
+  const logins = mesh.use(sessions);
+  const [laptop, phone] = [await logins.start({ id: "ada" }), await logins.start({ id: "ada" })];
+  const stream = call(laptop, true)[Symbol.asyncIterator]();
+  await stream.next();
+  await logins.end(await logins.extend(laptop));
+  await until(async () => await status(laptop) === "unauthenticated");
+  await assert.rejects(stream.next(), { status: "unauthenticated" });
 
-    assert.equal(await status(phone), "ok");
-    await logins.endAll("ada");
-    await until(async () => await status(phone) === "unauthenticated");
-    assert.equal(await status(await logins.start({ id: "ada" })), "ok");
-  });
-}
+  assert.equal(await status(phone), "ok");
+  await logins.endAll("ada");
+  await until(async () => await status(phone) === "unauthenticated");
+  assert.equal(await status(await logins.start({ id: "ada" })), "ok");
+});

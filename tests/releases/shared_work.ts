@@ -8,17 +8,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Mesh, MeshOptions } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
+import { LAST_RELEASE } from "../../tools/releases.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { releasesSince } from "./stored/fixture.ts";
 import type { LiveOptions } from "./stored/live.ts";
 import { order } from "./stored/part.ts";
 import { optionsOf, type Release, releaseIn } from "./stored/release.ts";
 import { type Shipping, startShipping } from "./stored/workflow_parts.ts";
 import { keepAlive } from "../support/keep_alive.ts";
 
-/** Tests both directions on the store at `url`, if the release has workflows and shared limits. */
+/** Tests both directions on the store at `url`, if the release is the last one. */
 export function testSharedWork(name: string, { old, url, skip = false }: Omit<LiveOptions, "sample">): void {
-  if (!releasesSince("eefecb9").includes(old.commit)) return;
+  if (old.commit !== LAST_RELEASE) return;
   for (const [direction, first, second] of [["from", old.folder, ROOT], ["to", ROOT, old.folder]] as const) {
     const own = { broker: "memory", namespace: `work-${direction}`, settings: { kv: url } };
     const load = async (folder: string): Promise<[Release, MeshOptions]> => {

@@ -1,12 +1,11 @@
-/** Calls with long tokens between the current code and each release, which stores no tokens, in both directions. */
+/** Calls with long tokens between the current code and the last release, in both directions. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as z from "zod";
 import * as current from "../../mod.ts";
-import { releasesSince } from "./stored/fixture.ts";
-import { release } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 
 /** Enough users and calls to fill a table, and to restart it. */
 const USERS = 600;
@@ -37,13 +36,13 @@ async function callAsManyUsers({ node, caller }: Record<"node" | "caller", typeo
 
 test("current processes pass each user's token", () => callAsManyUsers({ node: current, caller: current }));
 
-for (const { commit, folder, skip } of releasesSince("d510b07").map(release)) {
-  const load = () => import(pathToFileURL(join(folder, "mod.ts")).href);
-  test(`a node of ${commit} gets each user's token`, { skip }, async () => {
-    await callAsManyUsers({ node: await load(), caller: current });
-  });
+const { commit, folder, skip } = lastRelease();
 
-  test(`a caller of ${commit} passes each user's token`, { skip }, async () => {
-    await callAsManyUsers({ node: current, caller: await load() });
-  });
-}
+const load = () => import(pathToFileURL(join(folder, "mod.ts")).href);
+test(`a node of ${commit} gets each user's token`, { skip }, async () => {
+  await callAsManyUsers({ node: await load(), caller: current });
+});
+
+test(`a caller of ${commit} passes each user's token`, { skip }, async () => {
+  await callAsManyUsers({ node: current, caller: await load() });
+});

@@ -11,7 +11,7 @@ import { after } from "node:test";
 import { pathToFileURL } from "node:url";
 import type { Kv } from "../../os/store/kv.ts";
 import { without } from "../../tools/programs.ts";
-import { addMovedEntries, hasCommit, unpack } from "../../tools/releases.ts";
+import { addMovedEntries, hasCommit, LAST_RELEASE, unpack } from "../../tools/releases.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { releasesSince } from "../releases/stored/fixture.ts";
 import type { ReleaseName } from "../releases/stored/release.ts";
@@ -69,6 +69,11 @@ export function release<Commit extends string>(commit: Commit): Unpacked<Commit>
       };
     },
   };
+}
+
+/** Unpacks the only release whose processes must work beside current ones. Of the others, only the data must open. */
+export function lastRelease(): Unpacked<ReleaseName> {
+  return release(LAST_RELEASE);
 }
 
 /** Unpacks the releases that have all engines: 7c65f33 and later ones. */

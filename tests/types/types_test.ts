@@ -32,10 +32,6 @@ describe("types", () => {
     assert.equal(await diagnostics(join(here, "tsconfig.loose.json")), "");
   });
 
-  test("uses of the types of earlier releases compile", async () => {
-    assert.equal(await typeErrors(join(here, "tsconfig.released.json")), "");
-  });
-
   test("a check of single files reports a wrong use of muon, and an error that was expected in vain", async () => {
     const folder = await mkdtemp(join(tmpdir(), "muon-types-"));
     try {

@@ -3,7 +3,7 @@
  * muon with the root's options: the task `check` has checked the source with them, and tsc would do all that again.
  *
  * ```
- * npx tsx tools/check/check_files.ts tests/types/tsconfig.released.json
+ * npx tsx tools/check/check_files.ts path/to/tsconfig.json
  * ```
  *
  * Runs on Node alone.

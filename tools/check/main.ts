@@ -25,7 +25,7 @@ good = await step("tests of types", onNode("tools/check/check_files.ts", await c
 good =
   await step("exports", deno("run", "-A", "--no-check", join(ROOT, "tools", "check", "check_exports.ts"))) &&
   good;
-good = await step("inferred types", onNode("tests/releases/api/inferred/main.ts")) && good;
+good = await step("inferred types", onNode("tools/check/inferred/main.ts")) && good;
 process.exit(good ? 0 : 1);
 
 function onNode(script: string, ...args: string[]): Program {

@@ -2,7 +2,7 @@
  * Fails if a public signature yields a type that a user's declaration file cannot name. It prints the lines that are missing.
  *
  * ```
- * npx tsx tests/releases/api/inferred/main.ts
+ * npx tsx tools/check/inferred/main.ts
  * ```
  *
  * @module
@@ -13,10 +13,10 @@ import { tmpdir } from "node:os";
 import { join, posix, relative } from "node:path";
 import process from "node:process";
 import { API } from "typescript/unstable/sync";
-import { entriesOf } from "../../../../tools/releases.ts";
-import { ROOT } from "../../../../tools/runtimes.ts";
-import { emitDeclarations } from "../types/emit.ts";
-import { type Declaration, readGraph } from "../types/graph.ts";
+import { entriesOf } from "../../releases.ts";
+import { ROOT } from "../../runtimes.ts";
+import { emitDeclarations } from "./emit.ts";
+import { type Declaration, readGraph } from "./graph.ts";
 import { COMPANIONS, findUnnamed } from "./find.ts";
 
 const sources = entriesOf(ROOT);

@@ -13,7 +13,7 @@ import {
   SyntaxKind,
 } from "typescript/unstable/ast";
 import { type Project, type Symbol as Declared, SymbolFlags } from "typescript/unstable/sync";
-import type { Entries } from "../../../../tools/releases.ts";
+import type { Entries } from "../../releases.ts";
 
 /** All that a file declares under one name. */
 export interface Declaration {
@@ -22,9 +22,7 @@ export interface Declaration {
   readonly flags: SymbolFlags;
   /** There are several for a function with overloads, and for a type and a value of the same name. */
   readonly statements: readonly Node[];
-  /** The text of the statements, without what changes when a file moves. */
-  readonly text: string;
-  /** The declarations that the text names, in its order. */
+  /** The declarations that the statements name, in their order. */
   readonly uses: Use[];
 }
 
@@ -41,8 +39,6 @@ export interface Use {
 export interface Graph {
   /** The exports, by names such as `muon/os Query`. */
   readonly exports: ReadonlyMap<string, Declaration>;
-  /** The exports, and all that they lead to. */
-  readonly all: readonly Declaration[];
 }
 
 /** Reads the declarations in a folder, from its entries on. */
@@ -70,10 +66,6 @@ export function readGraph(
       file: name.getSourceFile().fileName,
       flags: named.flags,
       statements,
-      text: statements.map((each) => each.getText()).join("\n").replaceAll(
-        /^export |import\("\..*?"\)\./gm,
-        "",
-      ),
       uses: [],
     };
     found.set(named, declaration);
@@ -103,7 +95,7 @@ export function readGraph(
       if (declaration !== undefined) exports.set(`${path} ${symbol.name}`, declaration);
     }
   }
-  return { exports, all: [...new Set(found.values())].filter((each) => each !== undefined) };
+  return { exports };
 }
 
 function isInput({ parent }: Node): boolean {
@@ -116,14 +108,14 @@ function isInConstructor({ kind, parent }: Node): boolean {
 }
 
 /** Returns a node and all nodes within it, in the order of the text. */
-export function nodesIn(node: Node): Node[] {
+function nodesIn(node: Node): Node[] {
   const all = [node];
   node.forEachChild((child) => void all.push(...nodesIn(child)));
   return all;
 }
 
 /** Returns the name that a node declares. In `[KEY]: string` and `a.b`, the names are references. */
-export function nameOf(node: Node): Node | undefined {
+function nameOf(node: Node): Node | undefined {
   const named = isVariableStatement(node) ? node.declarationList.declarations[0]! : node;
   return node.kind === SyntaxKind.PropertyAccessExpression ? undefined : (named as { name?: Node }).name;
 }

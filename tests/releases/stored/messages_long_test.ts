@@ -1,4 +1,5 @@
-/** Protobuf messages in a bucket that the current code shares with 793fbd99, the last release that could not store all their values. */
+/** Protobuf messages that 793fbd99 has stored, before bytes and 64-bit integers had a format of their own. */
+// test: once
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { join } from "node:path";
@@ -6,17 +7,17 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { create } from "@bufbuild/protobuf";
 import { ApiSchema, ValueSchema } from "@bufbuild/protobuf/wkt";
-import { text } from "../../runtime/util/bytes.ts";
-import { ROOT } from "../../tools/runtimes.ts";
+import { text } from "../../../runtime/util/bytes.ts";
+import { ROOT } from "../../../tools/runtimes.ts";
 import {
   FieldsSchema,
   WithProto2Schema,
   WithStructSchema,
   WithWrapperSchema,
-} from "../fixtures/proto/fields_pb.ts";
-import { ItemSchema, OfferSchema } from "../fixtures/proto/shop_pb.ts";
-import { release } from "../support/releases.ts";
-import { directory } from "../support/sqlite_brokers.ts";
+} from "../../fixtures/proto/fields_pb.ts";
+import { ItemSchema, OfferSchema } from "../../fixtures/proto/shop_pb.ts";
+import { release } from "../../support/releases.ts";
+import { directory } from "../../support/sqlite_brokers.ts";
 
 const { folder, skip } = release("793fbd99");
 
@@ -79,24 +80,10 @@ test("values that the release holds correctly have the same bytes", { skip }, as
   }
 });
 
-test("the release passes the new forms on unchanged, and its own bytes open", { skip }, async () => {
+test("the bytes that the release has stored open", { skip }, async () => {
   using shared = directory();
   await using old = await open(folder, shared.path);
   await using current = await open(ROOT, shared.path);
-  const values = {
-    id: 5n,
-    image: Uint8Array.of(1),
-    parts: [{ id: 2n ** 60n }],
-    offers: { a: { euros: Infinity } },
-  };
-  await current.bucket(ItemSchema).set("1", create(ItemSchema, values));
-  const { id, image, parts, offers } = await old.bucket(ItemSchema).update(
-    "1",
-    (item) => ({ ...item, name: "tea" }),
-  );
-  assert.deepEqual([id, image, parts[0].id, offers.a.euros], [5, "AQ==", "1152921504606846976", "Infinity"]);
-  assert.deepEqual(await current.bucket(ItemSchema).get("1"), create(ItemSchema, { ...values, name: "tea" }));
-
   for (const image of [Uint8Array.of(1, 2), Buffer.of(1, 2)]) {
     await old.bucket(ItemSchema).set("2", { image });
     assert.deepEqual((await current.bucket(ItemSchema).get("2")).image, Uint8Array.of(1, 2));

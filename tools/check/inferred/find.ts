@@ -9,8 +9,8 @@
 
 import { resolve } from "node:path";
 import { SymbolFlags } from "typescript/unstable/sync";
-import type { Entries } from "../../../../tools/releases.ts";
-import type { Declaration, Graph } from "../types/graph.ts";
+import type { Entries } from "../../releases.ts";
+import type { Declaration, Graph } from "./graph.ts";
 
 /** The companion of the entries that start services. */
 const CORE = "muon/inferred";

@@ -1,27 +1,26 @@
-/** The commands of an operator in a rolling deploy from eefecb9, and with 100,000 runs in the store. */
+/** An operator finds and retries the failed runs that eefecb9 has stored, which are in no index. */
 // test: once
 import assert from "node:assert/strict";
 import { cpSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { until } from "../../testing/conformance/real_time.ts";
-import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { spawnOn } from "../support/processes.ts";
-import { releaseIn } from "./stored/release.ts";
-import { startOrders } from "../support/failing_orders.ts";
-import { release } from "../support/releases.ts";
-import { serverOrSkip } from "../support/server.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
+import { spawnOn } from "../../support/processes.ts";
+import { releaseIn } from "./release.ts";
+import { startOrders } from "../../support/failing_orders.ts";
+import { release } from "../../support/releases.ts";
+import { serverOrSkip } from "../../support/server.ts";
 
 const ORDERS = "tests/support/failing_orders.ts";
 const MENDED = "tests/fixtures/releases/mended_orders.ts";
 const old = release("eefecb9");
-const last = release("fca51196");
 const postgres = await serverOrSkip("postgres");
 
 /** Returns functions that start a node, and run a command, with the code in a folder. */
-function cluster(store, { folder } = old) {
-  cpSync(join(ROOT, ORDERS), join(folder, ORDERS));
+function cluster(store) {
+  cpSync(join(ROOT, ORDERS), join(old.folder, ORDERS));
   const home = mkdtempSync(join(old.folder, "home-"));
   const registryAddress = join(home, "registry");
   const kv = store ?? `sqlite://${join(home, "kv.db")}`;
@@ -47,86 +46,13 @@ function cluster(store, { folder } = old) {
     return { code, text: command.stdout + command.stderr, ms: Date.now() - began };
   }
 
-  const hasEnded = (count) =>
+  const hasEnded = (count, folder = old.folder) =>
     until(async () => {
-      const { text } = await muon("workflows orders fulfil --state failed --first 1000 --json", old.folder);
+      const { text } = await muon("workflows orders fulfil --state failed --first 1000 --json", folder);
       return JSON.parse(text).runs.length === count;
     });
   return { kv, env, node, muon, hasEnded };
 }
-
-test(
-  "the command finds a node that knows an action, or says that there is none",
-  { skip: old.skip },
-  async () => {
-    const { node, muon, hasEnded } = cluster();
-    await using first = await node(old.folder, true);
-    await startOrders(first, { fails: 3, waits: 3 });
-    await hasEnded(3);
-    for (
-      const line of [
-        "retry orders fulfil fails-1",
-        "cancel orders fulfil --state waiting --yes",
-        "orders fulfil --latest",
-      ]
-    ) {
-      const { code, text } = await muon(`workflows ${line}`);
-      assert.deepEqual([code, /nodes of orders are too old/.test(text)], [1, true], text);
-    }
-    assert.match((await muon("workflows")).text, /orders +fulfil +1 +0 .*\? .*too old/);
-    assert.match((await muon("workflows orders fulfil fails-1 --values")).text, /receipt/);
-    assert.equal((await muon("workflows cancel orders fulfil waits-1")).code, 0);
-    assert.equal((await muon("doctor")).code, 0);
-
-    first.orders.hasTypo = false;
-    await using stack = new AsyncDisposableStack();
-    for (let more = 0; more < 4; more++) stack.use(await node(old.folder, false));
-    stack.use(await node(ROOT, false));
-    assert.match((await muon("workflows")).text, /3 {2}in the step "ship"/);
-    assert.match((await muon("workflows retry orders fulfil --step ship --yes")).text, /Retried 3 of 3/);
-    await until(async () =>
-      (await muon("workflows orders fulfil --state done")).text.match(/^fails/gm)?.length === 3
-    );
-    assert.match((await muon("workflows orders fulfil --group x")).text, /group: must be/);
-  },
-);
-
-test(
-  "lists of the latest runs and deletions by a filter find a node that knows them",
-  { skip: last.skip },
-  async () => {
-    const { node, muon, hasEnded } = cluster(undefined, last);
-    await using stack = new AsyncDisposableStack();
-    await startOrders(stack.use(await node(last.folder, true)), { fails: 3, waits: 1 });
-    await hasEnded(3);
-    const lines = {
-      "orders fulfil --latest --first 1": /^waits-1 /m,
-      "orders fulfil --older_than 0s": /^fails-3 /m,
-      "delete orders fulfil --state failed --yes": /Deleted 3 of 3/,
-    };
-    for (const line of Object.keys(lines)) assert.match((await muon(`workflows ${line}`)).text, /too old/);
-    for (let more = 0; more < 3; more++) stack.use(await node(last.folder, true));
-    stack.use(await node(ROOT, true));
-    for (const [line, expected] of Object.entries(lines)) {
-      assert.match(
-        (await muon(`workflows ${line}`)).text,
-        expected,
-      );
-    }
-  },
-);
-
-test("the command of eefecb9 works with a current node", { skip: old.skip }, async () => {
-  const { node, muon, hasEnded } = cluster();
-  await using current = await node(ROOT, true);
-  await startOrders(current, { blocks: 1, waits: 1, fails: 1 });
-  await hasEnded(1);
-  const actions = ["show", "export", "resume", "cancel"].map((action) => `${action} orders fulfil blocks-1`);
-  for (const line of ["orders", "orders fulfil", ...actions, "delete orders fulfil fails-1"]) {
-    const { code, text } = await muon(`workflows ${line}`, old.folder);
-    assert.equal(code, 0, text);
-  }
-});
 
 for (const signal of ["SIGKILL", "SIGTERM"]) {
   test(
@@ -154,7 +80,7 @@ for (const signal of ["SIGKILL", "SIGTERM"]) {
       const { done, skipped } = JSON.parse(text.split("\n")[0]);
       assert.equal(done + skipped, 900);
       assert.match(nodes.find((one) => one !== serving).stderr, /an operator has changed/);
-      await hasEnded(0);
+      await hasEnded(0, ROOT);
     },
   );
 }

@@ -1,4 +1,4 @@
-/** The settings of a named timer stay different events when a release writes them to an outbox, or relays them. */
+/** The settings of a named timer stay different events when a release has written them to an outbox. */
 // test: once
 import assert from "node:assert/strict";
 import { mkdtempSync } from "node:fs";
@@ -7,9 +7,9 @@ import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { z } from "zod";
-import { until } from "../../testing/conformance/real_time.ts";
-import { ROOT } from "../../tools/runtimes.ts";
-import { recentReleases } from "../support/releases.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { ROOT } from "../../../tools/runtimes.ts";
+import { recentReleases } from "../../support/releases.ts";
 
 const DELAY = 2_000;
 
@@ -50,21 +50,19 @@ async function open(code: string, data: string) {
 }
 
 for (const old of recentReleases()) {
-  for (const [role, writerCode, relayCode] of [["writes", old.folder, ROOT], ["relays", ROOT, old.folder]]) {
-    test(`two settings of a timer differ if ${old.commit} ${role} them`, { skip: old.skip }, async () => {
-      const data = mkdtempSync(join(old.folder, "data-"));
-      for (const count of [1, 2]) {
-        {
-          await using writer = await open(writerCode, data);
-          await writer.setTimers();
-        }
-        await using relay = await open(relayCode, data);
-        for (const topic of ["of.sql", "of.store"]) await relay.read(topic, count);
+  test(`two settings of a timer differ if ${old.commit} has written them`, { skip: old.skip }, async () => {
+    const data = mkdtempSync(join(old.folder, "data-"));
+    for (const count of [1, 2]) {
+      {
+        await using writer = await open(old.folder, data);
+        await writer.setTimers();
       }
-      await using reader = await open(ROOT, data);
-      for (const topic of ["of.sql", "of.store"]) {
-        assert.equal(new Set(await reader.read(topic, 2)).size, 2, topic);
-      }
-    });
-  }
+      await using relay = await open(ROOT, data);
+      for (const topic of ["of.sql", "of.store"]) await relay.read(topic, count);
+    }
+    await using reader = await open(ROOT, data);
+    for (const topic of ["of.sql", "of.store"]) {
+      assert.equal(new Set(await reader.read(topic, 2)).size, 2, topic);
+    }
+  });
 }

@@ -8,8 +8,8 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
-import { type Entries, entriesOf } from "../../../../tools/releases.ts";
-import { ROOT } from "../../../../tools/runtimes.ts";
+import { type Entries, entriesOf } from "../../releases.ts";
+import { ROOT } from "../../runtimes.ts";
 
 /** Writes the declarations of a checkout into a new folder, without comments. Returns the file of each export path. */
 export function emitDeclarations(checkout: string, folder: string): Entries {

@@ -1,5 +1,0 @@
-/** Sites behind `muon api` behave as those of a release. */
-// test: very heavy
-import { compareWithRelease } from "./compare.ts";
-
-compareWithRelease("api", "sample");
