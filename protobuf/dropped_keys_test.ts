@@ -13,15 +13,16 @@ import { message } from "./mod.ts";
 
 const CONTENT_TYPES = [PROTOBUF, "application/json"];
 
+/** Returns the key that the encoder refuses, with what to write, in a list. */
 function droppedIn(desc, value, contentType) {
-  const found = [];
-  message(desc)["~codec"].marshal(
-    contentType,
-    json().bind(),
-    ({ key, write }) => found.push(`${key}: ${write}`),
-  )
-    .encode(value);
-  return found;
+  try {
+    message(desc)["~codec"].marshal(contentType, json().bind()).encode(value);
+    return [];
+  } catch (error) {
+    const [, key, write] = /the key "(\w+)" of \S+ would be dropped: write (.+)/.exec(error.message) ?? [];
+    if (key === undefined) throw error;
+    return [`${key}: ${write}`];
+  }
 }
 
 test("each encoder finds the names of the .proto file, at any depth", () => {
@@ -70,46 +71,40 @@ const WRITES = {
     ctx.use(kv("marks", z.number())).set("1", 1, { publish: event(sent, WRONG) }).then(() => ({})),
 };
 
-for (const [what, write] of Object.entries(WRITES)) {
-  for (const edition of [undefined, 2027] as const) {
-    test(`a dropped key of an ${what} is ${edition ? "refused with" : "logged once without"} the edition`, async () => {
-      @Service("types", edition ? { edition } : {})
-      class Types {
-        @Method({ input: schema, output: schema })
-        take() {
-          return {};
-        }
-        @Method({ input: schema, output: schema })
-        write(_, ctx) {
-          return write(ctx, definitionOf(Types));
-        }
-      }
-      const lines = [];
-      const log = jsonLogger((line) => lines.push(line), { level: "warn" });
-      await using service = createService({
-        registry: "memory",
-        broker: "memory",
-        settings: { kv: "memory:" },
-        log,
-      })
-        .handle(Types);
-      await service.start();
-      // A caller without the edition must not lend its encoder to the handler.
-      await service.client(definitionOf(Types)).take({});
-      const call = () => service.client(definitionOf(Types)).write({});
-      if (edition) {
-        const { detail } = await call().then(() => assert.fail("it is not refused"), (error) => error);
-        assert.match([detail, ...lines].join(), /source_context.* would be dropped: write sourceContext/);
-      } else {
-        await call().then(call);
-        assert.equal(
-          lines.filter((line) => /source_context.*sourceContext/.test(line)).length,
-          1,
-          lines.join(),
-        );
-      }
-      const { editionRows = [] } = await service.call("types", "Debug.Describe");
-      assert.equal(editionRows.some(({ row }) => row === "droppedKeys"), !edition);
-    });
+const REFUSAL = /source_context.* would be dropped: write sourceContext/;
+
+async function serve(write) {
+  @Service("types")
+  class Types {
+    @Method({ input: schema, output: schema })
+    take() {
+      return {};
+    }
+    @Method({ input: schema, output: schema })
+    write(_, ctx) {
+      return write(ctx, definitionOf(Types));
+    }
   }
+  const lines = [];
+  const log = jsonLogger((line) => lines.push(line), { level: "warn" });
+  const service = createService({ registry: "memory", broker: "memory", settings: { kv: "memory:" }, log });
+  await service.handle(Types).start();
+  return Object.assign(service, { lines, types: service.client(definitionOf(Types)) });
 }
+
+for (const [what, write] of Object.entries(WRITES)) {
+  test(`a dropped key of an ${what} is refused`, async () => {
+    await using service = await serve(write);
+    const { detail } = await service.types.write({}).then(
+      () => assert.fail("it is not refused"),
+      (error) => error,
+    );
+    assert.match([detail, ...service.lines].join(), REFUSAL);
+  });
+}
+
+test("a dropped key is also refused outside of a handler", async () => {
+  await using service = await serve(() => ({}));
+  await assert.rejects(async () => await service.types.take(WRONG), REFUSAL);
+  await assert.rejects(service.publish(sent, WRONG), REFUSAL);
+});

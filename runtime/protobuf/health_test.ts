@@ -1,4 +1,4 @@
-/** What gRPC's health check reports for each name, with and without the edition. */
+/** What gRPC's health check reports for each name. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Method, Service } from "../../mod.ts";
@@ -30,37 +30,25 @@ async function start(world, classes, options = {}) {
   return { store, call, statuses };
 }
 
-test("without the edition, only the name readiness reports the checks, and no name runs them", async () => {
+test("all names but liveness report readiness, and none runs the checks", async () => {
   await using world = new WorkflowWorld();
-  const { store, statuses } = await start(world, [classOf("old")]);
-  assert.deepEqual(await statuses("readiness", "liveness"), ["SERVING", "SERVING"]);
+  const { store, statuses } = await start(world, [classOf("shop")]);
+  const names = ["readiness", "", "shop", "shop.Things"];
   store.isUp = false;
   await world.clock.advance(2_000);
   const { checks } = store;
-  assert.deepEqual(await statuses("readiness"), ["NOT_SERVING"]);
-  assert.deepEqual(await statuses("liveness", "", "old", "old.Things"), Array(4).fill("SERVING"));
+  assert.deepEqual(await statuses(...names), Array(4).fill("NOT_SERVING"));
+  assert.deepEqual(await statuses("liveness"), ["SERVING"]);
   assert.equal(store.checks, checks);
-});
-
-test("with the edition, the usual names report readiness, and the empty name needs all classes", async () => {
-  await using world = new WorkflowWorld();
-  const mixed = await start(world, [classOf("new", { edition: 2027 }), classOf("old")]);
-  const modern = await start(world, [classOf("new", { edition: 2027 })]);
-  mixed.store.isUp = modern.store.isUp = false;
-  await world.clock.advance(2_000);
-  assert.deepEqual(await mixed.statuses("new", "new.Things"), ["NOT_SERVING", "NOT_SERVING"]);
-  assert.deepEqual(await mixed.statuses("", "old"), ["SERVING", "SERVING"]);
-  assert.deepEqual(await modern.statuses("", "liveness"), ["NOT_SERVING", "SERVING"]);
-  modern.store.isUp = true;
+  store.isUp = true;
   await world.clock.advance(5_000);
-  assert.deepEqual(await modern.statuses("", "new"), ["SERVING", "SERVING"]);
+  assert.deepEqual(await statuses(...names), Array(4).fill("SERVING"));
 });
 
-test("a service from a .proto file that has no class takes the edition of the process", async () => {
+test("a service from a .proto file that has no class reports readiness, too", async () => {
   await using world = new WorkflowWorld();
   const handlers = { getItem() {}, watch() {}, upload() {}, haggle() {} };
   const service = await world.serve((one) => one.handle(ShopService, handlers), {
-    edition: 2027,
     checks: { store: () => false },
   });
   for (const name of ["", "acme.shop.v1.Shop"]) {

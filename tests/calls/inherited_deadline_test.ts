@@ -1,4 +1,4 @@
-/** How much time a call gets that a method makes for a caller with 60 s, with and without the edition. */
+/** How much time a call gets that a method makes for a caller with 60 s. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Context, Method, Service } from "../../mod.ts";
@@ -23,8 +23,8 @@ class Back {
   }
 }
 
-async function start(world, options, process = {}) {
-  @Service("front", options)
+async function start(world, process = {}) {
+  @Service("front")
   class Front {
     @Method()
     ask({ method, options }, ctx: Context) {
@@ -36,9 +36,9 @@ async function start(world, options, process = {}) {
     service.client<Front>("front").ask({ method, options }, { timeout });
 }
 
-test("with the edition, the caller's deadline replaces the default timeout, and no written one", async () => {
+test("the caller's deadline replaces the default timeout, and no written one", async () => {
   await using world = new WorkflowWorld();
-  const ask = await start(world, { edition: 2027 }, { policy: { retries: 1 } });
+  const ask = await start(world, { policy: { retries: 1 } });
   assert.equal(await ask("left"), 60_000);
   assert.equal(await ask("left", { timeout: 6_000 }), 6_000);
   assert.equal(await ask("limited"), 7_000);
@@ -48,13 +48,19 @@ test("with the edition, the caller's deadline replaces the default timeout, and 
   await failed;
 });
 
-test("the timeout stays without the edition, and with a policy that sets one", async () => {
+test("the timeout stays with a policy that sets one", async () => {
   const provider = { call: () => ({ timeout: 5_000 }) };
-  for (const [edition, policy] of [[], [2027, { timeout: 5_000 }], [2027, provider]]) {
+  for (const policy of [{ timeout: 5_000 }, provider]) {
     await using world = new WorkflowWorld();
-    const ask = await start(world, { edition }, { policy });
+    const ask = await start(world, { policy });
     assert.equal(await ask("left"), 5_000);
   }
+});
+
+test("a call outside of a handler has the default timeout", async () => {
+  await using world = new WorkflowWorld();
+  const service = await world.serve((one) => one.handle(Back));
+  assert.equal(await service.client<Back>("back").left(), 5_000);
 });
 
 test("a step keeps the default timeout for its calls, so that it can repeat them", async () => {
@@ -62,8 +68,6 @@ test("a step keeps the default timeout for its calls, so that it can repeat them
   await world.serve((one) => one.handle(Back));
   const { service } = await world.node(
     (_, flow) => flow.step("ask", (ctx) => ctx.client<Back>("back").left()),
-    {},
-    { service: { edition: 2027 } },
   );
   const run = workflows(service, "shop").order("1");
   await run.start();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { describe, test } from "node:test";
-import { createService, Method, MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
+import { createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { outbox } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { MINUTE, WorkflowWorld } from "../support/worlds/workflow_world.ts";
@@ -82,46 +82,4 @@ describe("the lane of an outbox", () => {
       assert.equal(await arrived.promise, "new");
     });
   }
-});
-
-describe("a queue", () => {
-  const mailer = (service, options, handle = () => {}) => {
-    @Service("mailer", service)
-    class Mailer {
-      @Subscribe("placed", options)
-      mail(order) {
-        handle(order);
-      }
-    }
-    return Mailer;
-  };
-
-  test("needs a broker that keeps events, unless the program accepts another", async () => {
-    const start = async (service, options) => {
-      await using node = createService({ ...inMemory({ isolated: true }), broker: "http", log: SILENT });
-      await node.handle(mailer(service, options)).start();
-    };
-    await assert.rejects(
-      start({ edition }, { queue: "mail" }),
-      /the edition makes durable.*write durable: false/,
-    );
-    await start({ edition }, { queue: "mail", durable: false });
-    await start({ edition }, { everyNode: true });
-    await start({}, { queue: "mail" });
-  });
-
-  test("keeps the events that are published while no node runs", async () => {
-    const memory = { ...inMemory({ isolated: true }), log: SILENT };
-    const arrived = Promise.withResolvers();
-    const node = () => createService(memory).handle(mailer({ edition }, { queue: "mail" }, arrived.resolve));
-    await using publisher = createService({ ...memory, name: "shop" });
-    await publisher.start();
-    const first = node();
-    await first.start();
-    await first.stop();
-    await publisher.publish("placed", 7);
-    await using second = node();
-    await second.start();
-    assert.equal(await arrived.promise, 7);
-  });
 });

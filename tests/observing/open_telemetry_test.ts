@@ -346,30 +346,27 @@ test("muon api has a span for each request, also one that it refuses, and its ca
   assert.doesNotMatch(JSON.stringify(spans.map(({ attributes }) => attributes)), /s3cret/);
 });
 
-test("with the edition, the spans of calls over gRPC have gRPC's names", async () => {
+test("the spans of calls over gRPC have gRPC's names", async () => {
   await using world = await traced();
-  const shops = [2027, undefined].map((edition) => {
-    @Service(`acme.shop-${edition ?? "old"}`, { edition, handler: "Shop" })
-    class Shop {
-      @Method()
-      async order({ transport, address }, ctx: Context) {
-        await ctx.call(ctx.service, "Shop.Find", {}, { transport, address }).catch(() => {});
-      }
-
-      @Method()
-      find() {
-        throw new MuonError("not_found", "no such thing");
-      }
+  @Service("acme.shop-2", { handler: "Shop" })
+  class Shop {
+    @Method()
+    async order({ transport, address }, ctx: Context) {
+      await ctx.call(ctx.service, "Shop.Find", {}, { transport, address }).catch(() => {});
     }
-    return Shop;
-  });
+
+    @Method()
+    find() {
+      throw new MuonError("not_found", "no such thing");
+    }
+  }
   await using service = createService({
     registry: "memory",
     broker: "memory",
     transport: "grpc",
     log: SILENT,
   });
-  await service.handle(shops[0]).handle(shops[1]).start();
+  await service.handle(Shop).start();
   const spansOf = async (name, options) => {
     await service.call(name, "Shop.Order", options);
     const [server, client] = (await world.spans()).filter(({ name }) => name.endsWith("Find")).slice(-2)
@@ -377,12 +374,12 @@ test("with the edition, the spans of calls over gRPC have gRPC's names", async (
     assert.equal(server.name, client.name);
     return client;
   };
-  const direct = await spansOf("acme.shop-2027", { address: `grpc://${service.address}` });
-  assert.equal(direct.name, "acme.shop_2027.Shop/Find");
+  const direct = await spansOf("acme.shop-2", { address: `grpc://${service.address}` });
+  assert.equal(direct.name, "acme.shop_2.Shop/Find");
   assert.deepEqual(direct.attributes, {
     "rpc.system.name": "grpc",
     "rpc.system": "grpc",
-    "rpc.service": "acme.shop_2027.Shop",
+    "rpc.service": "acme.shop_2.Shop",
     "rpc.method": "Find",
     "rpc.response.status_code": "NOT_FOUND",
     "rpc.grpc.status_code": 5,
@@ -390,10 +387,12 @@ test("with the edition, the spans of calls over gRPC have gRPC's names", async (
     "server.address": "127.0.0.1",
     "server.port": Number(service.address.split(":")[1]),
   });
-  const listed = await spansOf("acme.shop-2027", {});
+  const listed = await spansOf("acme.shop-2", {});
   assert.deepEqual([listed.name, listed.attributes["rpc.system"]], [direct.name, "grpc"]);
-  assert.equal((await spansOf("acme.shop-2027", { transport: "ws" })).name, "acme.shop-2027/Shop.Find");
-  assert.equal((await spansOf("acme.shop-old", {})).name, "acme.shop-old/Shop.Find");
+  assert.equal((await spansOf("acme.shop-2", { transport: "ws" })).name, "acme.shop-2/Shop.Find");
+  await service.call("acme.shop-2", "Shop.Find", {}).catch(() => {});
+  const outsideOfHandlers = (await world.spans()).filter(({ name }) => name.endsWith("Find")).slice(-2);
+  assert.deepEqual(outsideOfHandlers.map(({ name }) => name), [direct.name, direct.name]);
 });
 
 test("each failed handler gives its exception the stack, without secrets, and muon's own records stay without", async () => {

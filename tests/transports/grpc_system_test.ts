@@ -12,7 +12,7 @@ import { ProtoShop, ShopService } from "../fixtures/proto_shop.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT, policy: { timeout: 60_000 } } as const;
 
-test("another library's UNAVAILABLE is retried only with the edition, and for an idempotent method", async (t) => {
+test("another library's UNAVAILABLE is retried only for an idempotent method", async (t) => {
   let calls = 0;
   let code = Code.Unavailable;
   const getItem = () => {
@@ -25,13 +25,12 @@ test("another library's UNAVAILABLE is retried only with the edition, and for an
   const address = `grpc://127.0.0.1:${server.address().port}`;
   const endpoints = ShopService.endpoints.map((endpoint) => ({ ...endpoint, idempotent: false }));
   const cases = [
-    [{ edition: 2027 }, ShopService, Code.Unavailable, 3],
-    [{}, ShopService, Code.Unavailable, 1],
-    [{ edition: 2027 }, { ...ShopService, endpoints }, Code.Unavailable, 1],
-    [{ edition: 2027 }, ShopService, Code.Internal, 1],
+    [ShopService, Code.Unavailable, 3],
+    [{ ...ShopService, endpoints }, Code.Unavailable, 1],
+    [ShopService, Code.Internal, 1],
   ];
-  for (const [options, definition, thrown, attempts] of cases) {
-    @Service("front", options)
+  for (const [definition, thrown, attempts] of cases) {
+    @Service("front")
     class Front {
       @Method()
       ask(_, ctx) {
@@ -40,15 +39,19 @@ test("another library's UNAVAILABLE is retried only with the edition, and for an
     }
     await using service = createService(memory).handle(Front);
     await service.start();
-    [calls, code] = [0, thrown];
-    assert.deepEqual([await service.client("front").ask(), calls], [attempts === 3, attempts]);
+    const askWithoutHandler = () =>
+      service.client(definition, { address }).getItem({}).then(() => true, () => false);
+    for (const ask of [() => service.client("front").ask(), askWithoutHandler]) {
+      [calls, code] = [0, thrown];
+      assert.deepEqual([await ask(), calls], [attempts === 3, attempts]);
+    }
   }
 });
 
 test("the unavailable of a handler of muon is not retried", async () => {
   let calls = 0;
   const getItem = () => Promise.reject(new MuonError("unavailable", `call ${++calls}`));
-  @Service("front", { edition: 2027 })
+  @Service("front")
   class Front {
     @Method()
     ask(address, ctx) {

@@ -243,18 +243,6 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
       rmSync("idle.mjs");
       await run.printed(/stopped/);
     }),
-  "its service has no edition"(run) {
-    writeFileSync("started.txt", "");
-    interruptAfter(run, async () => {
-      const [id] = (await until(() => readFileSync("started.txt", "utf8"))).split(" ");
-      await run.shop.start((service) => service.subscribe("placed", () => {}, { everyNode: true }), {
-        name: "idle",
-        id,
-        logLevel: "error",
-      });
-      await run.printed(/no edition/, 100);
-    });
-  },
   "it never registers": (run) => interruptAfter(run, () => run.printed(/still waiting/, 10_000)),
   "the program does not listen"(run) {
     run.fetch = () =>

@@ -1,13 +1,12 @@
 /** `muon check FILE`, which starts the file with `--describe`. */
 // test: heavy
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, SILENT, topic } from "../../../mod.ts";
 import { kv, table } from "../../../os/mod.ts";
-import { EDITION_ROWS } from "../../../runtime/model/edition.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
@@ -60,7 +59,7 @@ test("a file is compared with the running versions of its services", async () =>
     assert.equal(same.code, 0);
     assert.match(
       same.text,
-      /^✓ shop\.notes 1\.0\.0 → 2\.0\.0: breaks no caller\n! .* has no edition.*\n +OpenAPI: .*\n +→ .*\n$/,
+      /^✓ shop\.notes 1\.0\.0 → 2\.0\.0: breaks no caller\n$/,
     );
 
     await writeFile(join(folder, "muon.json"), `{ "dev": { "files": ["same.ts", "note*.ts"] } }`);
@@ -117,64 +116,38 @@ test("events of subscribe() and buckets outside of uses are compared, and --acce
     "→ waiting events would become dead letters: let the schema take the old form too, with a default or a union",
     "→ reads of stored values would fail: let the schema take the old form too, with a default or a union",
     "→ once no such data is left, add --accept plans,renewal.due,invoices: docs/guides/versions.md#stored-data",
-    "! billing 1.1.0 has no edition. This would change with edition: 2027",
-    `subscription to "renewal.due": ${EDITION_ROWS.durableQueue.what}`,
-    `→ ${EDITION_ROWS.durableQueue.write}`,
   ]);
   assert.equal((await check("plans,renewal.due,invoices")).code, 0);
 });
 
-const oldProject = (edition = "") => `
-import { Method, run, Service, Subscribe } from "../../mod.ts";
-import { cached } from "../../os/mod.ts";
+const QUESTIONS = [
+  ['@Method({ colour: "red" })', /member "rate": @Method has no option "colour"/],
+  ['@Subscribe("changed")', /member "rate": .* either queue: "NAME" or everyNode: true/],
+  ['@Subscribe("changed", { group: "a" })', /has no option "group".* either queue: "NAME"/],
+  ["@Method({ interceptors: [cached({ ttl: 1_000 })] })", /cached.*\bby\b/],
+  ["@Method({ interceptors: [once()] })", /once.*\bcompare\b/],
+  ['@Workflow({ http: "POST /rates/:id" })', /perAccount/],
+];
 
-@Service("rates", { ${edition} })
-class Rates {
-  @Method({ interceptors: [cached({ ttl: 1_000 })] })
-  euro() {}
-
-  @Method({ interceptors: [cached({ ttl: 1_000 })] })
-  yen() {}
-
-  @Subscribe("changed", { queue: "rates" })
-  note() {}
-}
-
-@Service("plain")
-class Plain {
-  @Method()
-  hello() {}
-}
-await run([Rates, Plain]);
-`;
-
-test("the rows of the edition that concern a class are listed, and the exit code stays", async () => {
+test("a class that leaves a choice open fails the check, and is not saved", async () => {
   await using cleanup = new AsyncDisposableStack();
   const folder = await mkdtemp(join(ROOT, "toolkit", ".scratch-check-"));
   cleanup.defer(() => rm(folder, { recursive: true }));
-  const check = async (source: string) => {
-    const file = join(folder, "rates.ts");
-    await writeFile(file, source);
-    const { text, code } = await runMuon(["check", file, `--timeout=${realLimit(120_000)}ms`], {
-      code: { registry: "file", registryAddress: join(folder, "registry"), broker: "memory" },
-    });
-    assert.equal(code, 0, text);
-    return text.trim().split(/\n */).filter((line) => !line.includes("nothing to compare"));
-  };
-  const question = [
-    `member "euro", member "yen": ${EDITION_ROWS.sharedBy.what}`,
-    `→ ${EDITION_ROWS.sharedBy.write}`,
-  ];
-  assert.deepEqual(await check(oldProject()), [
-    "! rates latest has no edition. This would change with edition: 2027",
-    `subscription to "changed": ${EDITION_ROWS.durableQueue.what}`,
-    `→ ${EDITION_ROWS.durableQueue.write}`,
-    ...question,
-  ]);
-  assert.deepEqual(await check(oldProject("edition: 2027")), [
-    "! rates latest does not start until it answers the questions of its edition",
-    ...question,
-  ]);
+  const file = join(folder, "rates.ts");
+  for (const [decorator, expected] of QUESTIONS) {
+    await writeFile(
+      file,
+      `import { Method, run, Service, Subscribe } from "../../mod.ts";
+      import { cached, once, Workflow } from "../../os/mod.ts";
+      @Service("rates") class Rates { ${decorator} rate() {} }
+      await run(Rates);`,
+    );
+    const args = ["check", file, "--save", join(folder, "saved.json"), `--timeout=${realLimit(120_000)}ms`];
+    const { text, code } = await runMuon(args, { code: { registry: "memory", broker: "memory" } });
+    assert.equal(code, 1, text);
+    assert.match(text, expected);
+    assert.deepEqual(await readdir(folder), ["rates.ts"]);
+  }
 });
 
 test("one file is not compared with the tables of the other services in its running process", async () => {

@@ -107,30 +107,3 @@ test("muon dev replaces a service without losing a call, keeps it if the new one
   assert.equal(new Set(pids).size, 5);
   for (const pid of pids) assert.throws(() => process.kill(pid, 0), `process ${pid} still runs`);
 });
-
-test("muon dev says in one line that the edition would change a service", async () => {
-  await using cleanup = new AsyncDisposableStack();
-  const folder = await realpath(await mkdtemp(join(tmpdir(), "muon-dev-")));
-  cleanup.defer(() => rm(folder, { recursive: true, force: true }));
-  await writeFile(join(folder, "package.json"), `{ "type": "module" }`);
-  await writeFile(
-    join(folder, "main.ts"),
-    `import { run, Service, Subscribe } from "${pathToFileURL(join(ROOT, "mod.ts"))}";
-@Service("mail") class Mail { @Subscribe("placed") send() {} }
-@Service("bills") class Bills { @Subscribe("placed") write() {} }
-@Service("audit", { edition: 2027 }) class Audit { @Subscribe("placed", { queue: "audit", durable: false }) note() {} }
-@Service("cache") class Cache { @Subscribe("placed", { everyNode: true }) clear() {} }
-await run([Audit, Cache, Mail, Bills]);
-`,
-  );
-  const onDeno = currentRuntime() === "deno" ? ["--", `--config=${join(ROOT, "deno.json")}`] : [];
-  const muon = spawnOn(currentRuntime(), "toolkit/cli/muon.ts", {
-    args: ["dev", "--no_web", "--registry_address", join(folder, ".nodes"), "--broker=memory", ...onDeno],
-    cwd: folder,
-  });
-  cleanup.defer(async () => void await muon.stop("SIGINT"));
-  await until(() => muon.stderr.includes("no edition"));
-  assert.deepEqual(muon.stderr.split("\n").filter((line) => line.includes("edition")), [
-    "A service has no edition. See what it would change: muon check main.ts",
-  ]);
-});
