@@ -19,7 +19,7 @@ test("the start warns of each member whose interceptors a subclass drops without
     moved() {}
     @Method()
     plain() {}
-    @Subscribe("a", guarded)
+    @Subscribe("a", { ...guarded, everyNode: true })
     heard() {}
   }
   class Middle extends Base {

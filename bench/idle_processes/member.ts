@@ -22,7 +22,7 @@ class Idle {
 
 const registry = registryAddress === undefined ? { registry: "memory" } : { registryAddress };
 const service = createService({ ...registry, log: SILENT }).handle(Idle);
-if (topic !== undefined) service.subscribe(topic, () => {}, { queue: `idle${number}` });
+if (topic !== undefined) service.subscribe(topic, () => {}, { queue: `idle${number}`, durable: false });
 await service.start();
 while (other !== undefined) {
   try {

@@ -21,7 +21,7 @@ const publisher = createService({ ...options, name: "publisher" });
 async function drain(events: number): Promise<void> {
   let handled = 0;
   await using service = createService({ ...options, name: "bench" })
-    .subscribe(TOPIC, () => void handled++, { queue: "bench" });
+    .subscribe(TOPIC, () => void handled++, { queue: "bench", durable: false });
   await service.start();
   while (handled < events) await sleep(10);
 }

@@ -20,6 +20,6 @@ const service = createService({
     ? { broker, brokerAddress: `${directory}/events.db` }
     : { broker: `${broker}://${address}` },
   log: SILENT,
-}).subscribe(TOPIC, handle, { queue: "bench" });
+}).subscribe(TOPIC, handle, { queue: "bench", durable: false });
 await service.start();
 await publishAndHandle(() => service.publish(TOPIC, EVENT));

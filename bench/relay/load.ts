@@ -31,7 +31,7 @@ const service = createService({
   callInterceptors: [countStored],
 });
 for (const topic of ["handled.0", "handled.1"]) {
-  service.subscribe(topic, () => void counts.handled++, { queue: "q" });
+  service.subscribe(topic, () => void counts.handled++, { queue: "q", durable: false });
 }
 await service.start();
 

@@ -150,7 +150,12 @@ describe("refusals", () => {
         results.push(`${status}: ${detail}`);
       }
     };
-    const subscriptions = [{ topic: "sold", member: "run", interceptors: [noted, allow("read")] }];
+    const subscriptions = [{
+      topic: "sold",
+      member: "run",
+      everyNode: true,
+      interceptors: [noted, allow("read")],
+    }];
     const run = (_, ctx) => void results.push(accountOf(ctx).id);
     const node = await world.serve(
       (one) => one.handle(shopWith({}, { members: [], subscriptions }), { run }),

@@ -129,7 +129,7 @@ describe("the first request", () => {
   const subscriber = (topic: string, options = {}) => {
     @Service("shop")
     class Shop {
-      @Subscribe(topic, options)
+      @Subscribe(topic, { everyNode: !("queue" in options), ...options })
       placed() {}
     }
     return Shop;

@@ -25,7 +25,7 @@ function worker({ subscribe = {}, bindings = {}, options = {} } = {}) {
       await ctx.publish(placed, minutes);
     }
 
-    @Subscribe(placed, { timeout: 14 * MINUTE, ...subscribe })
+    @Subscribe(placed, { timeout: 14 * MINUTE, everyNode: subscribe?.queue === undefined, ...subscribe })
     async mail(minutes) {
       begun.resolve();
       await new Promise((resolve) => clock.after(minutes * MINUTE, resolve));

@@ -126,8 +126,8 @@ test("a backlog behind a concurrency costs a few deliveries an event", async () 
 
 test("the lease of a node that is cut off expires, and the node says so when it is back", async () => {
   await using world = new LimitWorld();
-  const first = await world.subscriber({ concurrency: 1 }, { takes: 55_000 });
-  await world.subscriber({ concurrency: 1 });
+  const first = await world.subscriber({ concurrency: 1 }, { takes: 55_000, durable: false });
+  await world.subscriber({ concurrency: 1 }, { durable: false });
   await world.publish(first, "a1", "a2");
   const { around } = first;
   first.around = away;
@@ -165,7 +165,8 @@ test("an event that breaks by is refused by its schema", async () => {
 
 test("the start says where a limit cannot work", async () => {
   await using world = new LimitWorld();
-  const subscribe = (service, options) => service.subscribe("hook", () => {}, { queue: "hooks", ...options });
+  const subscribe = (service, options) =>
+    service.subscribe("hook", () => {}, { queue: "hooks", durable: false, ...options });
   const name = "hooks";
   const local = { interceptors: [limit({ rate: 1 })] };
   await world.node(subscribe, { name, ...local });

@@ -122,7 +122,7 @@ test("a service keeps its own metadata, subscriptions and resources beside those
       method("list", cached({ ttl: 1_000 })),
       method("price", cached({ ttl: 1_000, in: "store", invalidatedBy: ["changed", { name: "changed" }] })),
     ],
-    subscriptions: [{ topic: "sold", member: "sold" }],
+    subscriptions: [{ topic: "sold", member: "sold", everyNode: true }],
     uses: [{ name: "till", open() {} }],
   });
   const sold = [];

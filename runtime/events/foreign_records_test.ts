@@ -31,7 +31,10 @@ async function receive(setUp, records) {
 async function resultsOf(records, options = {}, from = orders) {
   const events = [];
   const handle = (event) => void events.push(event);
-  await using service = await receive((one) => one.subscribe(from, handle, options), records);
+  await using service = await receive(
+    (one) => one.subscribe(from, handle, { everyNode: true, ...options }),
+    records,
+  );
   return { events, reasons: await Array.fromAsync(service.broker.deadLetters, ({ reason }) => reason) };
 }
 

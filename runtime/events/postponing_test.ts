@@ -14,7 +14,7 @@ async function attemptsOf(world, methods, options = {}) {
       service.subscribe("hook", (_, ctx) => {
         attempts[n].push(ctx.eventAttempt);
         return results.shift();
-      }, { queue: "hooks" });
+      }, { queue: "hooks", durable: false });
     }
   }, { name: "hooks", ...options });
   await service.publish("hook", 1);

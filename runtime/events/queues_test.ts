@@ -41,14 +41,14 @@ test("each method of a queue gets every event, also in two classes, and only the
   const ran = [];
   @Service("shop")
   class Mails {
-    @Subscribe("placed", { queue: "shop" })
+    @Subscribe("placed", { queue: "shop", durable: false })
     mail(n) {
       ran.push(`mail ${n}`);
     }
   }
   @Service("shop", { handler: "Invoices" })
   class Invoices {
-    @Subscribe("placed", { queue: "shop" })
+    @Subscribe("placed", { queue: "shop", durable: false })
     invoice(n) {
       if (ran.push(`invoice ${n}`) === 2) throw new Error("no paper");
       if (n === 2) return { deadLetter: "no address" };
@@ -99,7 +99,11 @@ for (const version of ["1.0.0", "1.1.0"]) {
     let handled = 0;
     const node = (version, ways) =>
       the.start(
-        (it) => it.subscribe(topic("paid", z.enum(ways)), () => void handled++, { queue: "ledger" }),
+        (it) =>
+          it.subscribe(topic("paid", z.enum(ways)), () => void handled++, {
+            queue: "ledger",
+            durable: false,
+          }),
         { version },
       );
     const old = await node("1.0.0", ["card"]);
@@ -152,7 +156,7 @@ test("metrics have the backlogs and failed jobs, and do not wait for a silent br
   const done = Promise.withResolvers();
   @Service("shop")
   class Shop {
-    @Subscribe("t", { queue: "q", concurrency: 1 })
+    @Subscribe("t", { queue: "q", durable: false, concurrency: 1 })
     slow() {
       return done.promise;
     }
@@ -202,7 +206,7 @@ test("defaults that end with the second host are warned of, with the flag that m
   );
   const start = async (hostname, broker) => {
     const options = { registry, broker, transport: "ws", uses: [localStore], machine: { hostname } };
-    await the.start((it) => it.subscribe("t", () => {}, { queue: "q" }), options);
+    await the.start((it) => it.subscribe("t", () => {}, { queue: "q", durable: false }), options);
     await the.clock.advance(1);
     return [the.logged(/"warn".*--broker redis/), the.logged(/"warn".*--kv/)];
   };

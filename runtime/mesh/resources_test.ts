@@ -59,7 +59,7 @@ class Librarian {
     return name;
   }
 
-  @Subscribe("librarian.event", { queue: "q" })
+  @Subscribe("librarian.event", { queue: "q", durable: false })
   event(_: unknown, ctx: Context) {
     events.push(`event with ${ctx.use(first).name}`);
   }

@@ -455,7 +455,7 @@ describe("a broker plugin", () => {
             create: () => ({}) as Broker,
           }),
         ],
-      }).subscribe(topic, () => {}, options);
+      }).subscribe(topic, () => {}, { everyNode: !("queue" in options), ...options });
       const able = topic === "order.*"
         ? suggestBrokersWith("wildcard", ["globs"])
         : suggestBrokersWith("durable", ["disk"]);

@@ -58,10 +58,10 @@ test("a service from a .proto file that has no class reports readiness, too", as
   }
 });
 
-test("a service with the name readiness keeps its meaning", async () => {
+test("a service with the name liveness keeps its meaning", async () => {
   await using world = new WorkflowWorld();
-  const { statuses } = await start(world, [classOf("readiness")], { checks: { store: () => false } });
-  assert.deepEqual(await statuses("readiness"), ["SERVING"]);
+  const { statuses } = await start(world, [classOf("liveness")], { checks: { store: () => false } });
+  assert.deepEqual(await statuses("liveness"), ["NOT_SERVING"]);
 });
 
 test("a node that has been idle does not report an old result", async () => {

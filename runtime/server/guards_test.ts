@@ -16,7 +16,7 @@ async function startWithGuardsAt(...places: string[]) {
     endpoints: ["buy", "sell", "list"].flatMap((member) =>
       shopWith(at(member), { members: [member] }).endpoints
     ),
-    subscriptions: [{ topic: "sold", member: "sold", ...at("sold") }],
+    subscriptions: [{ topic: "sold", member: "sold", everyNode: true, ...at("sold") }],
   });
   await world.serve(
     (service) => service.handle(shop, { buy() {}, sell() {}, list() {}, sold() {} }),

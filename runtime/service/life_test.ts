@@ -19,7 +19,7 @@ describe("a start", () => {
   test("starting a service without endpoints says that its members lack decorators", async () => {
     const made = world();
     const idle = (name: string) => ({ ...definition, name, endpoints: [] });
-    const subscriptions = [{ topic: "said", member: "on" }];
+    const subscriptions = [{ topic: "said", member: "on", everyNode: true }];
     const one = createService({ ...made.options, name: "routes" })
       .handle(definition, { hello: () => "hi", hang: () => {} })
       .handle(idle("idle"), {})

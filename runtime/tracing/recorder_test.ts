@@ -43,7 +43,7 @@ class Stock {
     return sku;
   }
 
-  @Subscribe("order.placed", { queue: "stock" })
+  @Subscribe("order.placed", { queue: "stock", durable: false })
   placed(_: unknown, ctx: Context) {
     return ctx.call("records.stock", "Stock.Take", "event").then(() => handled.resolve());
   }

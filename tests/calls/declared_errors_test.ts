@@ -258,7 +258,7 @@ test("wrong declarations are refused at the start", () => {
     definitionOf(Wrong);
   };
   assert.throws(of({ errors: undefined }), /errors must be/);
-  assert.throws(of({ error: errors }), /there is no option "error": write "errors"/);
+  assert.throws(of({ error: errors }), /has no option "error"; did you mean "errors"/);
   of({ error: "a program's own" })();
   assert.throws(of({ errors: ["A"] }), /errors must be/);
   assert.throws(of({ errors: { "a b": { status: "aborted" } } }), /the name must be/);

@@ -140,8 +140,8 @@ describe("definitions", () => {
           timeout: 1_000,
           interceptors: ["(anonymous)"],
         },
-        { topic: "user.removed", member: "gone", input: "zod" },
-        { topic: "user.banned", member: "gone" },
+        { topic: "user.removed", member: "gone", input: "zod", everyNode: true },
+        { topic: "user.banned", member: "gone", everyNode: true },
       ],
       interceptors: ["(anonymous)"],
     });
@@ -156,9 +156,9 @@ describe("definitions", () => {
         { name: "UserLedger.More", member: "more", idempotent: false },
       ],
       subscriptions: [
-        { topic: "user.renamed", member: "created" },
-        { topic: "user.removed", member: "gone", input: "zod" },
-        { topic: "user.banned", member: "gone" },
+        { topic: "user.renamed", member: "created", everyNode: true },
+        { topic: "user.removed", member: "gone", input: "zod", everyNode: true },
+        { topic: "user.banned", member: "gone", everyNode: true },
       ],
     });
     assert.deepEqual(books, {

@@ -167,7 +167,12 @@ describe("interceptors", () => {
         idempotent: true,
         interceptors: [named("method")],
       }],
-      subscriptions: [{ topic: "plain.event", member: "event", interceptors: [named("subscription")] }],
+      subscriptions: [{
+        topic: "plain.event",
+        member: "event",
+        everyNode: true,
+        interceptors: [named("subscription")],
+      }],
     };
     const members = { hello: () => "hello", event: () => heard.shift()?.() };
     const service = createService(options).handle(definition, members);

@@ -118,7 +118,7 @@ class Greeter {
     return "no endpoint";
   }
 
-  @Subscribe(shouted, { queue: "ears" })
+  @Subscribe(shouted, { queue: "ears", durable: false })
   hear({ text }: { text: string }) {
     this.heard.push(text);
   }

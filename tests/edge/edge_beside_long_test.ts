@@ -129,7 +129,10 @@ for (const broker of ["nats", "jetstream"]) {
     await using server = await startServer("nats-websocket");
     let heard = 0;
     const options = { name: "bell", registry: "memory", broker, brokerAddress: server.url, log: SILENT };
-    await using bell = createService(options).subscribe("rung", () => void heard++, { queue: "q" });
+    await using bell = createService(options).subscribe("rung", () => void heard++, {
+      queue: "q",
+      durable: false,
+    });
     await bell.start();
     const bindings = { MICRO_BROKER: `${broker}:${server.url}` };
     await using door = await startWorkers([{ name: "door", main: "tests/fixtures/edge/nats.ts", bindings }]);

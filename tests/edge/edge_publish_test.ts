@@ -76,7 +76,7 @@ async function world(how = {}, more = {}) {
       service.subscribe(
         "rung",
         (event, ctx) => void heard.push([event, ctx.eventId, ctx.metadata.get("color")]),
-        { queue: "q" },
+        { queue: "q", durable: false },
       ),
     more,
   );

@@ -70,11 +70,11 @@ describe("@Subscribe on the edge", () => {
     const enter = (name) => void seen.push(user.getStore() ?? (user.enterWith(name), name));
     @Service("billing")
     class Billing {
-      @Subscribe("sold", { queue: "billing" })
+      @Subscribe("sold", { queue: "billing", durable: false })
       credit() {
         enter("seller");
       }
-      @Subscribe("sold", { queue: "billing" })
+      @Subscribe("sold", { queue: "billing", durable: false })
       debit() {
         enter("buyer");
       }
@@ -152,13 +152,13 @@ describe("@Subscribe on the edge", () => {
   test("/healthz responds when the queue exists, or with 503, and Debug.Health says why", async () => {
     await using w = await edgeSystem();
     const handled = [];
-    const site = await w.deploy(mailer("due", {}, (event) => void handled.push(event)));
+    const site = await w.deploy(mailer("due", { everyNode: true }, (event) => void handled.push(event)));
     site.app = mailer("new", { queue: "mail" }, (event) => void handled.push(event));
     assert.equal((await fetch(`${site.url}/healthz`)).status, 200);
     assert.equal((await w.os.publish("new", 1)).accepted, 1);
     await until(() => handled.length === 1);
 
-    const other = await w.deploy(mailer("lost", {}, () => {}, { public: "all" }), {
+    const other = await w.deploy(mailer("lost", { everyNode: true }, () => {}, { public: "all" }), {
       MUON_EDGE_SECRET: "x".repeat(40),
     });
     const response = await fetch(`${other.url}/healthz`);
@@ -169,10 +169,10 @@ describe("@Subscribe on the edge", () => {
 
   test("the queue of a removed method keeps the events that wait in it", async () => {
     await using w = await edgeSystem();
-    const site = await w.deploy(mailer("due", {}, () => {}));
+    const site = await w.deploy(mailer("due", { everyNode: true }, () => {}));
     site.app = undefined;
     await w.os.publish("due", 1);
-    site.app = mailer("other", {}, () => {});
+    site.app = mailer("other", { everyNode: true }, () => {});
     await site.wake();
     await until(() => w.lines.some((line) => line.includes("removed subscription still has events")));
     assert.equal((await queues(w)).find(({ topic }) => topic === "due").waiting, 1);
@@ -189,7 +189,7 @@ describe("@Subscribe on the edge", () => {
     await using w = await edgeSystem();
     await w.startOs();
     const seen = [];
-    const site = await w.deploy(mailer("old", {}, (event) => void seen.push(event)));
+    const site = await w.deploy(mailer("old", { everyNode: true }, (event) => void seen.push(event)));
     await joined(w, "old", 2);
     for (const event of [1, 2, 3]) await w.os.publish("old", event);
     await until(async () => seen.length >= 3 && (await queues(w))[0].waiting === 0);
@@ -276,7 +276,7 @@ describe("@Subscribe on the edge", () => {
     const first = (app, env) =>
       app.fetch(new Request("https://mailer.example/healthz"), env, { waitUntil() {} });
     await assert.rejects(
-      first(mailer("due", {}, () => {}), { MUON_EDGE_SECRET: SECRET }),
+      first(mailer("due", { everyNode: true }, () => {}), { MUON_EDGE_SECRET: SECRET }),
       /no events of "due" from muon os: set MUON_REGISTRY .*, and set MUON_SERVER_ADVERTISE to the URL of this service$/,
     );
     @Service("lean")

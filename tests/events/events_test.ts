@@ -32,7 +32,7 @@ for (const broker of ["memory", "http"] as const) {
       const heard = Promise.withResolvers<string>();
       @Service("events.mailer")
       class Mailer {
-        @Subscribe(placed, { queue: "mailer" })
+        @Subscribe(placed, { queue: "mailer", durable: false })
         confirm({ id }: { id: string }) {
           heard.resolve(id);
         }
@@ -85,7 +85,7 @@ for (const broker of ["memory", "http"] as const) {
     }).subscribe(placed, ({ id }) => {
       if (broken) return { deadLetter: "no such account" };
       again.resolve(id);
-    }, { queue: "ledger" });
+    }, { queue: "ledger", durable: false });
     assert.throws(() => service.deadLetters, { status: "failed_precondition" });
     await service.start();
     await service.publish(placed, { id: "7" });
@@ -138,7 +138,7 @@ for (const broker of ["memory", "http"] as const) {
           return { retry: 3_600_000 };
         }
         return new Promise(() => {});
-      }, queue === undefined ? {} : { queue });
+      }, queue === undefined ? { everyNode: true } : { queue, durable: false });
       await service.start();
       for (let i = 0; i < 1_030; i++) await service.publish("events.slow", i);
       await service.stop();
@@ -158,7 +158,7 @@ for (const broker of ["memory", "http"] as const) {
       }).subscribe("events.retry", () => {
         began.resolve();
         return { retry: 3_600_000 };
-      }, queue === undefined ? {} : { queue });
+      }, queue === undefined ? { everyNode: true } : { queue, durable: false });
       await other.start();
       await other.publish("events.retry", "again");
       await began.promise;
@@ -177,7 +177,7 @@ for (const broker of ["memory", "http"] as const) {
     };
     @Service("events.stuck")
     class Mailer {
-      @Subscribe("events.stuck", { queue: "mailer", timeout: 5 })
+      @Subscribe("events.stuck", { queue: "mailer", durable: false, timeout: 5 })
       async mail(to: unknown) {
         if (to === "nobody") await new Promise(() => {});
         mailed.resolve();
@@ -279,7 +279,7 @@ for (const by of ["the service", "the subscription"]) {
     const tries: number[] = [];
     @Service("events.retrying")
     class Mailer {
-      @Subscribe(placed, { queue: "mailer", ...(by === "the service" ? {} : { retry }) })
+      @Subscribe(placed, { queue: "mailer", durable: false, ...(by === "the service" ? {} : { retry }) })
       mail() {
         tries.push(clock.now());
         if (tries.length < 9) throw new Error("the mail server is down");

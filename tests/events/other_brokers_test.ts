@@ -29,7 +29,7 @@ function world(body) {
         await service.start();
         return service;
       }).result;
-    const subscribe = (on, options) => (service) =>
+    const subscribe = (on, options = { everyNode: true }) => (service) =>
       service.subscribe(on, (id) => void handled.push(`${on.name} ${id}`), options);
     await body({ sim, start, subscribe, log, handled, warnings });
   }, { seeds: 2 });

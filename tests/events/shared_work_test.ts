@@ -79,7 +79,12 @@ test("a ready node counts only if it has the same queue at the same broker", asy
 });
 
 test("subscriptions that store nothing never pause", async () => {
-  for (const [durable, options] of [[true, {}], [false, { queue: "invoices" }]] as const) {
+  for (
+    const [durable, options] of [[true, { everyNode: true }], [false, {
+      queue: "invoices",
+      durable: false,
+    }]] as const
+  ) {
     await using nodes = new BillingNodes();
     const { member, receivers } = events(nodes, { durable });
     await nodes.start("a", working, member("a", options));

@@ -131,13 +131,13 @@ class Greeter {
     listening();
   }
 
-  @Subscribe("t.queue", { input: Name, queue: "workers" })
+  @Subscribe("t.queue", { input: Name, queue: "workers", durable: false })
   queued(event: { name: string }) {
     heard.push({ topic: "t.queue", event, note: undefined });
     listening();
   }
 
-  @Subscribe("t.shared", { input: Name, queue: "shared" })
+  @Subscribe("t.shared", { input: Name, queue: "shared", durable: false })
   share({ name }: { name: string }) {
     shared.push(name);
     listening();

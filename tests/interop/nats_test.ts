@@ -41,7 +41,7 @@ class Greeter {
     return { msg: `Hello ${name}, says muon` };
   }
 
-  @Subscribe("user.created", { input: Name, queue: "greeter" })
+  @Subscribe("user.created", { input: Name, queue: "greeter", durable: false })
   created({ name }: { name: string }, ctx: Context) {
     heard.push(`${ctx.metadata.get("x-note")} ${name}`);
   }

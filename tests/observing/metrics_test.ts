@@ -20,7 +20,7 @@ class Shop {
     yield 2;
   }
 
-  @Subscribe("metered.sold", { queue: "stock" })
+  @Subscribe("metered.sold", { queue: "stock", durable: false })
   sold(event: unknown) {
     if (event === "odd") return { deadLetter: "no such item" };
     done.resolve();

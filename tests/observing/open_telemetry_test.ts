@@ -71,7 +71,7 @@ class Stock {
     });
   }
 
-  @Subscribe("telemetry.placed", { queue: "stock" })
+  @Subscribe("telemetry.placed", { queue: "stock", durable: false })
   placed() {
     handled.resolve();
   }

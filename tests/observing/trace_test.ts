@@ -75,7 +75,7 @@ class Shop {
 
 @Service("trace.mail")
 class Mail {
-  @Subscribe(packed, { queue: "mail" })
+  @Subscribe(packed, { queue: "mail", durable: false })
   async send(_: { id: string }, ctx: Context) {
     see("event", ctx);
     await ctx.publish(Sent, "sent");

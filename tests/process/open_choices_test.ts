@@ -13,7 +13,7 @@ class Undecided {
   @Method({ colour: "red" })
   rate() {}
 
-  @Subscribe("placed", { group: "mail" })
+  @Subscribe("placed", { everyNode: true, group: "mail" })
   mail() {}
 
   @Subscribe("paid", { queue: "bills", everyNode: true })

@@ -19,7 +19,7 @@ async function startQueue(sim: Simulation, broker: string) {
   const main = async (system: System) => {
     @Service("mailer")
     class Mailer {
-      @Subscribe(placed, { queue: "mailer" })
+      @Subscribe(placed, { queue: "mailer", durable: false })
       async mail(id: number) {
         await sleep(system.clock, 200 * system.random.next() * (id % 2));
         handled.push(id);

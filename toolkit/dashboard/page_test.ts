@@ -176,7 +176,7 @@ describe("the page of muon web", { skip }, () => {
       archive.subscribe(topic, () => {
         if (isBroken) throw new Error(`cannot file ${topic}`, { cause: new Error("the disk is full") });
         handled.push(topic);
-      }, { queue: "archive", retry: { attempts: 1 } });
+      }, { queue: "archive", durable: false, retry: { attempts: 1 } });
     }
     await archive.start();
     await archive.publish("invoice.sent", {}, { id: "invoice-7" });

@@ -36,7 +36,7 @@ export type ServiceOverrides = { readonly [K in keyof ServiceOptions]?: ServiceO
 
 /** A service that a command runs. */
 export interface CommandService extends Service {
-  /** The service's broker, which is available even before the service has started. */
+  /** The broker of the started service. */
   readonly broker: Broker;
 }
 

@@ -110,8 +110,10 @@ export class ProgramNode implements AsyncDisposable {
     // With a concurrency limit, turn off the subscription's timeout, because it would include the wait for a free slot.
     const limits = concurrency === undefined ? {} : { concurrency, timeout: Infinity };
     for (const [topic, path] of Object.entries(subscriptions)) {
-      const { durable, postpone } = brokerOf(service.broker, topic).can;
-      if (!durable && this.#line.options.broker === undefined && service.broker.name === "http") {
+      // A queue is durable if its broker can be. The program has no place to write `durable: false`.
+      const broker = brokerOf(await this.#line.broker(), topic);
+      const { durable, postpone } = broker.can;
+      if (this.#line.options.broker === undefined && broker.name === "http") {
         this.#line.log.warn(UNSTORED_QUEUE_WARNING, { service: name, topic });
       }
       service.subscribe(topic, async (event, context): Promise<DeliveryResult> => {

@@ -300,7 +300,10 @@ describe("a busy program", () => {
     const attempts = [];
     await using next = createService({ ...world.code, name: "py.slow" });
     for (const topic of "ab") {
-      next.subscribe(topic, (_, { eventAttempt }) => void attempts.push(eventAttempt), { queue: "py.slow" });
+      next.subscribe(topic, (_, { eventAttempt }) => void attempts.push(eventAttempt), {
+        queue: "py.slow",
+        durable: false,
+      });
     }
     await next.start();
     await until(() => attempts.length === 7);

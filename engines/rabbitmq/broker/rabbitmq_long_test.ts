@@ -95,7 +95,7 @@ describe("RabbitMQ 4", { skip }, () => {
     const [letter] = await Array.fromAsync(mail.deadLetters);
     assert.equal(await mail.deadLetters.remove(letter), true);
     assert.deepEqual((await mail.queues()).map(({ queue }) => queue), ["mail"]);
-    await assert.rejects(mail.subscribe("t", () => {}, { queue: "audit" }), {
+    await assert.rejects(mail.subscribe("t", () => {}, { queue: "audit", durable: false }), {
       status: "failed_precondition",
       detail: /access to queue 'audit.t' in vhost 'shop' refused for user 'mail'/,
     });

@@ -43,7 +43,7 @@ export function testExternalLetter(name: string, { old, skip, createTopic }: Ext
           return result;
         };
         const service = muon.createService({ ...await optionsOf(muon, own), name: "printer" })
-          .subscribe(TOPIC, handle, { queue: QUEUE });
+          .subscribe(TOPIC, handle, { queue: QUEUE, durable: false });
         await service.start();
         return service;
       };

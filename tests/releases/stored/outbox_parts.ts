@@ -154,7 +154,10 @@ async function isFirstIn(muon: Release, options: MeshOptions, topic: string): Pr
     publish: (to, message, how) => (to === topic ? working : failing).publish(to, message, how),
   };
   await using service = muon.createService({ ...options, name: "ledger", broker })
-    .subscribe(topic, (_, context) => handle(context).then(resolve, reject), { queue: "ledger" });
+    .subscribe(topic, (_, context) => handle(context).then(resolve, reject), {
+      queue: "ledger",
+      durable: false,
+    });
   await service.start();
   await service.publish(topic, {}, { id: "7" });
   return await promise;

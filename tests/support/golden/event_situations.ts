@@ -120,6 +120,7 @@ async function leaveDeadLetters({ shop }: Run, count: number, options?: PublishO
     (service) =>
       service.subscribe("order.placed", () => ({ deadLetter: "the mail server is down" }), {
         queue: "mail",
+        durable: false,
       }),
     { name: "shop.mailer" },
   );

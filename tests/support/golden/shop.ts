@@ -53,7 +53,7 @@ class Orders {
     return { caller: ctx.metadata.get("caller") ?? "" };
   }
 
-  @Subscribe("payment.failed", { input: z.object({ order: z.string() }), queue: "orders" })
+  @Subscribe("payment.failed", { input: z.object({ order: z.string() }), queue: "orders", durable: false })
   onFailure() {}
 }
 

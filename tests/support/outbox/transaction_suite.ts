@@ -52,7 +52,7 @@ export async function listener(
       heard.push({ id, eventId: ctx.eventId! });
       wake();
     },
-    { queue: "listener", concurrency: 1 },
+    { queue: "listener", durable: false, concurrency: 1 },
   );
   await service.start();
   const until = async (count: number) => {

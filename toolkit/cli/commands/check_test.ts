@@ -97,7 +97,7 @@ test("events of subscribe() and buckets outside of uses are compared, and --acce
   kv("plans", Due);
   table("invoices", Due);
   await using service = createService({ ...options, name: "billing", version: "1.0.0", log: SILENT });
-  await service.subscribe(topic("renewal.due", Due), () => {}, { queue: "billing" }).start();
+  await service.subscribe(topic("renewal.due", Due), () => {}, { queue: "billing", durable: false }).start();
   kv("of.one.customer", Due);
   const file = join(folder, "billing.ts");
   await writeFile(file, NEW_BILLING);

@@ -30,7 +30,7 @@ for (const broker of ["sqlite", "http"]) {
       .subscribe("order.placed", (event) => {
         if (isDown) return { deadLetter: "the mail server is down" };
         delivered.resolve(event);
-      }, { queue: "mail" });
+      }, { queue: "mail", durable: false });
     await service.start();
     await service.publish("order.placed", { id: "o1" });
     await until(() => service.deadLetters.size);
@@ -65,7 +65,7 @@ test("muon events shows a queue without members, also after a move to another br
   };
   const muon = (line: string) => runMuon(`${line} --timeout 30s`, { code });
   const old = createService({ ...code, broker: "sqlite", name: "mailer", logLevel: "error" })
-    .subscribe("placed", () => {}, { queue: "old-mailer" });
+    .subscribe("placed", () => {}, { queue: "old-mailer", durable: false });
   await old.start();
   await old.stop();
   await using shop = await connect({ ...code, broker: "sqlite" });
@@ -195,7 +195,10 @@ for (const broker of ["sqlite", "http"]) {
     await using service = createService({ ...code, name: "shop", log: SILENT });
     for (const topic of ["paid", "sent"]) {
       for (const queue of ["audit", "ledger", "mail"]) {
-        service.subscribe(topic, () => isDown ? { deadLetter: "a bug" } : undefined, { queue });
+        service.subscribe(topic, () => isDown ? { deadLetter: "a bug" } : undefined, {
+          queue,
+          durable: false,
+        });
       }
     }
     await service.start();

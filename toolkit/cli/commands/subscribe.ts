@@ -1,5 +1,4 @@
 /** `muon subscribe` */
-import { brokerOf } from "../../../runtime/broker/routes.ts";
 import type { Context } from "../../../mod.ts";
 import { checked, defineCommand, untilInterrupted, wrongUse } from "../command.ts";
 import { withoutOwnRecord } from "../own_record.ts";
@@ -55,9 +54,7 @@ export default defineCommand({
       if (++eventCount >= maxEventCount) limitReachedResolvers.resolve();
     };
     await checked(async () => {
-      const receivers = queue === undefined
-        ? { everyNode: true }
-        : { queue, durable: brokerOf(service.broker, topic).can.durable };
+      const receivers = queue === undefined ? { everyNode: true } : { queue, durable: false };
       service.subscribe(topic, printEvent, { tombstones: true, ...receivers });
       io.signal.throwIfAborted();
       await service.start();

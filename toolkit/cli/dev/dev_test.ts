@@ -10,7 +10,6 @@ import process from "node:process";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { connect } from "../../../mod.ts";
-import { until } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 
