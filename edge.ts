@@ -39,8 +39,8 @@ import {
   loadersOf,
   withEvents,
   withProtobuf,
-  withRoutes,
 } from "./runtime/edge/parts.ts";
+import { checkDefaultSite } from "./runtime/edge/site.ts";
 import { type HostWarmUp, WARM_UP, warmUp } from "./runtime/edge/warm_up.ts";
 import { describeService } from "./runtime/server/describe_service.ts";
 import { checkAnswered } from "./runtime/server/edition_rows.ts";
@@ -49,7 +49,7 @@ import { keepContextForImports } from "./runtime/system/async_context.ts";
 import type { System } from "./runtime/system/platform.ts";
 
 export type { EdgeOptions } from "./runtime/edge/options.ts";
-export { type EdgePart, withEvents, withProtobuf, withRoutes } from "./runtime/edge/parts.ts";
+export { type EdgePart, withEvents, withProtobuf } from "./runtime/edge/parts.ts";
 export { fromEnv } from "./decorators/from_env.ts";
 export { type Contract, contract } from "./decorators/contract.ts";
 export { Intercept } from "./decorators/intercept.ts";
@@ -130,7 +130,7 @@ export type EdgeSettings = EdgeOptions | ((environment: Readonly<Record<string, 
  *
  * @param services One, or a list.
  * @param settings Options.
- * @throws {TypeError} If one is no service. Wrong options fail the first request.
+ * @throws {TypeError} If one is no service, or if its routes need the option `web`. Wrong options fail the first request.
  *
  * @example
  * ```ts
@@ -177,6 +177,11 @@ const CALLS = { name: "withCalls", calls, acceptsSockets, dialWebSocket, upgrade
 /** Lets handlers call, publish and use resources, and adds registries, plugins and traces. */
 export const withCalls: EdgePart = CALLS;
 
+const ROUTES = { name: "withRoutes", routes: () => import("./web/site/define.ts") };
+
+/** Serves the `http` routes of methods on workerd and Deno Deploy, if there is no option `web`. */
+export const withRoutes: EdgePart = ROUTES;
+
 /** Code is compiled once for an isolate, however many services it creates. */
 let warming: Promise<unknown> | undefined;
 
@@ -207,6 +212,11 @@ function createEdge(
       )
     )
   );
+  const environmentOf = environmentReader();
+  // Fail before the runtime opens its port. Options that depend on the environment are checked at the first request.
+  if (typeof settings === "object" && !settings?.web && muonDescribedEdges === undefined && !isWorkerd()) {
+    checkDefaultSite(served, (settings?.system ?? createSystem(environmentOf())).platform);
+  }
   if (canWarmUp()) {
     const { [WARM_UP]: host } = Object(settings) as { readonly [WARM_UP]?: HostWarmUp };
     // Only speed depends on it. If a part is missing, the first request says so.
@@ -227,7 +237,6 @@ function createEdge(
       acceptsSockets,
     }, waitUntil);
   }, webClock);
-  const environmentOf = environmentReader();
   const answering = (trusted: boolean): Edge["fetch"] => async (request, beside, context) => {
     const environment = environmentOf(beside, context);
     const waitUntil = waitUntilOf(context);

@@ -85,7 +85,6 @@ export type { RecordHub } from "../runtime/registry/hub.ts";
 export type { Zlib } from "../runtime/registry/mdns/payload.ts";
 export type { ExpiredRecords, RegisterOptions } from "../runtime/registry/registry.ts";
 export type { Arrival } from "../runtime/rest/entry_checks.ts";
-export type { ServiceRoutesOptions } from "../runtime/rest/service_routes.ts";
 export type { EdgeArrival, LocalDoor, LocalDoorOptions, Upgrade, Web } from "../runtime/rest/web.ts";
 export type { EjectionPolicy } from "../runtime/selector/ejection.ts";
 export type { Outcome, Pick, Selector } from "../runtime/selector/selector.ts";

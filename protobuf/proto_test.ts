@@ -29,6 +29,7 @@ import { ProtoShop, ShopService } from "../tests/fixtures/proto_shop.ts";
 import { findMethod } from "../toolkit/cli/services.ts";
 import "../tools/test/without_runner.ts";
 import { message, proto } from "./mod.ts";
+import { defineWeb } from "../web/site/mod.ts";
 
 const Cart = proto(CartService);
 const newService = () => createService({ registry: "memory", log: SILENT });
@@ -137,7 +138,12 @@ test("the option name changes the registry, and the path stays that of the packa
     name: "shop",
     methods: { getItem: { http: "GET /items/:id" }, watch: { interceptors: [deny] } },
   });
-  await using service = createService({ registry: "memory", log: SILENT, publicAddress: "127.0.0.1:0" })
+  await using service = createService({
+    registry: "memory",
+    log: SILENT,
+    web: defineWeb(),
+    publicAddress: "127.0.0.1:0",
+  })
     .handle(named, new ProtoShop());
   await service.start();
   assert.equal((await service.client(named).getItem({ id: 1n })).id, 1n);

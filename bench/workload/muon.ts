@@ -45,8 +45,9 @@ await runEnd({
 
   async gateway() {
     const { createGateway } = await import("../../web/gateway/mod.ts");
+    const { defineWeb } = await import("../../web/site/mod.ts");
     const { serveGuarded } = await import("../../toolkit/serving/guarded_server.ts");
-    const gateway = await createGateway({ mesh: await connect(options) });
+    const gateway = await createGateway({ mesh: await connect(options), web: defineWeb({ hosts: [] }) });
     const { url } = await serveGuarded({ system: await system(), options: {} }, {
       name: "api",
       door: "gateway",

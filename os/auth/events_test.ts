@@ -10,12 +10,13 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer } from "../../tests/support/worlds/auth_world.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { authorizeBy } from "../../web/access/authorize.ts";
-import { createGateway, events } from "../../web/gateway/mod.ts";
+import { events } from "../../web/gateway/mod.ts";
 import { BrokerHistory } from "../event/broker_history.ts";
 import { enqueueStepOf } from "../outbox/outbox_entries.ts";
 import { stores } from "../kv/stores.ts";
 import { accountOf, allow, allowAnyone, auth, event, kv, kvDefinition, outbox } from "../mod.ts";
 import { serveOs } from "../services.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const placed = { name: "placed", schema: z.any() };
 const orders = kv("orders", z.number());
@@ -220,7 +221,7 @@ test("an event of the gateway has the caller's account and a webhook's signature
   });
   const how = { mesh, system: createVirtualSystem({ clock }), log: SILENT, setting: () => undefined };
   const handlers = [events({ mesh, clock, topics: ["placed"] })];
-  await using gateway = await createGateway({
+  await using gateway = await testGateway({
     mesh,
     clock,
     handlers,

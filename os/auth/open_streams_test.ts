@@ -11,9 +11,9 @@ import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { authorizeBy, identifyAndRemember, identifyBy } from "../../web/access/authorize.ts";
-import { createGateway } from "../../web/gateway/gateway.ts";
 import { allow, auth } from "../mod.ts";
 import { authenticator } from "./authenticator.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const RULE = { id: "all", scope: "*", service: "shop", endpoint: "*", access: "granted", priority: 0 };
 
@@ -194,7 +194,7 @@ for (const ending of ["a refusal", "another account", "the client"]) {
     const mesh = await world.mesh();
     const system = createVirtualSystem({ clock });
     const authorize = await authorizeBy("shop", { mesh, system, log: SILENT, setting: () => undefined });
-    await using gateway = await createGateway({ mesh, clock, authorize, expose: "shop", rate: "1/h" });
+    await using gateway = await testGateway({ mesh, clock, authorize, expose: "shop", rate: "1/h" });
     const headers = { ...bearer("a").metadata, accept: "text/event-stream" };
     const response = await gateway.fetch(
       new Request("http://127.0.0.1/shop/run", { method: "POST", headers }),

@@ -6,7 +6,6 @@ import { type Context, createService, Method, Service, SILENT } from "../../mod.
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { authorizeBy } from "../../web/access/authorize.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import {
   accountOf,
   allowAnyone,
@@ -17,6 +16,8 @@ import {
   tokenOf,
 } from "../mod.ts";
 import { metadataOf } from "../../web/gateway/unlisted_methods.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 @Service("shop", { forward: ["authorization"] })
 class Shop {
@@ -42,7 +43,7 @@ async function gatewayOf(world: AuthWorld, apiAuth: string): Promise<Get> {
   const mesh = await world.mesh();
   const system = createVirtualSystem({ clock });
   const authorize = await authorizeBy(apiAuth, { mesh, system, log: SILENT, setting: () => undefined });
-  const gateway = world.own(await createGateway({ mesh, clock, authorize, cors: [APP, "*"] }));
+  const gateway = world.own(await testGateway({ mesh, clock, authorize, cors: [APP, "*"] }));
   return (path, headers = {}) => gateway.fetch(new Request(`http://localhost${path}`, { headers }));
 }
 
@@ -126,6 +127,7 @@ test("on a public port, the cookie counts only for allowed pages", async () => {
     ...inMemory({ isolated: true }),
     transport: "ws",
     log: SILENT,
+    web: defineWeb(),
     publicAddress: "127.0.0.1:0",
     cors: [APP, "*"],
   }).handle(Shop);

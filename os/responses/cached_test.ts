@@ -7,8 +7,8 @@ import { createVirtualSystem } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { createGateway } from "../../web/gateway/gateway.ts";
 import { allow, auth, cached } from "../mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const changed = topic("price.changed", z.string());
 const count = (_input, _ctx, run) => run;
@@ -154,7 +154,7 @@ test("the metadata for a program's own guard keeps callers apart", async () => {
 test("through the gateway, headers of one request or of a proxy do not prevent a hit", async () => {
   const options = { http: "GET /prices", interceptors: [guardReading("x-user"), cached({ ttl: 60_000 })] };
   await using w = await twoNodes(options, count, { nodes: 1, members: ["run"] });
-  await using gateway = await createGateway({ mesh: w.mesh, clock: w.clock, trustedProxies: 1 });
+  await using gateway = await testGateway({ mesh: w.mesh, clock: w.clock, trustedProxies: 1 });
   const get = async (user, n) => {
     const changing = ["x-request-id", "x-amzn-trace-id", "cf-ray", "priority", "idempotency-key", "referer"];
     const headers = {

@@ -7,9 +7,9 @@ import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { createGateway } from "../../web/gateway/gateway.ts";
 import { allow, auth, kv, once } from "../mod.ts";
 import { CLAIM_GRACE_PERIOD } from "./claims.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const K = { idempotencyKey: "k" };
 const ONCE = { interceptors: [once()] };
@@ -247,7 +247,7 @@ test("the key is not forwarded: inner calls get their own", async () => {
 test("through the gateway, the header may have quotes", async () => {
   const options = { http: "POST /orders", interceptors: [once()] };
   await using w = await twoNodes(options, count, { members: ["run"] });
-  await using gateway = await createGateway({ mesh: w.mesh, clock: w.clock });
+  await using gateway = await testGateway({ mesh: w.mesh, clock: w.clock });
   const post = async (key, body = "{}") => {
     const headers = {
       "content-type": "application/json",
@@ -275,7 +275,7 @@ test("a required key must come from the caller, also behind the gateway", async 
     detail: /needs the header Idempotency-Key/,
   });
   assert.deepEqual([await w.shop.run(1, K), await w.shop.run(1, K)], [1, 1]);
-  await using gateway = await createGateway({ mesh: w.mesh, clock: w.clock });
+  await using gateway = await testGateway({ mesh: w.mesh, clock: w.clock });
   const send = (path, init) => gateway.fetch(new Request(`http://127.0.0.1${path}`, init));
   assert.equal((await send("/orders", { method: "POST" })).status, 400);
   assert.equal(

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { elapse } from "../../tests/support/elapse.ts";
 import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { createGateway } from "../../web/gateway/gateway.ts";
 import { cached, once } from "../mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const K = { idempotencyKey: "k" };
 const YEAR = 365 * 86_400_000;
@@ -74,7 +74,7 @@ for (const [name, create] of Object.entries({ once, cached })) {
       ctx.setHttpStatus(status);
       ctx.setHeader({ location: `/orders/${run}` });
     }, { nodes: 1, members: ["run"] });
-    await using gateway = await createGateway({ mesh: w.mesh, clock: w.clock });
+    await using gateway = await testGateway({ mesh: w.mesh, clock: w.clock });
     for (const [status, run] of [[201, 1], [201, 1], [303, 2], [303, 2]]) {
       const headers = { "content-type": "application/json", "idempotency-key": String(status) };
       const init = { method: "POST", headers, body: JSON.stringify({ status }) };

@@ -6,6 +6,7 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
 import { shopWith, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { once, Workflow, workflows } from "../mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 describe("@Workflow", () => {
   test("names the member and what is wrong with its options", () => {
@@ -164,6 +165,7 @@ describe("@Workflow", () => {
     await using service = createService({
       ...inMemory({ isolated: true }),
       log: SILENT,
+      web: defineWeb(),
       publicAddress: "127.0.0.1:0",
     });
     await service.handle(Shop).start();

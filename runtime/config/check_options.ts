@@ -62,7 +62,6 @@ const TYPES: Readonly<
   maxConcurrentCalls: "number",
   overloadQueue: "boolean",
   insecure: "boolean",
-  reconnectStreams: "boolean",
   publicReusePort: "boolean",
   ops: "boolean",
   grpc: "boolean",

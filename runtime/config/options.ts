@@ -263,8 +263,8 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    */
   readonly advertise?: string;
   /**
-   * `host:port` of a second port that serves only the routes that methods declare with `http`, and those of {@link
-   * Service.app}: no other calls, no `Debug`, no `/metrics`.
+   * `host:port` of a second port that serves only the site of `web`, with the routes that methods declare with `http`:
+   * no other calls, no `Debug`, no `/metrics`.
    *
    * @default {none}
    */
@@ -272,15 +272,9 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
   /**
    * The site to serve at `publicAddress`: its hosts, its Hono application, its files. See `defineWeb` of `@muon/muon/web`.
    *
-   * @default {only routes are served}
+   * @default {none: `publicAddress` and `fetchHandler` then fail the start}
    */
   readonly web?: Web;
-  /**
-   * Whether an `EventSource` on a route connects again after muon has ended its stream, as at a deployment.
-   *
-   * @default {only with `web`}
-   */
-  readonly reconnectStreams?: boolean;
   /**
    * Lets processes of the same user share the port of `publicAddress` (`SO_REUSEPORT`), so that a new version can start
    * before the old version stops. Both need the option. The start fails on a system that cannot share a port.
@@ -468,7 +462,6 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   advertise: true,
   publicAddress: true,
   web: true,
-  reconnectStreams: true,
   publicReusePort: true,
   cors: true,
   insecure: true,

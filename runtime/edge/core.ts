@@ -9,7 +9,6 @@ import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
 import { warnOfMistakes } from "../server/edition_rows.ts";
 import { ORIGINAL_PEER, setDestination, type WatchedPeer } from "../server/shortcuts.ts";
-import { hasHttpRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { type AnyResource, RELAY_DUE } from "../model/resource.ts";
@@ -37,6 +36,7 @@ import { type Loaders, missingPartError } from "./parts.ts";
 import { type EdgeAddress, parseAdvertisedAddress } from "./address.ts";
 import type { pushProblem } from "./push.ts";
 import { EdgeSettings } from "./settings.ts";
+import { defaultSiteOf } from "./site.ts";
 import type { EdgeSystemClient } from "./system_client.ts";
 import { EdgeInvocation, keepMeshOpenInterceptor, outgoingOf, type WaitUntil } from "./invocation.ts";
 import { checkWorkflows } from "./workflows.ts";
@@ -119,6 +119,7 @@ export class EdgeCore {
     const key = this.#key = secret === undefined ? undefined : new EdgeKey(secret, clock);
     this.#dispatcher = new EdgeDispatcher({
       closed: options.public !== "all",
+      isSiteFirst: options.web !== undefined && options.public !== "all",
       key,
       address: this.#advertisedAddress?.address,
       log,
@@ -312,10 +313,10 @@ export class EdgeCore {
     return problem && problem + (settings.host?.advice ?? "");
   }
 
-  /** Mounts the protocols for calls, the `http` routes and the probes. Returns the names of the protocols for calls. */
+  /** Mounts the protocols for calls, the site and the probes. Returns the names of the protocols for calls. */
   async #mountProtocols(SystemClientClass: typeof EdgeSystemClient | undefined): Promise<readonly string[]> {
     const { settings, parts: { system, log, options } } = this;
-    const { codecs = [], cors = options.origins ?? [], advertise } = options;
+    const { codecs = [], cors = [], advertise } = options;
     const { accept } = this.#server;
     const getAdvertisedHost = (): string | undefined => advertise && new URL(advertise).host;
     const protocolOptions = {
@@ -326,7 +327,6 @@ export class EdgeCore {
       advertised: getAdvertisedHost,
       routesByHost: system.platform.routesByHost,
       setting: "MUON_SERVER_CORS (or the option cors)",
-      reconnectStreams: options.reconnectStreams,
     };
     const contentTypes = [...CONTENT_TYPES, ...codecs.map(({ contentType }) => contentType)];
     const advertisedInfo = {
@@ -349,27 +349,23 @@ export class EdgeCore {
     }
 
     const services = this.#coreOptions.services.map(({ definition }) => definition);
-    const loadRoutes = this.#coreOptions.loaders.routes ??
-      (() => Promise.reject(missingPartError("A method has an http route", "withRoutes")));
     const siteOptions: SiteEntryPointOptions = {
       ...protocolOptions,
+      ...options.web !== undefined && { setting: undefined },
       log,
       interceptors: options.interceptors,
       process: () => ({ ...this.parts, services, outgoing: this.#outgoing, hasMeshPerRequest: true }),
     };
-    const webEntryPoint = this.#dispatcher.web = options.web?.[OPEN_DOOR](services, siteOptions);
-    log.debug("serves", {
-      paths: webEntryPoint?.paths ?? routesOf(services),
-      public: options.public ?? "routes",
-    });
-    const routes = webEntryPoint === undefined && hasHttpRoutes(services)
-      ? (await importApart(loadRoutes)).serviceRoutes(services, { ...protocolOptions, log, local: false })
-      : undefined;
-    for (const protocol of protocols) this.#dispatcher.mount(protocol, "inner", routes);
-    if (routes !== undefined) this.#dispatcher.mount(routes, "open");
+    const web = options.web ??
+      await defaultSiteOf(services, { platform: system.platform, loaders: this.#coreOptions.loaders });
+    const site = this.#dispatcher.site = web?.[OPEN_DOOR](services, siteOptions);
+    if (site?.hasApp && options.public === "all") {
+      throw new TypeError('With public: "all", calls would bypass the middleware of web');
+    }
+    log.debug("serves", { paths: site?.paths ?? [], public: options.public ?? "routes" });
+    for (const protocol of protocols) this.#dispatcher.mount(protocol, "inner");
     this.#dispatcher.mount(this.#createProbeProtocol("/healthz"), "open");
     this.#dispatcher.mount(this.#createProbeProtocol("/readyz"), "inner");
-    if (routes !== undefined) this.#dispatcher.mount(routes.otherMethods, "open");
     return protocols.map(({ name }) => name);
   }
 

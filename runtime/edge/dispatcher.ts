@@ -46,6 +46,11 @@ export type ProtocolAccess = "open" | "inner" | "proved";
 export interface EdgeDispatcherOptions {
   /** Whether callers of `inner` protocols must prove that they know `MUON_EDGE_SECRET`. */
   readonly closed: boolean;
+  /**
+   * Whether the site gets all requests of callers that offer no proof, so that its middleware and its pages may use any
+   * path. @default {false}
+   */
+  readonly isSiteFirst?: boolean;
   /** Verifies that a caller knows `MUON_EDGE_SECRET`. If it is `undefined`, every proof is rejected. */
   readonly key: EdgeKey | undefined;
   /** The `host:port` for which a caller's proof must be signed. @default {that of each request} */
@@ -56,11 +61,8 @@ export interface EdgeDispatcherOptions {
 
 /** Passes each request to the protocol that matches it, after checking that the caller may use that protocol. */
 export class EdgeDispatcher {
-  /**
-   * The web site, if there is one. It handles the requests of unauthenticated callers, and requests that no protocol
-   * matches.
-   */
-  web: LocalDoor | undefined;
+  /** The site, if there is one. It gets the requests that no protocol matches. */
+  site: LocalDoor | undefined;
   readonly #options: EdgeDispatcherOptions;
   readonly #router: ProtocolRouter;
   readonly #accessByProtocol = new Map<Protocol, ProtocolAccess>();
@@ -70,19 +72,8 @@ export class EdgeDispatcher {
     this.#router = new ProtocolRouter({ onUnserved: notFoundLogger(options.log) });
   }
 
-  /**
-   * Adds a protocol. A request goes to the first mounted protocol that matches it.
-   *
-   * @param routes The `http` routes, which get the requests to which the protocol would only respond "not found".
-   */
-  mount(protocol: Protocol, access: ProtocolAccess, routes?: Protocol): void {
-    if (routes !== undefined && protocol.yields !== undefined) {
-      const matches = (head: RequestHead): boolean => protocol.yields!(head) && routes.matches(head);
-      this.mount(
-        { name: routes.name, matches, fetch: (request, peer) => routes.fetch!(request, peer) },
-        "open",
-      );
-    }
+  /** Adds a protocol. A request goes to the first mounted protocol that matches it. */
+  mount(protocol: Protocol, access: ProtocolAccess): void {
     this.#router.mount(protocol);
     this.#accessByProtocol.set(protocol, access);
   }
@@ -90,16 +81,15 @@ export class EdgeDispatcher {
   /** Returns the response to a request. */
   async answer(edgeRequest: EdgeRequest): Promise<Response> {
     const { request, head, peer, upgrade } = edgeRequest;
-    const { web } = this;
-    const isProbe = head.path === "/healthz" && !web?.declares(head.path);
-    if (web && !edgeRequest.trusted && head.header(EDGE_PROOF) === null && !isProbe) {
-      return web.respond(request, edgeRequest);
-    }
+    const { site } = this;
+    if (site !== undefined && this.#isForSite(edgeRequest, site)) return site.respond(request, edgeRequest);
     const socket = upgrade !== undefined && asksForSocket(head) ? this.#router.socket(head) : undefined;
-    if (socket !== undefined && "refusal" in socket) return toResponse(socket.refusal);
+    if (socket !== undefined && "refusal" in socket) {
+      return site?.respond(request, edgeRequest) ?? toResponse(socket.refusal);
+    }
     const protocol: Protocol | undefined = socket?.protocol ?? this.#router.http(head);
-    if (protocol === undefined) {
-      return web?.respond(request, edgeRequest) ?? toResponse(this.#router.notFound(head));
+    if (protocol === undefined || protocol.yields?.(head) && site?.hasRoute(head)) {
+      return site?.respond(request, edgeRequest) ?? toResponse(this.#router.notFound(head));
     }
     const access = this.#accessByProtocol.get(protocol);
     const needsProof = access === "proved" || access === "inner" && this.#options.closed;
@@ -119,6 +109,12 @@ export class EdgeDispatcher {
       });
       return toResponse(failed(head, protocol));
     }
+  }
+
+  /** Whether the site gets a request before any protocol does. */
+  #isForSite({ request, head, trusted }: EdgeRequest, site: LocalDoor): boolean {
+    if (!this.#options.isSiteFirst || trusted || head.header(EDGE_PROOF) !== null) return false;
+    return head.path !== "/healthz" || site.declares(head.path) || !site.acceptsProbe(request);
   }
 
   async #proofProblemOf({ request, head }: EdgeRequest): Promise<string | undefined> {

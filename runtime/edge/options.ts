@@ -38,7 +38,6 @@ export interface EdgeOptions extends
     | "uses"
     | "checks"
     | "eventRetry"
-    | "reconnectStreams"
   > {
   /**
    * What callers may use without authentication. With `"routes"`, only the `http` routes of methods are public.
@@ -50,7 +49,7 @@ export interface EdgeOptions extends
   /**
    * The site to serve: its hosts, its Hono application, its files. See `defineWeb` of `@muon/muon/web`.
    *
-   * @default {`public` says what is served}
+   * @default {`defineWeb()` on workerd and Deno Deploy. Elsewhere, a service with routes needs the option}
    */
   readonly web?: Web;
   /**
@@ -108,8 +107,6 @@ export interface EdgeOptions extends
    * @default {errors are only logged}
    */
   readonly onError?: (error: unknown, fields: LogFields) => unknown;
-  /** @deprecated Use `cors`. */
-  readonly origins?: readonly string[];
 }
 
 /** The names of {@link EdgeOptions}. */
@@ -123,7 +120,6 @@ export const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
   metadata: true,
   registerTtl: true,
   cors: true,
-  origins: true,
   interceptors: true,
   filters: true,
   policy: true,
@@ -142,7 +138,6 @@ export const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
   system: true,
   public: true,
   web: true,
-  reconnectStreams: true,
   plugins: true,
   uses: true,
   checks: true,

@@ -6,6 +6,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import type { Web } from "../rest/web.ts";
 import type { LoadProtobuf } from "../server/endpoint_lookup.ts";
 import type { EdgeBuiltIn } from "./settings.ts";
 
@@ -26,8 +27,8 @@ export interface Loaders {
   readonly recorder?: () => Promise<typeof import("../tracing/recorder.ts")>;
   /** The loaders of muon's built-in registries and brokers. */
   readonly builtIn?: EdgeBuiltIn;
-  /** Imports the code that serves the `http` routes of methods. */
-  readonly routes?: () => Promise<typeof import("../rest/service_routes.ts")>;
+  /** Imports the code of the default site, which serves the `http` routes of methods. */
+  readonly routes?: () => Promise<{ defineWeb(): Web }>;
   /** Imports the code for `@Subscribe`. */
   readonly events?: () => Promise<typeof import("./push.ts")>;
   /** Imports the code for `@Every`. */
@@ -45,7 +46,6 @@ export const calls: Loaders = {
     broker: { muon: () => import("./system_broker.ts") },
   },
 };
-const routes: EdgePart & Loaders = { name: "withRoutes", routes: () => import("../rest/service_routes.ts") };
 const events: EdgePart & Loaders = {
   name: "withEvents",
   events: () => import("./push.ts"),
@@ -56,8 +56,6 @@ const protobuf: EdgePart & Loaders = {
   protobuf: () => import("../protobuf/protobuf.ts"),
 };
 
-/** Serves the `http` routes of methods. */
-export const withRoutes: EdgePart = routes;
 /** Runs `@Subscribe` and `@Every`. */
 export const withEvents: EdgePart = events;
 /**

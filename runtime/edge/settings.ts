@@ -95,12 +95,6 @@ export class EdgeSettings implements ResourceSettings {
       throw new TypeError('Option "onError" of edge must be a function');
     }
     checkWeb(options.web);
-    if (options.web !== undefined) {
-      if (options.public === "all") {
-        throw new TypeError('With public: "all", calls would bypass the guards of web');
-      }
-      Object.assign(options, { public: options.public ?? "routes" });
-    }
     if (![undefined, "routes", "all"].includes(options.public)) {
       throw new TypeError(
         `Option "public" of edge must be "routes" or "all": current value is ${options.public}`,

@@ -22,13 +22,6 @@ export interface EntryPointPolicy {
    * @default {requests for every host are served}
    */
   readonly hosts?: { readonly setting: string; has(host: string): boolean } | undefined;
-  /** Whether foreign pages are also forbidden to embed a response, for example as an image or a frame. @default {false} */
-  readonly refusesEmbedding?: boolean | undefined;
-  /**
-   * Whether the entry point serves only routes. A CORS preflight then succeeds only for a request that matches a route.
-   * @default {false}
-   */
-  readonly hasOnlyRoutes?: boolean;
 }
 
 /** The context of a request: what the code in front of an entry point, such as the HTTP server, knows about the request. */
@@ -94,15 +87,14 @@ export function checkHostAndOrigin<A extends Arrival>(
     cors = arrival.cors;
     pageKind = cors.pageOf(request.method, requestHeaders, origin);
   }
-  const isRefused = pageKind === "foreign" || pageKind === "embedding" && policy.refusesEmbedding;
-  if (isRefused && !target?.crossSite) {
+  if (pageKind === "foreign" && !target?.crossSite) {
     return refuseRestRequest(request, cors.refusal(requestHeaders, policy.id), {
       headers: { vary: "origin" },
     });
   }
   let headers = cors.headers(origin, requestHeaders, pageKind);
   if (target?.crossSite) headers = { ...headers, "cross-origin-resource-policy": "cross-origin" };
-  if (request.method === "OPTIONS" && (target !== undefined || !policy.hasOnlyRoutes)) {
+  if (request.method === "OPTIONS") {
     return { status: 204, headers: { ...headers, ...cors.preflight(requestHeaders) }, body: null };
   }
   return { request, requestContext: arrival, path: pathOf(request), page: pageKind, headers };

@@ -5,9 +5,8 @@
  * @module
  */
 
-import type { BareAnswer, Protocol, RequestHead } from "../system/host.ts";
+import type { BareAnswer, RequestHead } from "../system/host.ts";
 import { withoutQuery } from "../system/request_path.ts";
-import { responseOf } from "../system/response.ts";
 import { responseToHead } from "./empty_response.ts";
 
 /** The path of the readiness probe. */
@@ -26,15 +25,6 @@ export function readinessResponse(method: string, isReady: boolean): BareAnswer 
     body: isReady ? '{"status":"ready"}' : '{"status":"not ready"}',
   };
   return method === "HEAD" ? responseToHead(response) : response;
-}
-
-/** Returns a protocol that responds to probes. */
-export function readinessProtocol(isReady: () => boolean): Protocol {
-  return {
-    name: "ops",
-    matches: isReadinessProbe,
-    fetch: ({ method }) => responseOf(readinessResponse(method, isReady())),
-  };
 }
 
 /**

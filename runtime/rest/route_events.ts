@@ -15,15 +15,14 @@ import { REST_ERROR_ID, restErrorJson } from "./errors.ts";
 /** What a method declares about its stream. */
 export interface StreamTarget {
   /**
-   * Whether the stream never ends by itself. An interrupted `EventSource` then reconnects, at every kind of entry
-   * point. @default {false}
+   * Whether the stream never ends by itself. Its client then reconnects after an interruption. @default {false}
    */
   readonly endless?: boolean | undefined;
   /** Whether the method always responds with server-sent events, as the APIs of language models do. @default {false} */
   readonly serverSentEvents?: boolean | undefined;
   /**
-   * The field of an item that becomes its event id. If it is set, an interrupted `EventSource` reconnects, at every
-   * kind of entry point. @default {none}
+   * The field of an item that becomes its event id. If it is set, the client reconnects after an
+   * interruption. @default {none}
    */
   readonly resumeBy?: string | undefined;
   /** Whether the items are tagged JSON, the format of the browser client. @default {false} */
@@ -60,8 +59,8 @@ export function eventStreamFormatFor(target: StreamTarget): StreamFormat {
 }
 
 /**
- * Whether an `EventSource` reconnects regardless of the entry point's settings, after something other than the handler
- * has ended the stream.
+ * Whether every kind of client reconnects after something other than the handler has ended the stream. Otherwise only
+ * an `EventSource` at a site does.
  */
 export function alwaysReconnects({ endless, resumeBy }: StreamTarget): boolean {
   return endless === true || resumeBy !== undefined;

@@ -7,20 +7,24 @@
 
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { Interceptor } from "../model/interceptor.ts";
+import type { Limits } from "../model/policy.ts";
 import type { SiteStats } from "../model/site_stats.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import type { Outgoing } from "../server/server_call.ts";
-import type { MessageSocket } from "../system/host.ts";
+import type { Clock } from "../system/clock.ts";
+import type { CorsOptions } from "../system/cors.ts";
+import type { MessageSocket, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { SiteProtocol } from "../system/protocol_router.ts";
 import type { RequestRecorder } from "../tracing/requests.ts";
-import type { ServedProtocol } from "../transport/transport.ts";
+import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import type { Arrival } from "./entry_checks.ts";
-import type { ServiceRoutesOptions } from "./service_routes.ts";
 
 /** The key of the function with which a {@link Web} creates its entry point. */
 export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
+/** The key under which a {@link Web} says whether it has the option `hosts`. */
+export const NAMES_HOSTS: unique symbol = Symbol.for("muon.web.namesHosts");
 
 /**
  * The settings of a site, for any entry point: a public port, a gateway or the edge. `defineWeb` of `@muon/muon/web`
@@ -28,11 +32,21 @@ export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
  */
 export interface Web {
   /** Creates an entry point for the services of this process. */
-  [OPEN_DOOR](services: readonly ServiceDefinition[], options: LocalDoorOptions): LocalDoor;
+  [OPEN_DOOR](services: readonly ServiceDefinition[], options: SiteEntryPointOptions): SiteEntryPoint;
+  /** Whether the site has the option `hosts`. */
+  readonly [NAMES_HOSTS]: boolean;
 }
 
 /** The options with which a process creates the HTTP entry point for its services. */
-export interface LocalDoorOptions extends Omit<ServiceRoutesOptions, "local"> {
+export interface LocalDoorOptions extends CorsOptions {
+  /** The clock for timeouts. */
+  readonly clock: Clock;
+  /** The log of the process. */
+  readonly log: Logger;
+  /** The limits of the process. */
+  readonly limits: Limits;
+  /** Handles the calls. */
+  readonly accept: CallHandler;
   /** Aborted when the service stops. @default {the service never stops} */
   readonly stopping?: AbortSignal;
   /** Records the requests, under `muon dev`. @default {nothing is recorded} */
@@ -100,6 +114,10 @@ export interface LocalDoor extends ServedProtocol {
   readonly paths: readonly string[];
   /** Whether a route of a method or of the Hono application has this path. */
   declares(path: string): boolean;
+  /** Whether a health probe may use the host name that it has. */
+  acceptsProbe(request: Request): boolean;
+  /** Whether a request is for the route of a method. */
+  hasRoute(head: RequestHead): boolean;
   /** Responds to a request on the edge. */
   respond(request: Request, arrival: EdgeArrival): Promise<Response>;
 }
@@ -111,4 +129,21 @@ export type SiteEntryPoint = SiteProtocol & LocalDoor;
 export function checkWeb(web: Web | undefined): void {
   if (web === undefined || typeof web[OPEN_DOOR] === "function") return;
   throw new TypeError('web must be the result of defineWeb({ … }) from "@muon/muon/web"');
+}
+
+/** Returns the message for an entry point that has no site. `user` names the entry point, such as `fetchHandler`. */
+export function missingWebMessage(user: string): string {
+  return `${user} needs a site that lists its host names. Add the option web: defineWeb({ hosts: ["shop.example"] }), ` +
+    'with defineWeb from "@muon/muon/web"';
+}
+
+/**
+ * Returns what an entry point that other machines may reach still needs, or `undefined` if its site lists its host
+ * names. Without the list, the site would start, and then refuse its own domain.
+ */
+export function hostsProblemOf(web: Web | undefined, user: string): string | undefined {
+  if (web === undefined) return missingWebMessage(user);
+  if (web[NAMES_HOSTS]) return undefined;
+  return `${user} needs the host names of its site. Add to defineWeb: hosts: ["shop.example"], ` +
+    "or hosts: [] if clients use only localhost and IP addresses";
 }

@@ -10,7 +10,7 @@ import { ownError } from "../model/own_errors.ts";
 
 /**
  * Replaces the error of a muon component, such as a store or a broker, with a generic error, because its text may
- * contain an address. Without `web`, a public port and the edge apply only this step of `errorForOutside`.
+ * contain an address.
  */
 export function withoutAddresses(error: MuonError, service: string): MuonError {
   const { id, status, code } = error;

@@ -10,7 +10,6 @@ import { declaredOf } from "../model/declared_detail.ts";
 import { isEndless } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import { ENDED_BY_STOP } from "../model/http_response.ts";
-import { withoutAddresses } from "../rest/without_addresses.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 import { unwrapAbort } from "../system/causes.ts";
 import { uuid } from "../system/entropy.ts";
@@ -248,11 +247,10 @@ export class CallRunner {
       !(error instanceof MuonError) &&
       call.hidesUnknownErrors === true;
     const errorId = isHidden ? uuid(entropy) : undefined;
-    let reply = isHidden
+    const reply = isHidden
       ? new MuonError("internal", `internal error ${errorId}`, { id: service, cause: error })
       : failure;
-    if (call.isPublic === true) reply = withoutAddresses(reply, service);
-    else if (failure.status === "unauthenticated" && context !== undefined) reportHandlerStart(context);
+    if (failure.status === "unauthenticated" && context !== undefined) reportHandlerStart(context);
     if (context !== undefined) this.#outcomes.beforeAnswer(call, context);
     this.#outcomes.failed(call, entry, { error, started, context, failure, errorId });
     context?.sendHeader(call);

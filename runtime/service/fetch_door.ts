@@ -9,12 +9,11 @@ import { until } from "../mesh/phases.ts";
 import { asRetryEventResponse, isEventSource } from "../rest/reconnect.ts";
 import { refuseRestRequest } from "../rest/rest_server.ts";
 import type { LocalDoor } from "../rest/web.ts";
-import { notFoundLogger } from "../server/not_found.ts";
 import { setDestination } from "../server/shortcuts.ts";
 import type { RunInContext } from "../system/async_context.ts";
-import type { Peer, Protocol, RequestHead } from "../system/host.ts";
+import type { Peer, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
-import { failed, ProtocolRouter, toResponse } from "../system/protocol_router.ts";
+import { failed, toResponse } from "../system/protocol_router.ts";
 import { pathOfUrl } from "../system/request_path.ts";
 import { responseOf } from "../system/response.ts";
 import { scoped } from "../system/scopes.ts";
@@ -23,8 +22,8 @@ import type { FetchOptions } from "./service.ts";
 
 /** Options of {@link FetchDoor}. */
 export interface FetchDoorOptions {
-  /** What serves the requests: the entry point of the option `web`, or else the protocols that serve routes. */
-  readonly served: LocalDoor | readonly Protocol[];
+  /** The entry point of the option `web`. */
+  readonly site: LocalDoor;
   /** The logger. */
   readonly log: Logger;
   /**
@@ -41,22 +40,15 @@ export interface FetchDoorOptions {
 /** An entry point without a port: it responds to the web requests that another server passes to it. */
 export class FetchDoor {
   readonly #options: FetchDoorOptions;
-  readonly #router: ProtocolRouter;
+  readonly #respond: (request: Request, peer: Peer) => Promise<Response>;
   /** How many requests have no response yet. */
   #pendingRequestCount = 0;
   #whenIdle: PromiseWithResolvers<void> | undefined;
   #hasWarned = false;
 
   constructor(options: FetchDoorOptions) {
-    const { served, log, inScope } = this.#options = options;
-    this.#router = new ProtocolRouter({ onUnserved: notFoundLogger(log) });
-    const protocols = "respond" in served
-      ? [{
-        ...served,
-        fetch: scoped(inScope, (request: Request, peer: Peer) => served.respond(request, { peer })),
-      }]
-      : served;
-    for (const protocol of protocols) this.#router.mount(protocol);
+    const { site, inScope } = this.#options = options;
+    this.#respond = scoped(inScope, (request: Request, peer: Peer) => site.respond(request, { peer }));
   }
 
   /** Responds to a request. */
@@ -66,16 +58,15 @@ export class FetchDoor {
     // Record the host, because a cache must include it in its keys: a middleware of the other server may distinguish
     // tenants by host.
     setDestination(peer, { url: request.url, host: request.headers.get("host") });
-    const { method, url, headers } = request;
-    const head: RequestHead = { method, path: pathOfUrl(url), header: (name) => headers.get(name) };
-    const protocol = this.#router.http(head);
-    if (protocol === undefined) return toResponse(this.#router.notFound(head));
     this.#pendingRequestCount++;
     try {
-      return await respondInOwnContext(() => protocol.fetch(request, peer), this.#options.platform);
+      return await respondInOwnContext(() => this.#respond(request, peer), this.#options.platform);
     } catch (error) {
-      this.#options.log.error("protocol failed", { protocol: protocol.name, error });
-      return toResponse(failed(head, protocol));
+      const { site, log } = this.#options;
+      log.error("protocol failed", { protocol: site.name, error });
+      const { method, url, headers } = request;
+      const head: RequestHead = { method, path: pathOfUrl(url), header: (name) => headers.get(name) };
+      return toResponse(failed(head, site));
     } finally {
       if (--this.#pendingRequestCount === 0) this.#whenIdle?.resolve();
     }

@@ -8,13 +8,12 @@ import { MuonError } from "../model/errors.ts";
 import { keepContextForImports } from "../system/async_context.ts";
 import type { StoppingHost } from "../system/hand_over.ts";
 import type { Host, Protocol } from "../system/host.ts";
-import { hasHttpRoutes, routesOf } from "../model/http_route.ts";
+import { routesOf } from "../model/http_route.ts";
 import { connectionTimesOf } from "../system/connection_times.ts";
 import { LIMITS, limitsOf } from "../model/policy.ts";
 import { SiteStats } from "../model/site_stats.ts";
 import type { CallHandler, Listener, ServedProtocol } from "../transport/transport.ts";
 import { advertisedAddress } from "../config/address.ts";
-import { isLoopback } from "../system/host_port.ts";
 import { notFoundLogger } from "../server/not_found.ts";
 import { createOps, type OpsOptions } from "../server/ops.ts";
 import { drainAll, until } from "../mesh/phases.ts";
@@ -22,17 +21,9 @@ import type { MeshCore } from "../mesh/mesh_core.ts";
 import { routeProcess } from "../mesh/mesh_internals.ts";
 import type { FetchDoor } from "./fetch_door.ts";
 import { servePublic } from "./public_port.ts";
-import { readinessProtocol } from "../rest/readiness_probe.ts";
-import type { DeclaredRoutes } from "../rest/service_routes.ts";
-import { createRoutes, routesFirst, routesOr, type RoutesProtocol } from "./routes.ts";
+import { createRoutes, routesFirst } from "./routes.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
-import {
-  type LocalDoor,
-  type LocalDoorOptions,
-  OPEN_DOOR,
-  type SiteEntryPoint,
-  type SiteEntryPointOptions,
-} from "../rest/web.ts";
+import { OPEN_DOOR, type SiteEntryPoint, type SiteEntryPointOptions } from "../rest/web.ts";
 import { withSharedTimers } from "../util/timer_wheel.ts";
 import type { RuntimeHost } from "../system/native_server.ts";
 import { StartError } from "../system/start_error.ts";
@@ -74,10 +65,8 @@ export class Ports {
   readonly #options: PortsOptions;
   readonly #listeners: Listener[] = [];
   readonly #protocols: ServedProtocol[] = [];
-  /** The entry points that turn the requests of the public port and of `fetchHandler` into method calls. */
-  readonly #entryPoints: ServedProtocol[] = [];
-  #webEntryPoint: LocalDoor | undefined;
-  #publicPaths: readonly string[] = [];
+  /** Turns the requests of the public port and of `fetchHandler` into method calls. */
+  #site: SiteEntryPoint | undefined;
   readonly #whenStarted = Promise.withResolvers<void>();
   #host: Host | undefined;
   #publicHost: StoppingHost | undefined;
@@ -104,14 +93,14 @@ export class Ports {
       : advertisedAddress(transportAddress, { platform, log });
   }
 
-  /** Address of the port that serves only the user's routes. */
+  /** Address of the port that serves only the site. */
   get publicAddress(): string | undefined {
     return this.#publicHost?.addresses[0];
   }
 
   /** The routes that the public port serves, such as `GET /orders/:id`. */
   get publicPaths(): readonly string[] {
-    return this.#publicPaths;
+    return this.#site?.paths ?? [];
   }
 
   /**
@@ -170,7 +159,6 @@ export class Ports {
       http2,
       this.#protocols.filter((candidate) => !needsHttp2(candidate)),
     ].flat();
-    let appProtocol: RoutesProtocol | undefined;
     if (onlySite !== undefined) {
       if (mountedProtocols.length > 0 || routes.length > 0) {
         throw new StartError(
@@ -180,25 +168,17 @@ export class Ports {
       }
     } else if (mountedProtocols.length > 0 || routes.length > 0 || open !== undefined) {
       if (options.ops !== false) mountedProtocols.push(createOps(ops()));
-      const declaredRoutes = open === undefined
-        ? undefined
-        : await this.#declaredRoutes(isLoopback(open.hostname));
-      appProtocol = routes.length === 0 ? undefined : await createRoutes(routes, {
+      const appProtocol = routes.length === 0 ? undefined : await createRoutes(routes, {
         log,
         stopping,
-        before: [mountedProtocols, declaredRoutes ?? []].flat(),
+        before: mountedProtocols,
         uncovered: routesOf(this.#services),
         stats: this.siteStats,
         inScope: this.#options.how.components.inScope?.here,
       });
       this.appRoutes = appProtocol?.paths ?? [];
       if (appProtocol !== undefined) mountedProtocols.push(appProtocol);
-      if (open !== undefined) {
-        await this.listenPublic(
-          signal,
-          this.#publicProtocols(declaredRoutes, appProtocol, { hasProbe: true }),
-        );
-      }
+      if (open !== undefined) await this.listenPublic(signal);
       const serve = platform.serve({
         ...listen,
         started: this.#whenStarted.promise,
@@ -220,7 +200,7 @@ export class Ports {
         this.#host.mount(protocol);
       }
     }
-    if (this.#options.how.hasFetchHandler) this.fetchDoor = await this.#openFetchDoor(appProtocol);
+    if (this.#options.how.hasFetchHandler) this.fetchDoor = await this.#openFetchDoor();
     const listenAddress = this.#host?.addresses[0] ?? this.#listeners[0]?.address;
     this.#address = options.advertise ??
       (listenAddress === undefined ? undefined : advertisedAddress(listenAddress, { platform, log }));
@@ -232,13 +212,24 @@ export class Ports {
   }
 
   /** Opens the public port. {@link Ports.listen} does that, unless the site is the only listener. */
-  async listenPublic(
-    signal: AbortSignal,
-    routes: readonly Protocol[] = this.#publicProtocols(undefined, undefined),
-  ): Promise<void> {
-    const { own: closeLater, how: { open, options, system: { platform }, components: { log } } } =
-      this.#options;
-    this.#publicHost = await until(signal, servePublic(open!, { platform, log, routes, options }), dispose);
+  async listenPublic(signal: AbortSignal): Promise<void> {
+    const { own: closeLater, isReady, how } = this.#options;
+    const { open, onlySite, options, system: { platform }, components: { log, inScope } } = how;
+    // Leave `/readyz` to the platform if the site is the only listener.
+    const site = this.#openSite(onlySite === undefined && options.ops !== false ? isReady : undefined);
+    // Derive the scope from the current async context, because the server's tracer has started the request's span
+    // there.
+    const protocol: SiteEntryPoint = {
+      ...site,
+      ...site.hasApp && { answer: scoped(inScope?.here, site.answer!) },
+      fetch: scoped(inScope?.here, site.fetch!),
+      upgrade: scoped(inScope, site.upgrade!),
+    };
+    this.#publicHost = await until(
+      signal,
+      servePublic(open!, { platform, log, site: protocol, options }),
+      dispose,
+    );
     closeLater(this.#publicHost);
   }
 
@@ -246,97 +237,36 @@ export class Ports {
     return this.#options.how.handled.map(({ definition }) => definition);
   }
 
-  get #entryPointOptions(): LocalDoorOptions {
-    const { accept, how: runtimeOptions } = this.#options;
-    const { system, components: { log, recorder } } = runtimeOptions;
-    const { cors = [], limits, reconnectStreams, interceptors } = runtimeOptions.options;
-    const getAdvertisedAddress = (): string | undefined => this.#address;
-    return {
-      clock: system.clock,
+  async #openFetchDoor(): Promise<FetchDoor> {
+    const { stopping, how: { system: { platform }, components: { log, inScope } } } = this.#options;
+    keepContextForImports(platform);
+    const { FetchDoor } = await import("./fetch_door.ts");
+    // Serve no `/readyz`, because the other server has its own.
+    const site = this.#site ?? this.#openSite(undefined);
+    return new FetchDoor({ site, log, platform, stopping, inScope: inScope?.here });
+  }
+
+  #openSite(isReady: SiteEntryPointOptions["isReady"]): SiteEntryPoint {
+    const { accept, mesh, stopping, how: { system, onlySite, options, components } } = this.#options;
+    const { log, recorder } = components;
+    const { web, cors = [], limits, interceptors } = options;
+    return this.#site = web![OPEN_DOOR](this.#services, {
+      // Share timers, because each request has a deadline and each body has a timeout.
+      clock: withSharedTimers(system.clock),
       log,
       limits: limitsOf(limits),
       accept,
       origins: cors,
-      advertised: getAdvertisedAddress,
-      reconnectStreams,
+      advertised: () => this.#address,
       interceptors,
       requests: recorder?.payloads && new RequestRecorder(system, (request) => recorder.request(request)),
-    };
-  }
-
-  async #declaredRoutes(local: boolean): Promise<DeclaredRoutes | undefined> {
-    if (this.#options.how.options.web !== undefined || !hasHttpRoutes(this.#services)) return undefined;
-    const { serviceRoutes } = await import("../rest/service_routes.ts");
-    const declaredRoutes = serviceRoutes(this.#services, { ...this.#entryPointOptions, local });
-    this.#entryPoints.push(declaredRoutes);
-    return declaredRoutes;
-  }
-
-  async #openFetchDoor(app: RoutesProtocol | undefined): Promise<FetchDoor> {
-    const { stopping, how: { system: { platform }, components: { log, inScope } } } = this.#options;
-    keepContextForImports(platform);
-    const { FetchDoor } = await import("./fetch_door.ts");
-    // Do not treat the routes as local: only the other server knows who can reach it, and by which host names.
-    const protocols = this.#webEntryPoint === undefined
-      ? this.#publicProtocols(await this.#declaredRoutes(false), app)
-      : [];
-    return new FetchDoor({
-      served: this.#webEntryPoint ?? protocols,
-      log,
-      platform,
-      stopping,
-      inScope: inScope?.here,
-    });
-  }
-
-  #publicProtocols(
-    declaredRoutes: DeclaredRoutes | undefined,
-    app: RoutesProtocol | undefined,
-    { hasProbe = false } = {},
-  ): readonly Protocol[] {
-    const { mesh, stopping, how: { onlySite, options: { web }, components: { log, inScope } } } =
-      this.#options;
-    // Serve `/readyz` only where `hasProbe` is set: another server has its own `/readyz`, and so has a platform on the
-    // edge.
-    const isReady = hasProbe && this.#options.how.options.ops !== false ? this.#options.isReady : undefined;
-    if (web === undefined) {
-      this.#publicPaths = [...routesOf(this.#services), ...app?.paths ?? []];
-      const fallbackProtocols = declaredRoutes === undefined
-        ? [app ?? []].flat()
-        : routesOr(declaredRoutes.otherMethods, app);
-      const readinessProtocols = isReady === undefined
-        ? []
-        : routesOr(readinessProtocol(isReady), app).slice(0, 1);
-      return [declaredRoutes ?? [], readinessProtocols, fallbackProtocols].flat();
-    }
-    if (app !== undefined) {
-      log.warn(
-        "with web, only the service's own port serves service.app: move public routes to the app of web",
-      );
-    }
-    const options: SiteEntryPointOptions = {
-      ...this.#entryPointOptions,
       ...onlySite && { ...onlySite, server: "native" },
-      // Share timers, because each request has a deadline and each body has a timeout.
-      clock: withSharedTimers(this.#options.how.system.clock),
       stopping,
       stats: this.siteStats,
       isReady,
       waitUntil: (work) => mesh.waitUntil(work),
       process: () => mesh.use(routeProcess),
-    };
-    const site: SiteEntryPoint = this.#webEntryPoint = web[OPEN_DOOR](this.#services, options);
-    this.#entryPoints.push(site);
-    this.#publicPaths = site.paths;
-    // Derive the scope from the current async context, because the server's tracer has started the request's span
-    // there.
-    const answerOption = site.hasApp ? { answer: scoped(inScope?.here, site.answer!) } : {};
-    return [{
-      ...site,
-      ...answerOption,
-      fetch: scoped(inScope?.here, site.fetch!),
-      upgrade: scoped(inScope, site.upgrade!),
-    }];
+    });
   }
 
   /** Reports that the service has started. Call this method as soon as clients may know the address. */
@@ -361,7 +291,7 @@ export class Ports {
     const protocols = this.#protocols.map((protocol) =>
       needsHttp2(protocol) ? { drain: () => goAwaySent.then(() => protocol.drain(signal)) } : protocol
     );
-    await drainAll([...protocols, ...this.#listeners, ...this.#entryPoints], signal);
+    await drainAll([...protocols, ...this.#listeners, ...this.#site ? [this.#site] : []], signal);
   }
 
   /**
@@ -370,8 +300,8 @@ export class Ports {
    */
   async drainPublic(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#publicHost?.drain(signal), this.fetchDoor?.drain(signal)]);
-    // Drain the entry points again, because the last requests may have started calls.
-    await drainAll(this.#entryPoints, signal);
+    // Drain the site again, because the last requests may have started calls.
+    if (this.#site !== undefined) await drainAll([this.#site], signal);
   }
 
   /**

@@ -1,5 +1,5 @@
 /**
- * The public port, which serves only the routes that methods declare, and the user's own routes.
+ * The public port, which serves only the site.
  *
  * @module
  */
@@ -13,10 +13,11 @@ import type { SiteHostOptions } from "../system/native_server.ts";
 import type { Platform } from "../system/platform.ts";
 import type { SiteProtocol } from "../system/protocol_router.ts";
 import { StartError } from "../system/start_error.ts";
-import { type HostPort, parseAddress } from "../system/host_port.ts";
+import { type HostPort, isLoopback, parseAddress } from "../system/host_port.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
 import { notFoundLogger } from "../server/not_found.ts";
+import { hostsProblemOf, missingWebMessage } from "../rest/web.ts";
 import { checkExposure } from "./tls.ts";
 
 /** Where and how the public port listens. */
@@ -32,31 +33,34 @@ export interface PublicPort extends HostPort {
  * With `insecure` it uses plain HTTP, for a load balancer that terminates TLS. It never asks for client certificates,
  * which are only for callers of the service's own port.
  *
- * @throws {TypeError} If there are no routes.
+ * @throws {TypeError | UsageError} If there is no site, or other machines can reach a site that lists no host names.
  * @throws {MuonError | UsageError} If other machines can reach the port, and it has no TLS.
  */
 export function publicPort(
   options: ServiceOptions,
-  { tls, hasRoutes, origins }: {
+  { tls, hasAppRoutes, routesByHost, origins }: {
     readonly tls: TlsOptions | undefined;
-    /** Whether there is anything to serve. */
-    readonly hasRoutes: boolean;
+    /** Whether the service has routes of `service.app`. */
+    readonly hasAppRoutes: boolean;
+    /** Whether the platform lets only the site's own host names reach the port. */
+    readonly routesByHost: boolean;
     readonly origins: Origins;
   },
 ): PublicPort | undefined {
-  const { publicAddress, insecure } = options;
+  const { publicAddress, insecure, web } = options;
   if (publicAddress === undefined) return undefined;
-  const address = parseAddress(publicAddress, origins.nameOf("publicAddress"));
-  if (!hasRoutes) {
-    throw origins.wrong(
-      ["publicAddress"],
-      `${
-        origins.nameOf("publicAddress")
-      } has nothing to serve: add http: "GET /users/:id" to a method, or routes with service.app(…)`,
-    );
+  const name = origins.nameOf("publicAddress");
+  const address = parseAddress(publicAddress, name);
+  if (web === undefined) {
+    const hint = hasAppRoutes ? ". Move the public routes of service.app to the option app of defineWeb" : "";
+    throw origins.wrong(["publicAddress"], missingWebMessage(name) + hint);
   }
   const publicTls = tls === undefined || insecure === true ? undefined : withoutClientCa(tls);
   checkExposure(address.hostname, { tls: publicTls, options, origins, setting: "publicAddress" });
+  const hostsProblem = isLoopback(address.hostname) || routesByHost
+    ? undefined
+    : hostsProblemOf(web, `${name} ${publicAddress}`);
+  if (hostsProblem !== undefined) throw origins.wrong(["publicAddress"], hostsProblem);
   return { ...address, tls: publicTls, ...options.publicReusePort && { reusePort: true } };
 }
 
@@ -67,15 +71,15 @@ export function publicPort(
  */
 export async function servePublic(
   { tls, ...address }: PublicPort,
-  { platform, log, routes, options }: {
+  { platform, log, site, options }: {
     readonly options: ServiceOptions;
     readonly platform: Platform;
     readonly log: Logger;
-    readonly routes: readonly SiteProtocol[];
+    readonly site: SiteProtocol;
   },
 ): Promise<Host> {
   const limits = limitsOf(options.limits);
-  const nativeSite = routes[0]?.native;
+  const nativeSite = site.native;
   if (nativeSite !== undefined) {
     (await import("./native_port.ts")).checkNativePort(nativeSite, { platform, options, tls });
   }
@@ -83,9 +87,9 @@ export async function servePublic(
     const hostOptions: SiteHostOptions = {
       ...address,
       native: nativeSite,
-      keepsContext: options.withScope !== undefined && options.web !== undefined,
+      keepsContext: options.withScope !== undefined,
       exposed: true,
-      upgrades: routes.some(({ upgrade }) => upgrade !== undefined),
+      upgrades: true,
       maxMessage: limits.maxMessage,
       limits,
       connectionTimes: connectionTimesOf(options),
@@ -97,7 +101,7 @@ export async function servePublic(
     if (nativeSite !== undefined && tls?.renewable && host.renew === undefined) {
       log.warn('with server: "native", the public port needs a restart to use a renewed certificate');
     }
-    for (const protocol of routes) host.mount(protocol);
+    host.mount(site);
     return host;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;

@@ -177,19 +177,6 @@ export function routesFirst(protocol: Protocol, routes: RoutesProtocol | undefin
   }, protocol];
 }
 
-/** Returns what to mount for the user's routes, so that `fallback` gets the requests it matches and they do not serve. */
-export function routesOr(fallback: Protocol, routes: RoutesProtocol | undefined): readonly Protocol[] {
-  if (routes === undefined) return [fallback];
-  return [{
-    name: routes.name,
-    matches: (head) => fallback.matches(head) && !routes.declares(head),
-    async fetch(request, peer) {
-      const response = await routes.fetch!(request, peer);
-      return await hasNoRoute(response) ? fallback.fetch!(request, peer) : response;
-    },
-  }, routes];
-}
-
 /** Whether a response is an empty 404, or Hono's own. Any other 404 is the answer of a route. */
 async function hasNoRoute(response: Response): Promise<boolean> {
   return response.status === 404 && ["", "404 Not Found"].includes(await response.clone().text());

@@ -10,7 +10,7 @@ import { type HostPort, parseAddress } from "../system/host_port.ts";
 import { type Settings, withSettings } from "../config/flags.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
-import { hasHttpRoutes } from "../model/http_route.ts";
+import { hostsProblemOf } from "../rest/web.ts";
 import type { TlsOptions } from "../system/host.ts";
 import type { System } from "../system/platform.ts";
 import type { Components } from "../mesh/components.ts";
@@ -46,7 +46,7 @@ export interface ServiceRuntimeOptions extends Pick<ServiceDeclarations, "handle
   readonly origins: Origins;
   /** Host and port to listen on. */
   readonly listen: HostPort;
-  /** The public port: a second port, which serves only the user's routes. */
+  /** The public port: a second port, which serves only the site. */
   readonly open?: PublicPort;
   /** Reads renewed keys and certificates. */
   readonly readTls?: () => ServiceTls | Promise<ServiceTls>;
@@ -103,15 +103,20 @@ export function startOptions(
     ? listenerTls
     : { ...listenerTls, renewable: true };
   checkExposure(listenAddress.hostname, { tls, options, origins });
-  const hasRoutes = options.web !== undefined || declared.routes.length > 0 ||
-    hasHttpRoutes(declared.handled.map(({ definition }) => definition));
-  const publicPortOptions = publicPort(options, { tls, hasRoutes, origins });
+  const onlySite = declared.onlySite?.();
+  const publicPortOptions = publicPort(options, {
+    tls,
+    hasAppRoutes: declared.routes.length > 0,
+    routesByHost: onlySite?.routesByHost === true,
+    origins,
+  });
   const hasFetchHandler = declared.hasFetchHandler?.() === true;
-  if (hasFetchHandler && !hasRoutes) {
-    throw new TypeError(
-      'fetchHandler has nothing to serve: add http: "GET /users/:id" to a method, or set the option web',
-    );
-  }
+  // A test's site needs no host names, because nobody else sends it requests.
+  const isSiteOfTest = options.web !== undefined && options.sandbox !== undefined;
+  const hostsProblem = hasFetchHandler && !isSiteOfTest
+    ? hostsProblemOf(options.web, "fetchHandler")
+    : undefined;
+  if (hostsProblem !== undefined) throw new TypeError(hostsProblem);
   checkTimes(options, origins);
   const warnings = checkTls(system, { tls: options.tls, origins });
   const handled = servedBy(declared, { ...options, named: settings.options.name, origins });
@@ -128,7 +133,7 @@ export function startOptions(
       handled,
       routes: declared.routes,
       hasFetchHandler,
-      onlySite: declared.onlySite?.(),
+      onlySite,
     },
     warnings,
   };

@@ -45,7 +45,7 @@ export interface CorsOptions {
    */
   readonly routesByHost?: boolean | undefined;
   /** The name of the setting that lists the origins, for error messages. @default {"--server_cors (or the option cors)"} */
-  readonly setting?: string;
+  readonly setting?: string | undefined;
   /** HTTP methods that pages may use. @default {"GET, POST"} */
   readonly methods?: string;
 }

@@ -180,8 +180,6 @@ export interface IncomingCall {
   readonly hidesUnknownErrors?: boolean;
   /** Whether it has arrived over gRPC. @default {false} */
   readonly isGrpc?: boolean;
-  /** Whether it came to a method's route, whose callers learn nothing of stores and brokers. @default {false} */
-  readonly isPublic?: boolean | undefined;
   /** Reads the input and writes the output. @default {the codec of the content type} */
   readonly marshal?: Marshal | undefined;
   /** Set by muon.v1 if the content type is packed CBOR. @default {that content type is refused} */

@@ -12,6 +12,7 @@ import { Workflow, workflows } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { until } from "../../testing/conformance/real_time.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const user = new AsyncLocalStorage<string>();
 const current = () => user.getStore() ?? "nobody";
@@ -281,6 +282,7 @@ test("a REST request does not run in the async context of one before it", async 
     registry: "memory",
     broker: "memory",
     log: SILENT,
+    web: defineWeb(),
     publicAddress: "127.0.0.1:0",
   } as const;
   await using service = createService({ ...options, interceptors: [enters] }).handle(Rest);

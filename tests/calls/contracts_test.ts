@@ -19,8 +19,8 @@ import { once, Workflow, workflows } from "../../os/mod.ts";
 import { message, proto } from "../../protobuf/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { CartService, ItemSchema, Shop } from "../fixtures/proto/shop_pb.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const Id = z.object({ id: z.string() });
 const User = z.object({ id: z.string(), since: z.date(), visits: z.coerce.bigint() });
@@ -183,7 +183,7 @@ describe("a contract", () => {
 
   test("is enough for the client of a page", async () => {
     await using service = await started(UserService);
-    await using gateway = await createGateway({ mesh: service, expose: "acme.users" });
+    await using gateway = await testGateway({ mesh: service, expose: "acme.users" });
     const users = createClient(Users, { url: "http://gateway", fetch: (request) => gateway.fetch(request) });
     assert.deepEqual(await users.get({ id: "7" }), ADA);
     assert.throws(() => createClient(proto(Shop), { url: "/" }), /createClient needs a service/);

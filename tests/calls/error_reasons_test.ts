@@ -9,6 +9,7 @@ import { parseError, stringifyError } from "../../runtime/transport/requests/err
 import { failureOf } from "../../toolkit/cli/errors.ts";
 import { whenPortIsFree } from "../../toolkit/cli/api/handover.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const reworded = (options = {}) =>
   withReason(new MuonError("resource_exhausted", "Other words", options), "output_too_large");
@@ -118,7 +119,7 @@ test("a reason changes no comparison of errors, and no JSON", () => {
 
 test("callers without muon get no reason", async () => {
   await using stack = new AsyncDisposableStack();
-  const { service, mesh } = await start(stack, "http", { publicAddress: "127.0.0.1:0" });
+  const { service, mesh } = await start(stack, "http", { web: defineWeb(), publicAddress: "127.0.0.1:0" });
   const [{ nodes: [{ address }] }] = await mesh.registry.getService("shop");
   const post = (path, headers, body = "{}") =>
     fetch(`http://${address}/shop.Shop/${path}`, { method: "POST", headers, body });
@@ -140,7 +141,7 @@ test("callers without muon get no reason", async () => {
 
 test("a port is tried again only for the reason that it is in use", async () => {
   await using stack = new AsyncDisposableStack();
-  const { service } = await start(stack, "http", { publicAddress: "127.0.0.1:0" });
+  const { service } = await start(stack, "http", { web: defineWeb(), publicAddress: "127.0.0.1:0" });
   const taken = await errorOf(start(stack, "http", { address: service.publicAddress }));
   taken.message = "Other words";
   const errors = [taken, new Error("the key is in use")];

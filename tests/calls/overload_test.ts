@@ -10,9 +10,9 @@ import { Hono } from "hono";
 import * as z from "zod";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { startMuon } from "../support/command.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const cell = new Int32Array(new SharedArrayBuffer(4));
 const hold = (ms: number) => Atomics.wait(cell, 0, 0, ms);
@@ -271,7 +271,7 @@ test("at the gateway, a request that has waited is passed on in its own async co
     }],
   });
   node.use(mesh);
-  const gateway = node.use(await createGateway({ mesh }));
+  const gateway = node.use(await testGateway({ mesh }));
   const post = (body: string, headers = {}) =>
     gateway.fetch(
       new Request("http://localhost/work", {
@@ -324,7 +324,7 @@ test("the gateway passes on the calls whose clients have left, but keeps no stre
     return next(call);
   };
   await using mesh = await connect({ ...shared, callInterceptors: [slow] });
-  await using gateway = await createGateway({ mesh });
+  await using gateway = await testGateway({ mesh });
   const paths = [...Array(30).fill("save"), "watch", "save"];
   const sent = paths.map((path) =>
     gateway.fetch(new Request(`http://localhost/${path}`, { signal: left.signal }))
@@ -345,7 +345,7 @@ async function startSite(options = {}) {
   app.get("/own", (c) => c.text("own"));
   const origin = "https://app.example";
   const web = defineWeb({ app, cors: [origin], errors: ({ status }) => ({ body: { problem: status } }) });
-  const gateway = node.use(await createGateway({ mesh: node.mesh, web, ...options }));
+  const gateway = node.use(await testGateway({ mesh: node.mesh, web, ...options }));
   const send = (path: string, { headers = {}, ...init } = {}) =>
     gateway.fetch(new Request(`http://localhost${path}`, { ...init, headers: { origin, ...headers } }));
   const work = (id: number, headers = {}) =>

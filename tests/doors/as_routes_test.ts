@@ -17,9 +17,9 @@ import { edge } from "../../edge.ts";
 import { type Context, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { browserCalls, defineWeb, getConnInfo, openApiDocument, staticFiles } from "../../web/site/mod.ts";
 import { publicDoor, siteDoors } from "../support/doors.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-routes-"));
 after(() => rmSync(folder, { recursive: true }));
@@ -320,7 +320,7 @@ test("getConnInfo knows the client, and believes only trusted proxies", async ()
     assert.equal((await door.send("GET /orders/7", { headers })).status, status);
     // The gateway's own option replaces that of the site.
     const web = defineWeb({ app: newApp(), trustedProxies: 2 });
-    await using gateway = await createGateway({ mesh: door.service, web, trustedProxies });
+    await using gateway = await testGateway({ mesh: door.service, web, trustedProxies });
     const request = new Request("http://localhost/who", { headers });
     assert.deepEqual(await (await gateway.fetch(request, { peer: { address: "127.0.0.1:1" } })).json(), who);
   }
@@ -401,7 +401,7 @@ test("prefix moves methods, typed calls and WebSockets, but no file", async () =
     await assert.rejects(echoOver(`ws://${address}/chat`));
   }
   const web = defineWeb({ prefix: "/api", expose: "shop", handlers });
-  await using gateway = await createGateway({ mesh: site.doors.public.service, web });
+  await using gateway = await testGateway({ mesh: site.doors.public.service, web });
   const unmoved = gateway.paths.filter((line) => !/ \/api(?:\/.|$)/.test(line));
   assert.deepEqual(unmoved, ["GET /openapi.json", `GET /* (files of ${folder})`, "GET /healthz"]);
   for (const prefix of ["api", "/api/", "/", "/:tenant", "/a/..", "/a b"]) {
@@ -418,7 +418,7 @@ test("a basePath that leaves methods uncovered gets one warning", async () => {
       warn: (text, { pattern }) => warnings.push(`${pattern} ${text}`),
     };
     await using own = await publicDoor([Shop]);
-    await using _ = await createGateway({ mesh: own.service, web: defineWeb({ app, prefix }), log });
+    await using _ = await testGateway({ mesh: own.service, web: defineWeb({ app, prefix }), log });
     return warnings.join("\n");
   };
   const guarded = (base) => new Hono().basePath(base).use((_, next) => next());

@@ -6,9 +6,9 @@ import { test } from "node:test";
 import * as z from "zod";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
 import { realLimit } from "../../testing/conformance/real_time.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { commandDoor, publicDoor } from "../support/doors.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const aborted = (signal) =>
   signal.aborted || new Promise((resolve) => signal.addEventListener("abort", resolve));
@@ -119,7 +119,7 @@ test("a gateway that stops ends a new endless stream at once, and names the othe
   await using own = await publicDoor([Prices], PATIENT);
   const warnings = [];
   const log = { ...SILENT, warn: (message, fields) => warnings.push([message, fields.methods]) };
-  await using gateway = await createGateway({ mesh: own.service, log });
+  await using gateway = await testGateway({ mesh: own.service, log });
   const open = (path) => gateway.fetch(new Request(`http://localhost${path}`, EVENTS));
   const report = await open("/report");
   const deadline = new AbortController();

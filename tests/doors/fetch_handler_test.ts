@@ -116,7 +116,7 @@ for (
   });
 
   test(`${name}: it can serve beside a public port`, async () => {
-    await using shop = await guest({ ...options, publicAddress: "127.0.0.1:0" });
+    await using shop = await guest({ ...options, web: defineWeb(), publicAddress: "127.0.0.1:0" });
     assert.equal((await fetch(`http://${shop.service.publicAddress}/orders`, ORDER)).status, 200);
     assert.equal((await shop.send("/orders", ORDER)).status, 200);
   });

@@ -15,6 +15,7 @@ import { serveOs } from "../../os/services.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon, startMuon } from "../support/command.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-door-"));
 const DATABASE = "cannot reach postgres://app:s3cret@db/shop";
@@ -250,7 +251,7 @@ test("an event of the gateway has no credentials of the query", async () => {
 });
 
 test("a browser's stream has its token or key in the query", async () => {
-  await using feeds = createService({ ...code, publicAddress: "127.0.0.1:0" }).handle(Feeds)
+  await using feeds = createService({ ...code, web: defineWeb(), publicAddress: "127.0.0.1:0" }).handle(Feeds)
     .app((app) => void app.get("/feeds/page", (c) => c.json([c.req.query(), c.req.header("muon-account")])));
   await feeds.start();
   await using api = await serve(`api --api_address :0 --api_auth ${AUTH} --api_handler http --expose feeds`);

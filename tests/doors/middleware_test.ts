@@ -20,9 +20,10 @@ import { type Context, createService, Method, Service, SILENT } from "../../mod.
 import { cached, once as onlyOnce } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { createGateway, exposedMethods, rpc } from "../../web/gateway/mod.ts";
+import { exposedMethods, rpc } from "../../web/gateway/mod.ts";
 import { browserCalls, defineWeb } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const ran = [];
 const openFeeds = new Map();
@@ -504,7 +505,7 @@ test("the start warns about settings that do not do what they seem to do", async
     };
     const web = defineWeb({ handlers: [browserCalls], ...options });
     await using own = await publicDoor([Shop], { web, log, stopTimeout: 10_000 });
-    await using _ = await createGateway({ mesh: own.service, web, log });
+    await using _ = await testGateway({ mesh: own.service, web, log });
     return warnings;
   };
   const twice = (warning) => [warning, warning];
@@ -527,7 +528,7 @@ test("the error of a handler is logged, and stays inside", async () => {
   const log = { ...SILENT, error: (_, { error }) => errors.push(error.message) };
   const web = defineWeb({ handlers: [() => Promise.reject(new Error("secret"))] });
   await using own = await publicDoor([Shop]);
-  await using gateway = await createGateway({ mesh: own.service, web, log });
+  await using gateway = await testGateway({ mesh: own.service, web, log });
   assert.match(await (await gateway.fetch(new Request("http://localhost/"))).text(), /internal error/);
   assert.deepEqual(errors, ["secret"]);
 });

@@ -20,10 +20,11 @@ import { jsonLogger, Method, Service, system } from "../../mod.ts";
 import { below, seeded } from "../../runtime/system/random.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
-import { createGateway, proxy } from "../../web/gateway/mod.ts";
+import { proxy } from "../../web/gateway/mod.ts";
 import { defineWeb, getConnInfo, staticFiles } from "../../web/site/mod.ts";
 import { apiDoor, doorAt, HAS_NATIVE_SERVER, publicDoor } from "../support/doors.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const { Bun: bun, Deno: deno } = globalThis;
 const helpers = bun ? await import("hono-4/bun") : deno && await import("hono-4/deno");
@@ -258,7 +259,7 @@ test("each way to serve a site waits for the work of waitUntil when it stops", a
   for (const web of [defineWeb({ app }), nativeWeb({ app })]) {
     done = 0;
     await using door = await publicDoor([Shop], { web, stopTimeout: realLimit(60_000) });
-    await using gateway = await createGateway({ mesh: door.service, web });
+    await using gateway = await testGateway({ mesh: door.service, web });
     await gateway.fetch(new Request("http://localhost/hook"));
     await gateway.drain(new AbortController().signal);
     assert.equal(done, 1);

@@ -50,7 +50,9 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
       (path) => rmSync(path, { recursive: true }),
     );
     const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
-    const service = stack.use(createService({ ...memory, publicAddress: "127.0.0.1:0", cors: [PAGE] }))
+    const service = stack.use(
+      createService({ ...memory, web: defineWeb(), publicAddress: "127.0.0.1:0", cors: [PAGE] }),
+    )
       .handle(Shop)
       .app((app) =>
         app.post("/shop/mine", (c) => c.text("no", 401)).get("/shop/mine", (c) => c.text("mine"))

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 @Service("greeter")
 class Greeter {
@@ -11,7 +12,12 @@ class Greeter {
 }
 
 test("a 404 at a service's own port shows the form of a method's path, and one at the public port does not", async () => {
-  await using service = createService({ registry: "memory", publicAddress: "127.0.0.1:0", log: SILENT })
+  await using service = createService({
+    registry: "memory",
+    web: defineWeb(),
+    publicAddress: "127.0.0.1:0",
+    log: SILENT,
+  })
     .handle(Greeter);
   await service.start();
   const post = (address, path) =>

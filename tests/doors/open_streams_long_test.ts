@@ -15,6 +15,7 @@ import { allow, auth } from "../../os/mod.ts";
 import { RECHECK_INTERVAL } from "../../runtime/server/rechecks.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { startMuon } from "../support/command.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const ENDED = /permission for this call has ended/;
 const CUT = /^cut off$/;
@@ -89,7 +90,9 @@ test("long calls last until their permission is taken away", { timeout: 120_000 
   writeFileSync(keys, `partner ${createHash("sha256").update("k1").digest("hex")}`);
   const shared = { settings: { kv: "memory:" }, log: SILENT };
   const code = { ...shared, registry: "memory", broker: "memory" };
-  const service = stack.use(createService({ ...code, publicAddress: "127.0.0.1:0" }).handle(Shop));
+  const service = stack.use(
+    createService({ ...code, web: defineWeb(), publicAddress: "127.0.0.1:0" }).handle(Shop),
+  );
   await service.start();
   stack.use(await startWebServer(service.registry));
   const tokens = service.use(auth);

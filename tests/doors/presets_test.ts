@@ -5,6 +5,7 @@ import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service } from "../../mod.ts";
 import { auth } from "../../os/mod.ts";
 import { commandDoor, doorAt, edgeDoor, IN_PROCESS } from "../support/doors.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const File = z.object({ data: z.instanceof(Uint8Array), type: z.string() });
 const file = (text, type) => ({ data: new TextEncoder().encode(text), type });
@@ -59,7 +60,7 @@ class Shop {
   }
 }
 
-const service = createService({ ...IN_PROCESS, publicAddress: "127.0.0.1:0" }).handle(Shop)
+const service = createService({ ...IN_PROCESS, web: defineWeb(), publicAddress: "127.0.0.1:0" }).handle(Shop)
   .app((app) => app.use("/create", (c) => c.text("middleware", 401)).get("/own", (c) => c.text("own")));
 const doors = {};
 let revoked;

@@ -5,13 +5,19 @@ import { test } from "node:test";
 import { connect, createService } from "../../mod.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
 import { definition } from "../support/worlds/service_world.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const memory = { registry: "memory", broker: "memory" } as const;
 
 test("the public port serves only routes, and closes after the last response", async () => {
   const entered = Promise.withResolvers<void>();
   const release = Promise.withResolvers<void>();
-  const service = createService({ ...memory, log: jsonLogger(() => {}), publicAddress: "127.0.0.1:0" })
+  const service = createService({
+    ...memory,
+    log: jsonLogger(() => {}),
+    web: defineWeb(),
+    publicAddress: "127.0.0.1:0",
+  })
     .handle(definition, { hello: () => "hi", hang: () => {} })
     .app((app) => {
       app.get("/", (c) => c.text("welcome"));

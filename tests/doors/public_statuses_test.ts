@@ -10,6 +10,7 @@ import { jsonLogger } from "../../runtime/system/log.ts";
 import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { startMuon } from "../support/command.ts";
 import { rawRequest, responseOn, socketTo } from "../support/raw_http.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const INLINE = `inline; filename*=UTF-8''${encodeURIComponent("ü.txt")}`;
 
@@ -38,7 +39,7 @@ class Files {
 }
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
-const open = { ...memory, publicAddress: "127.0.0.1:0" };
+const open = { ...memory, web: defineWeb(), publicAddress: "127.0.0.1:0" };
 const service = createService(open).handle(Files);
 function api(flags = "", code = {}) {
   const lines: string[] = [];

@@ -111,7 +111,8 @@ test("without a site, the route of a method and those of service.app win", async
   await using api = await commandDoor("api");
   assert.match((await probe(api))[1], /no such link/);
   for (const [path, expected] of [["/readyz", [200, "own"]], ["*", [200, "own"]], ["/other", READY]]) {
-    await using service = createService({ ...IN_PROCESS, publicAddress: "127.0.0.1:0" }).handle(Shop)
+    await using service = createService({ ...IN_PROCESS, web: defineWeb(), publicAddress: "127.0.0.1:0" })
+      .handle(Shop)
       .app((app) => app.get(path, (c) => c.text("own")));
     await service.start();
     assert.deepEqual(await probe(doorAt(service.publicAddress!)), expected, path);

@@ -6,9 +6,9 @@ import { z } from "zod";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { simulate } from "../../testing.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { commandDoor, publicDoor, siteDoors } from "../support/doors.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const aborted = (signal) =>
   signal.aborted || new Promise((resolve) => signal.addEventListener("abort", resolve));
@@ -85,7 +85,7 @@ for (const [options, expected] of SETTINGS) {
       let isValid = true;
       const authorize = () =>
         isValid ? { name: "ada" } : Promise.reject(new MuonError("unauthenticated", "expired"));
-      const gateway = await createGateway({
+      const gateway = await testGateway({
         ...options,
         mesh: await connect({ ...mesh, system }),
         clock: system.clock,

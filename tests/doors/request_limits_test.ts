@@ -9,6 +9,7 @@ import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
 import { runMuon, startMuon } from "../support/command.ts";
 import { rawRequest, responseOn, socketTo } from "../support/raw_http.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 const JSON_TYPE = { "content-type": "application/json" };
@@ -79,7 +80,7 @@ describe("limits can be set", () => {
       const isGateway = door === "muon api";
       const own = isGateway
         ? { limits: { maxMessage: limits.maxMessage } }
-        : { limits, publicAddress: "127.0.0.1:0" };
+        : { limits, web: defineWeb(), publicAddress: "127.0.0.1:0" };
       await using service = createService({ ...memory, ...own }).handle(Shop);
       await service.start();
       const flag = Object.entries(limits).map((pair) => pair.join("=")).join();
@@ -131,7 +132,9 @@ describe("limits can be set", () => {
 });
 
 test("forms of 100,000 fields are read, and larger ones refused, in any style", async () => {
-  await using service = createService({ ...memory, publicAddress: "127.0.0.1:0" }).handle(Shop);
+  await using service = createService({ ...memory, web: defineWeb(), publicAddress: "127.0.0.1:0" }).handle(
+    Shop,
+  );
   await service.start();
   const post = async (length, field) => {
     const body = Array.from({ length }, (_, at) => field(at)).join("&");

@@ -9,6 +9,7 @@ import { proto } from "../../protobuf/mod.ts";
 import { Mirror } from "../fixtures/proto/fields_pb.ts";
 import { startMuon } from "../support/command.ts";
 import { rawRequest } from "../support/raw_http.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const Bytes = z.instanceof(Uint8Array);
 const File = z.object({ data: Bytes, name: z.string(), type: z.string() });
@@ -447,7 +448,7 @@ const TABLE = [
 ];
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
-const service = createService({ ...memory, publicAddress: "127.0.0.1:0" })
+const service = createService({ ...memory, web: defineWeb(), publicAddress: "127.0.0.1:0" })
   .handle(Shop).handle(mirror, { reflect: (input) => input });
 const doors = { "the public port": "", "muon api": "" };
 let gateway;

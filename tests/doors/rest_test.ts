@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const Order = z.object({ user: z.string(), id: z.int(), tags: z.array(z.string()).default([]) });
 
@@ -59,6 +60,7 @@ describe("routes of methods", () => {
     registry: "memory",
     broker: "memory",
     log: SILENT,
+    web: defineWeb(),
     publicAddress: "127.0.0.1:0",
     cors: ["https://shop.example"],
   }).handle(Orders).app((app) => app.get("/page", (c) => c.text("a page")));
@@ -196,6 +198,7 @@ test("a public port on loopback refuses requests for a foreign host name", async
     registry: "memory",
     broker: "memory",
     log: SILENT,
+    web: defineWeb(),
     publicAddress: "127.0.0.1:0",
     cors: ["https://shop.example"],
   }).handle(Orders);

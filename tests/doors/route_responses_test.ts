@@ -10,6 +10,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { startMuon } from "../support/command.ts";
 import { rawRequest } from "../support/raw_http.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const PAGE = "https://app.example";
 const MODIFIED = "Sat, 31 Jan 2026 12:00:00 GMT";
@@ -89,7 +90,8 @@ class Media {
 }
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
-const service = createService({ ...memory, publicAddress: "127.0.0.1:0", cors: [PAGE] }).handle(Media);
+const service = createService({ ...memory, web: defineWeb(), publicAddress: "127.0.0.1:0", cors: [PAGE] })
+  .handle(Media);
 const worker = edge(Media, { log: SILENT, cors: [PAGE] });
 const gateways: AsyncDisposable[] = [];
 const addresses: Record<string, string> = {};

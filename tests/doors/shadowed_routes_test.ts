@@ -6,6 +6,7 @@ import { z } from "zod";
 import { connect, createService, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
 import type { App } from "../../runtime/service/routes.ts";
 import { inMemory } from "../../testing.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 @Service("cart")
 class Cart {
@@ -67,7 +68,8 @@ test("the start warns of each route that muon serves itself", async () => {
   const warned: string[] = [];
   const log = jsonLogger((line) => /not your route/.test(line) && warned.push(JSON.parse(line).path));
   const taken = ["/cart.Cart/Add", "/cart.Debug/*", "/items", "/healthz"];
-  await using service = createService({ ...options(), log, publicAddress: "127.0.0.1:0" }).handle(Cart);
+  await using service = createService({ ...options(), log, web: defineWeb(), publicAddress: "127.0.0.1:0" })
+    .handle(Cart);
   await service.app((app) => {
     for (const path of [...taken, "/", "*"]) app.all(path, (c) => c.text("mine"));
     routes(app).post("/metrics", (c) => c.text("mine"));

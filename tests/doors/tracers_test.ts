@@ -185,7 +185,12 @@ test("the values of an import reach neither a method's WebSocket nor a listener 
 
 test("each request to a route of service.app runs in the span of a tracer", async () => {
   using _ = instrumentHttp();
-  await using service = createService({ ...IN_PROCESS, name: "own", publicAddress: "127.0.0.1:0" })
+  await using service = createService({
+    ...IN_PROCESS,
+    name: "own",
+    web: defineWeb(),
+    publicAddress: "127.0.0.1:0",
+  })
     .app((app) => app.get("/own", (c) => c.text(spans.getStore() ?? "none")));
   await service.start();
   assert.equal(await (await fetch(`http://${service.publicAddress}/own`)).text(), "GET /own");

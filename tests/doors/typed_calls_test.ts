@@ -10,10 +10,10 @@ import { edge } from "../../edge.ts";
 import { connect, type Context, createService, Method, Service, SILENT, type Throws } from "../../mod.ts";
 import { message } from "../../protobuf/mod.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { browserCalls, defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { FieldsSchema } from "../fixtures/proto/fields_pb.ts";
 import { IN_PROCESS } from "../support/doors.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const URL_OF_SITE = "http://localhost";
 const ROUTES = "GET /.well-known/muon/routes";
@@ -146,7 +146,7 @@ test("a contract needs no list, and a gateway serves it without web", async () =
   const Items = contract("shop", { mine: { http: "GET /items/mine" }, unrouted: {} });
   await using service = createService(IN_PROCESS).handle(Shop);
   await service.start();
-  await using gateway = await createGateway({ mesh: service, expose: "shop" });
+  await using gateway = await testGateway({ mesh: service, expose: "shop" });
   const site = Object.assign(siteOf(), { door: gateway });
   const shop = site.client({ routes: undefined }, Items);
   assert.deepEqual([await shop.mine(), await shop.unrouted(1n)], [{ at: WHEN }, 1n]);
@@ -212,7 +212,7 @@ test("a gateway serves the routes of each version that runs", async () => {
     await stack.use(service).start();
   }
   const site = Object.assign(siteOf(), {
-    door: stack.use(await createGateway({ mesh: stack.use(await connect(IN_PROCESS)) })),
+    door: stack.use(await testGateway({ mesh: stack.use(await connect(IN_PROCESS)) })),
   });
   for (const one of versions) {
     for (let round = 0; round < 6; round++) assert.equal(await site.client({}, one).put({ text: "a" }), "a");
@@ -439,7 +439,7 @@ test("a prefix moves the list and the calls", async () => {
 test("a call of a service that has not started is unavailable, and no stream", async () => {
   await using mesh = await connect(IN_PROCESS);
   const web = defineWeb({ handlers: [typedCalls] });
-  await using gateway = await createGateway({ mesh, web, expect: ["shop"] });
+  await using gateway = await testGateway({ mesh, web, expect: ["shop"] });
   const site = Object.assign(siteOf(), { door: gateway });
   const shop = site.client({}, contract("shop", { mine: { http: "GET /items/mine" } }));
   await assert.rejects(shop.mine(), { status: "unavailable" });

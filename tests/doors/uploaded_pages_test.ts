@@ -5,9 +5,9 @@ import { Hono } from "hono";
 import { secureHeaders } from "hono/secure-headers";
 import { z } from "zod";
 import { jsonLogger, Method, Service } from "../../mod.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { edgeDoor, fetchDoor, publicDoor } from "../support/doors.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const text = z.string().optional();
 const download = {
@@ -42,7 +42,7 @@ const DOORS = {
   async "a gateway"(options) {
     const parts = new AsyncDisposableStack();
     const { service } = parts.use(await publicDoor([Files]));
-    const gateway = parts.use(await createGateway({ mesh: service, ...options }));
+    const gateway = parts.use(await testGateway({ mesh: service, ...options }));
     return Object.assign(parts, { send: parts.use(await fetchDoor(gateway.fetch)).send });
   },
 };

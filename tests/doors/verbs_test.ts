@@ -7,9 +7,9 @@ import { Hono } from "hono";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { TAGGED_JSON } from "../../web/client/tagged_json.ts";
 import { seedPaths } from "../../web/handlers/seed_paths.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { browserCalls, defineWeb, openApiDocument } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
+import { testGateway } from "../support/gateway.ts";
 
 let held = { entered: Promise.withResolvers(), released: Promise.withResolvers() };
 
@@ -65,7 +65,7 @@ test("a 405 allows HEAD with GET, and its body has the same code", async () => {
 
 test("Go Micro's paths take the same verbs as other calls by name", async () => {
   const mesh = (await site()).doors.public.service;
-  await using gateway = await createGateway({ mesh, expose: "verbs.shop", handlers: [seedPaths("verbs")] });
+  await using gateway = await testGateway({ mesh, expose: "verbs.shop", handlers: [seedPaths("verbs")] });
   const send = (method) => gateway.fetch(new Request("http://localhost/shop/count", { method }));
   assert.equal((await send("HEAD")).status, 204);
   const wrong = await send("PUT");
@@ -103,7 +103,7 @@ test("a node at maxConcurrentCalls says when to try again, also through a gatewa
   for (const options of [{}, { web }]) {
     held = { entered: Promise.withResolvers(), released: Promise.withResolvers() };
     await using door = await publicDoor([Shop], { ...options, maxConcurrentCalls: 1, namespace: "busy" });
-    await using gateway = await createGateway({ mesh: door.service });
+    await using gateway = await testGateway({ mesh: door.service });
     const holding = door.send("GET /hold");
     await held.entered.promise;
     const responses = [

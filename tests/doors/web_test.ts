@@ -11,7 +11,6 @@ import { z } from "zod";
 import { edge } from "../../edge.ts";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import {
   browserCalls,
   clientAddressOf,
@@ -21,6 +20,7 @@ import {
 } from "../../web/site/mod.ts";
 import { runMuon } from "../support/command.ts";
 import { commandDoor, edgeDoor, IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const refuseCaller = () => () => Promise.reject(new MuonError("unauthenticated", "who are you?"));
 
@@ -251,7 +251,7 @@ test("services of one process share a door, and a gateway lists every path", asy
     for (const line of ["GET /a", "POST /b/set"]) assert.equal((await door.send(line)).status, 204);
     assert.equal((await door.send("GET /healthz")).text, "own");
   });
-  await using gateway = await createGateway({ mesh: site.doors.public.service, web });
+  await using gateway = await testGateway({ mesh: site.doors.public.service, web });
   assert.deepEqual(gateway.paths, [
     "GET /healthz",
     "POST /hooks/…",

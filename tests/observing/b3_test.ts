@@ -7,8 +7,8 @@ import { B3InjectEncoding, B3Propagator } from "@opentelemetry/propagator-b3";
 import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import "../support/fakes/context_manager.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const TRACE = "80f198ee56343ba864fe8b2a57d3eff7";
 const PARENT = "e457b5a2e4d86bd1";
@@ -51,7 +51,7 @@ for (
         Relay,
       );
       await service.start();
-      await using gateway = await createGateway({ mesh: service });
+      await using gateway = await testGateway({ mesh: service });
       const get = async (headers) =>
         await (await gateway.fetch(new Request("http://localhost/first", { headers }))).json();
       exporter.reset();

@@ -94,7 +94,9 @@ test("a site counts a request for which its application has no response", async 
 });
 
 test("the routes of service.app count, and a service without routes has no such series", async () => {
-  await using service = createService({ ...code, publicAddress: "127.0.0.1:0" }).handle(Shop);
+  await using service = createService({ ...code, web: defineWeb(), publicAddress: "127.0.0.1:0" }).handle(
+    Shop,
+  );
   await using plain = createService(code).handle(Other);
   service.app((app) => app.get("/page", fail).get("/", (c) => c.text("home")));
   await Promise.all([service.start(), plain.start()]);

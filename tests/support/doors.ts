@@ -9,11 +9,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { edge } from "../../edge.ts";
 import { createService, type ServiceOptions, SILENT, system } from "../../mod.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { webOptionsOf } from "../../web/site/define.ts";
 import { defineWeb, type Web } from "../../web/site/mod.ts";
 import { startMuon } from "./command.ts";
 import { type RawRequest, rawRequest, type RawResponse } from "./raw_http.ts";
+import { testGateway } from "./gateway.ts";
 
 /** A running door. */
 export interface Door extends AsyncDisposable {
@@ -50,6 +50,7 @@ export async function publicDoor(
 ): Promise<Door & { readonly service: ReturnType<typeof createService> }> {
   const service = createService({
     ...IN_PROCESS,
+    web: defineWeb(),
     publicAddress: "127.0.0.1:0",
     stopTimeout: 200,
     ...options,
@@ -77,7 +78,7 @@ export async function fetchDoor(fetch: (request: Request) => Promise<Response>):
 
 /** Serves classes with `edge`. */
 export function edgeDoor(classes: readonly object[], options: object = {}): Promise<Door> {
-  return fetchDoor(edge(classes as never, { log: SILENT, ...options }).fetch);
+  return fetchDoor(edge(classes as never, { log: SILENT, web: defineWeb(), ...options }).fetch);
 }
 
 /** The sites that a file for `--api_web` can export, by their index. */
@@ -116,7 +117,7 @@ export async function siteDoors(
 ): Promise<SiteDoors> {
   const nativeWeb = defineWeb({ ...webOptionsOf(web), server: "native" });
   const own = await publicDoor(classes, { web });
-  const gateway = await createGateway({ mesh: own.service, web });
+  const gateway = await testGateway({ mesh: own.service, web });
   const doors = {
     public: own,
     api: await apiDoor(web, "--api_auth none"),

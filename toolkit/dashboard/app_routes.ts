@@ -9,8 +9,8 @@ import type { CommandLine } from "../process/command_line.ts";
 import { objectOrEmpty } from "./stats.ts";
 
 /**
- * Returns a service's routes, by querying one node of each version. A node that cannot report routes, such as an older
- * node, contributes none.
+ * Returns a service's routes, by querying one node of each version. A node that cannot report routes, such as one of
+ * Go Micro, contributes none.
  */
 export async function appRoutesOf(
   line: CommandLine,

@@ -15,6 +15,7 @@ import type { GatewayHandler, Passed, Unrouted } from "../../web/routing/handler
 import { proxy } from "../../web/handlers/proxy.ts";
 import { goMicroServiceOf } from "../../web/handlers/seed_paths.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
+import { defineWeb } from "../../web/site/define.ts";
 import type { GuardOptions } from "../serving/guard.ts";
 import { serveGuarded, type ServerSection } from "../serving/guarded_server.ts";
 import type { ServerMonitoring } from "../serving/ops.ts";
@@ -81,11 +82,10 @@ export async function serveWebApps(line: CommandLine, options: WebAppProxyOption
     // Expose no service methods. This gateway only proxies the apps' own routes.
     expose: { allows: () => false },
     cors: origins,
-    corsFlag: "--web_cors",
-    handlers: [handler],
+    web: defineWeb({ handlers: [handler] }),
     clock,
     log,
-  }, { hosts });
+  }, { hosts, corsFlag: "--web_cors" });
   const appHandlers = {
     origins,
     types: ["*"],

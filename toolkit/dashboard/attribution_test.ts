@@ -10,12 +10,12 @@ import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/command.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { readCommandLine } from "../process/command_line.ts";
 import type { Update } from "./model.ts";
 import { MeshMonitor } from "./monitor.ts";
 import { readStats } from "./stats.ts";
 import { TrafficAggregator } from "./traffic.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 @Service("orders")
 class Orders {
@@ -156,7 +156,7 @@ test("the calls of a gateway count for the service with routes in its process", 
   await using orders = createService(options).handle(Orders);
   await orders.start();
   await using mesh = await connect(options);
-  const gateway = await createGateway({ mesh, clock });
+  const gateway = await testGateway({ mesh, clock });
   await using site = createService({ ...options, name: "site" }).app((app) => {
     app.all("*", (c) => gateway.fetch(c.req.raw));
   });

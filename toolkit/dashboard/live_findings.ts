@@ -67,14 +67,13 @@ export class LiveFindings {
     const deploymentKey = snapshot.registeredRecords.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(
       " ",
     );
-    // Run the checks of cost `deployed` only on nodes of a recent muon release. When queried about one resource, a node
-    // of an earlier release would run the checks of all its resources.
-    const recentReleaseNodes = new Set(
+    // Run the checks of cost `deployed` only on the nodes of muon that have responded. No other node reports `recent`.
+    const muonNodes = new Set(
       polled.answers.flatMap(({ node, value }) => value?.recent === undefined ? [] : [node]),
     );
-    const recentReleaseSnapshot = {
+    const muonSnapshot = {
       ...snapshot,
-      records: polled.records.filter(({ nodes }) => recentReleaseNodes.has(nodes[0]!)),
+      records: polled.records.filter(({ nodes }) => muonNodes.has(nodes[0]!)),
     };
     for (const [check, result] of this.#checkStates) {
       if (
@@ -84,7 +83,7 @@ export class LiveFindings {
         continue;
       }
       result.deployment = deploymentKey;
-      void this.#run(check, { result, survey: check.cost === "deployed" ? recentReleaseSnapshot : snapshot });
+      void this.#run(check, { result, survey: check.cost === "deployed" ? muonSnapshot : snapshot });
     }
     return [...this.#checkStates.values()].flatMap(({ findings }) => findings).filter(({ ok }) =>
       ok !== true

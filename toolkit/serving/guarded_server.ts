@@ -16,7 +16,6 @@ import type {
   BareAnswer,
   BareRequest,
   MessageSocket,
-  Protocol,
   ProxyAnswer,
   RequestHead,
 } from "../../runtime/system/host.ts";
@@ -27,8 +26,6 @@ import { OptionError, withOptionErrors } from "../../runtime/config/option_error
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { ServerMonitoring } from "./ops.ts";
 import { ALREADY_LOGGED_ERRORS } from "../../web/gateway/outside_error.ts";
-import { offersTypedSocket } from "../../web/calls/typed_socket.ts";
-import { TYPED_SOCKET } from "../../runtime/model/typed_socket.ts";
 import { pathOf } from "../../runtime/rest/entry_checks.ts";
 import { isReadinessProbe, readinessResponse } from "../../runtime/rest/readiness_probe.ts";
 import { responseOf } from "../../runtime/system/response.ts";
@@ -90,7 +87,7 @@ export interface ServerSection
  */
 export async function serveGuarded(
   line: Pick<CommandLine, "system" | "options" | "tlsEnabled"> & Partial<Pick<CommandLine, "log">>,
-  { address, addressFlag, sockets, hasTypedSockets, section, ops, limits = LIMITS, ...serverOptions }:
+  { address, addressFlag, sockets, section, ops, limits = LIMITS, ...serverOptions }:
     & GuardOptions
     & GuardedHandlers
     & {
@@ -108,8 +105,6 @@ export async function serveGuarded(
         takesSocket(path: string): boolean;
         socket(socket: MessageSocket, peer: Peer, head: RequestHead): void;
       };
-      /** Whether `sockets` also serves the browser's typed client. @default {false} */
-      readonly hasTypedSockets?: boolean;
     },
 ): Promise<GuardedServer> {
   const { name, hosts = [] } = serverOptions;
@@ -177,22 +172,13 @@ export async function serveGuarded(
     // Unset `door`, so that the guard checks origins itself. These sockets bypass the handler that would otherwise
     // check them.
     const guard = new Guard({ ...guardOptions, door: undefined });
-    const plainSocketProtocol: Protocol = {
+    host.mount({
       name,
       subprotocol: "json",
       text: true,
       matches: (head) => guard.refuse(requestOf(head)) === undefined && sockets.takesSocket(head.path),
       socket: (socket, peer, head) => sockets.socket(socket, peer, head!),
-    };
-    if (hasTypedSockets) {
-      const isTyped = (head: RequestHead): boolean => offersTypedSocket({ get: (name) => head.header(name) });
-      host.mount({
-        ...plainSocketProtocol,
-        subprotocol: TYPED_SOCKET,
-        matches: (head) => isTyped(head) && plainSocketProtocol.matches(head),
-      });
-    }
-    host.mount(plainSocketProtocol);
+    });
   }
   return {
     url: `${tls === undefined ? "http" : "https"}://${host.addresses[0]}`,

@@ -41,7 +41,7 @@ export const EDGE_STARTS: readonly (readonly string[])[] = [
   ["runtime/edge/push.js", "runtime/edge/system_broker.js", "runtime/registry/muon/muon.js"],
   ["runtime/edge/jobs.js"],
   ["runtime/tracing/recorder.js"],
-  ["runtime/rest/service_routes.js"],
+  ["web/site/define.js"],
   ["runtime/protobuf/protobuf.js"],
 ];
 

@@ -53,7 +53,7 @@ const WEB: readonly (readonly string[])[] = [
   ["web/routing"],
   ["web/access", "web/static"],
   ["web/calls"],
-  ["web/deprecated", "web/handlers", "web/openapi"],
+  ["web/handlers", "web/openapi"],
   ["web/dispatch"],
   ["web/site"],
   ["web/gateway"],
@@ -206,6 +206,8 @@ export function climbs(
   if (from === "edge.ts" && there.floor === 4) {
     return no("edge.ts is the face without node:* and ws, which the other entry files bring along");
   }
+  // The edge's default site is a part that a bundle may leave out.
+  if (from === "edge.ts" && to === "web/site/define.ts" && options.lazy) return undefined;
   if (there.floor > here.floor) {
     return no(`imports point down the floors, and this one climbs from ${here.floor} to ${there.floor}`);
   }

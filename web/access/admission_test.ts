@@ -13,7 +13,8 @@ import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { authorizeBy } from "./authorize.ts";
 import { ipOf, networkOf } from "./client_address.ts";
-import { createGateway, type GatewayOptions } from "../gateway/gateway.ts";
+import { type GatewayOptions } from "../gateway/gateway.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-keys-"));
 after(() => rmSync(folder, { recursive: true }));
@@ -59,7 +60,7 @@ async function start(world: AuthWorld) {
       rules,
     };
     const gateway = world.own(
-      await createGateway({ mesh, clock, authorize: await authorizeBy(text, how), ...options }),
+      await testGateway({ mesh, clock, authorize: await authorizeBy(text, how), ...options }),
     );
     return async (path: string, headers: Record<string, string> = {}, address = "192.0.2.1:1234") => {
       const response = await gateway.fetch(new Request(`http://api${path}`, { headers }), {

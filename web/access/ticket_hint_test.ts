@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { type Context, jsonLogger, Method, MuonError, Service } from "../../mod.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createClient } from "../client/mod.ts";
-import { createGateway } from "../gateway/mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 @Service("shop")
 class Shop {
@@ -29,7 +29,7 @@ for (
     const lines = [];
     const coming = [...results, ...results];
     const gateway = world.own(
-      await createGateway({
+      await testGateway({
         mesh: await world.mesh(),
         clock: world.clock,
         expose: "shop",

@@ -11,7 +11,7 @@ import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { TIMEOUT_PATH } from "../client/silence.ts";
 import { isTaggedCallByName } from "../routing/by_name.ts";
 import { withoutPrefix } from "../routing/prefix.ts";
-import { type ExposedMethod, namePathOf, type Routes } from "../routing/routes.ts";
+import type { ExposedMethod, Routes } from "../routing/routes.ts";
 import type { Backend } from "./backend.ts";
 import { wantsSocket } from "./sockets.ts";
 import { isHeaderForMethod, parseTypedCallHeader } from "./typed_call.ts";
@@ -27,14 +27,11 @@ export class MethodRouter {
   readonly prefix: string;
   /** Whether the handler `typedCalls` is in use. */
   readonly servesTypedCalls: boolean;
-  /** Whether the rules of the option `web` apply, rather than those of a plain gateway. */
-  readonly isWeb: boolean;
 
-  constructor(backend: Backend, rules: Pick<MethodRouter, "prefix" | "servesTypedCalls" | "isWeb">) {
+  constructor(backend: Backend, rules: Pick<MethodRouter, "prefix" | "servesTypedCalls">) {
     this.backend = backend;
     this.prefix = rules.prefix;
     this.servesTypedCalls = rules.servesTypedCalls;
-    this.isWeb = rules.isWeb;
   }
 
   /** Finds the method that serves a request directly. Without a match, the request goes to the handlers. */
@@ -49,7 +46,7 @@ export class MethodRouter {
       const match = callHeader.http === "" ? undefined : routeAt(method, path);
       return isHeaderForMethod(callHeader, match?.target) ? match : undefined;
     }
-    return this.isWeb && wantsSocket(request) && this.streamAt(path) || routeAt(method, path);
+    return wantsSocket(request) && this.streamAt(path) || routeAt(method, path);
   }
 
   /** Finds the method whose route matches the HTTP method and the path of a request. */
@@ -94,11 +91,9 @@ export class MethodRouter {
   streamAt(fullPath: string): RouteMatch<ExposedMethod> | undefined {
     const path = withoutPrefix(this.prefix, fullPath);
     if (path === undefined) return undefined;
-    const { backend: { routes }, isWeb } = this;
-    const [, service = "", member = ""] = path.split("/");
-    const target = routes.find(service, member);
-    const isServedByName = target !== undefined &&
-      (!isWeb || target.route === undefined && namePathOf(target) === path);
+    const { routes } = this.backend;
+    const target = routes.named(path);
+    const isServedByName = target !== undefined && target.route === undefined;
     const candidates = [
       ...routes.methodsOf(path).map((method) => routes.match(method, path)!),
       ...isServedByName ? [{ target, parameters: {} }] : [],

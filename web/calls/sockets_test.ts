@@ -17,7 +17,8 @@ import {
   system,
 } from "../../mod.ts";
 import { type GuardedServer, serveGuarded } from "../../toolkit/serving/guarded_server.ts";
-import { createGateway, type Gateway } from "../gateway/gateway.ts";
+import { type Gateway } from "../gateway/gateway.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const Line = z.object({ room: z.string(), text: z.string() });
 const left = Promise.withResolvers<void>();
@@ -61,7 +62,7 @@ let server: GuardedServer;
 before(async () => {
   await service.start();
   mesh = await connect(memory);
-  gateway = await createGateway({ mesh, expose: "chat" });
+  gateway = await testGateway({ mesh, expose: "chat" });
   server = await serveGuarded({ system: await system(), options: {} }, {
     name: "api",
     address: "127.0.0.1:0",
@@ -165,7 +166,7 @@ test("a name of the query that is no field is left out, and a message that canno
 });
 
 test("a client whose waiting messages exceed 16 of the largest is cut off", async () => {
-  await using small = await createGateway({ mesh, expose: "chat", limits: { maxMessage: 100 } });
+  await using small = await testGateway({ mesh, expose: "chat", limits: { maxMessage: 100 } });
   const closed = Promise.withResolvers();
   const sent = [];
   const socket = {

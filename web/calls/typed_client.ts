@@ -5,7 +5,7 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError, withReason } from "../../runtime/model/errors.ts";
 import { LARGEST_MESSAGE, type Limits } from "../../runtime/model/policy.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
@@ -52,7 +52,7 @@ export class ErrorWithFacts extends MuonError {
 }
 
 /** The fields of an error that show how far its call has progressed. */
-type CallProgress = Pick<MuonError, "trailer" | "id" | "answered" | "notProcessed">;
+type CallProgress = Pick<MuonError, "trailer" | "answered" | "notProcessed">;
 
 /** A call of the browser client. */
 interface BrowserCall {
@@ -101,19 +101,15 @@ export function withSocketRetryHints(error: MuonError, call: BrowserCall, origin
   });
 }
 
-function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: CallProgress): boolean {
-  if (!answered) return notProcessed;
-  const handlerStartedValue = trailer.get(HANDLER_STARTED);
-  // Older services send no trailer, so go by the id. Only their own `allow` has the id `muon.auth`, because an error
-  // loses that id when a handler passes it on.
-  return handlerStartedValue === undefined ? id === "muon.auth" : handlerStartedValue === "false";
+function isRefusedBeforeHandler({ trailer, answered, notProcessed }: CallProgress): boolean {
+  return answered ? trailer.get(HANDLER_STARTED) === "false" : notProcessed;
 }
 
 /**
  * Creates the handler that serves `{ timeout }`: how long a call of a method may take, in ms. The value is `null` if
- * there is no limit, and is left out if the limit is not known.
+ * there is no limit.
  */
-export function methodTimeoutsHandler(defaultTimeout: number | undefined): GatewayHandler {
+export function methodTimeoutsHandler(defaultTimeout: number): GatewayHandler {
   return createGetHandler(TIMEOUT_PATH, ({ query, routes }) => {
     const { service = "", method = "" } = Object.fromEntries(query());
     const declaredTimeout = routes.find(service, method)?.method.metadata.timeout;
@@ -170,10 +166,8 @@ function checkInputSize(input: unknown, encodedSize: number, { maxMessage }: Lim
   if (encodedSize <= maxMessage) return;
   const size = encodedSize - Math.ceil(fileBytesIn(input) / 3);
   if (size <= maxMessage) return;
-  throw refusal(
-    "resource_exhausted",
-    `the input has ${size} bytes: at most ${maxMessage} are taken (limit maxMessage)`,
-  );
+  const detail = `the input has ${size} bytes: at most ${maxMessage} are taken (limit maxMessage)`;
+  throw withReason(refusal("resource_exhausted", detail), "input_too_large");
 }
 
 function fileBytesIn(value: unknown): number {

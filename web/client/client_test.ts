@@ -6,9 +6,9 @@ import { connect, type Context, createService, Method, MuonError, Service, SILEN
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { textStreamOf } from "../../runtime/transport/http/text_stream.ts";
-import { createGateway } from "../gateway/mod.ts";
 import { createClient, isDeclared, safe } from "./mod.ts";
 import { tag, TAGGED_JSON, untag } from "./tagged_json.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const errors = {
   Taken: { status: "already_exists", data: z.object({ until: z.date() }) },
@@ -76,7 +76,7 @@ before(async () => {
   const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
   await stack.use(createService(memory).handle(Lab)).start();
   gateway = stack.use(
-    await createGateway({
+    await testGateway({
       mesh: stack.use(await connect(memory)),
       expose: "lab,!lab.hidden",
       limits: { maxItems: 500 },
@@ -247,7 +247,7 @@ test("responses of others, and failures of the network, have a status", async ()
 
 test("a file counts against maxMessage with its own size, not with that of its base64", async () => {
   await using mesh = await connect({ registry: "memory", broker: "memory", log: SILENT });
-  await using small = await createGateway({ mesh, expose: "lab", limits: { maxMessage: 4_000 } });
+  await using small = await testGateway({ mesh, expose: "lab", limits: { maxMessage: 4_000 } });
   const client = lab({ fetch: (request) => small.fetch(request) });
   assert.equal((await client.file({ data: new Uint8Array(3_950) })).length, 3_950);
   await assert.rejects(client.echo("a".repeat(4_000)), {

@@ -7,9 +7,9 @@ import { contract } from "../../decorators/contract.ts";
 import { edge } from "../../edge.ts";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { IN_PROCESS } from "../../tests/support/doors.ts";
-import { createGateway } from "../gateway/mod.ts";
 import { defineWeb, typedCalls } from "../site/mod.ts";
 import { CallError, createClient } from "./mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 /** What the next calls do after their first item. */
 let ends = [];
@@ -187,7 +187,7 @@ test("behind a gateway, the client reconnects after a lost service, but not afte
   const failing = new Proxy(mesh, {
     get: (_, name) => name === "call" ? call : mesh[name]?.bind?.(mesh) ?? mesh[name],
   });
-  await using gateway = await createGateway({ mesh: failing, web });
+  await using gateway = await testGateway({ mesh: failing, web });
   const pauses = pausesOf(t);
   ends = [throwing("unavailable", "closed")];
   const next = readerOf(t, clientOf([], { fetch: gateway.fetch }).watch());

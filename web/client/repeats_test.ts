@@ -14,8 +14,8 @@ import { allow, allowPublic, auth, cached, once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
-import { createGateway } from "../gateway/mod.ts";
 import { createClient } from "./mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const ownGuard: Interceptor = (next) => (call) => {
   if (call.metadata.get("authorization") === "Bearer old") throw new MuonError("unauthenticated", "expired");
@@ -88,7 +88,7 @@ for (const transport of ["memory", "ws", "http"]) {
       Shop,
     );
     await service.start();
-    await using gateway = await createGateway({ mesh: service, expose: "shop" });
+    await using gateway = await testGateway({ mesh: service, expose: "shop" });
     const valid = await service.use(auth).issue({ id: "ada" });
     const refused = "unauthenticated";
     const table = {
@@ -126,7 +126,7 @@ for (const who of ["gateway", "service"]) {
     const second = await tokens.issue({ id: "ada" });
     let removed = "";
     const gateway = world.own(
-      await createGateway({
+      await testGateway({
         mesh: await world.mesh(),
         clock: world.clock,
         expose: "shop",
@@ -195,7 +195,7 @@ async function checkingTokens(world, versions, { renewed = "new", interceptors =
     await world.serve((service) => service.handle(Notes));
   }
   const gateway = world.own(
-    await createGateway({ mesh: await world.mesh(), clock: world.clock, expose: "notes" }),
+    await testGateway({ mesh: await world.mesh(), clock: world.clock, expose: "notes" }),
   );
   const notes = createClient("notes", {
     url: "http://localhost",

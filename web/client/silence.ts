@@ -41,8 +41,8 @@ export function withSilenceTimeout<T>(
 }
 
 /**
- * Reads the timeout in a response from {@link TIMEOUT_PATH}. Older gateways refuse that path. Their refusal still shows
- * that they are running, so it gives a long default timeout.
+ * Reads the timeout in a response from {@link TIMEOUT_PATH}. A middleware may refuse that path. The refusal still shows
+ * that the server is running, so it gives a long default timeout.
  */
 export async function readMethodTimeout(response: Response): Promise<number> {
   const { timeout = UNKNOWN_TIMEOUT } = await response.json().catch(() => ({}));

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Method, Service } from "../../mod.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
-import { createGateway } from "../gateway/mod.ts";
 import { createClient } from "./mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const never = () => new Promise<never>(() => {});
 
@@ -33,7 +33,7 @@ async function start(world: AuthWorld) {
   }
   await world.serve((service) => service.handle(Lab));
   const gateway = world.own(
-    await createGateway({ mesh: await world.mesh(), clock, expose: "lab", defaultTimeout: 5_000 }),
+    await testGateway({ mesh: await world.mesh(), clock, expose: "lab", defaultTimeout: 5_000 }),
   );
   const { setInterval, clearInterval } = globalThis;
   const checks = new Set<() => void>();

@@ -73,8 +73,6 @@ interface HandlerChoice extends RouteMatch<ExposedMethod> {
 const ERROR_ID = "muon.api";
 /** The placeholder for the method when a request that calls no method is admitted. */
 const NO_METHOD = { name: "", request: null, response: null, metadata: {} };
-/** The headers of a WebSocket request that become metadata if the host cannot list all headers. */
-const SOCKET_METADATA_HEADERS: readonly string[] = ["authorization", "cookie", "x-api-key"];
 
 /** Serves requests with the methods of a backend, or else with the handlers. */
 export class Dispatcher {
@@ -83,14 +81,19 @@ export class Dispatcher {
   readonly #typedServer: RestServer<ExposedMethod>;
 
   constructor(options: DispatcherOptions) {
-    const { backend, clock, limits, requests, prefix = "", isWeb = false } = options;
-    const { checkDownload, reconnectStreams, refusesConflicts } = options;
+    const { backend, clock, limits, requests, prefix = "" } = options;
+    const { checkDownload, refusesConflicts } = options;
     const servesTypedCalls = options.handlers.includes(typedCalls);
-    const router = new MethodRouter(backend, { prefix, servesTypedCalls, isWeb });
+    const router = new MethodRouter(backend, { prefix, servesTypedCalls });
     const admission = requests ? recordedAdmission(options.admission, requests) : options.admission;
     this.settings = { ...options, id: ERROR_ID, router, admission };
     const sharedServerOptions = { clock, accept: backend.accept, servesTypedCalls, prefix, checkDownload };
-    this.#server = new RestServer({ ...sharedServerOptions, limits, reconnectStreams, refusesConflicts });
+    this.#server = new RestServer({
+      ...sharedServerOptions,
+      limits,
+      reconnectStreams: true,
+      refusesConflicts,
+    });
     this.#typedServer = new RestServer({ ...sharedServerOptions, limits: limitsForBase64(limits) });
   }
 
@@ -107,7 +110,7 @@ export class Dispatcher {
 
   /** Responds to a request, and converts an error response to its final format. It neither throws nor rejects. */
   answer(request: BareRequest, context: DispatchContext): ResponseOrPromise {
-    const { reconnectStreams, errorAnswer } = this.settings;
+    const { errorAnswer } = this.settings;
     let response = this.#dispatch(request, context);
     if (context.isUpgrade && isRefusedOverSocket(request, this.settings.cors)) {
       return andThen(
@@ -115,7 +118,7 @@ export class Dispatcher {
         (settled) => settled.error ? refusalOverSocket(restErrorJson(settled.error)) : settled,
       );
     }
-    if (reconnectStreams) response = withRetryForEventSource(response, request);
+    response = withRetryForEventSource(response, request);
     if (errorAnswer === undefined) return response;
     return andThen(
       response,
@@ -125,11 +128,11 @@ export class Dispatcher {
 
   /**
    * Routes a request to its method. When a handler calls a method, this function is called again with the handler's
-   * `choice`. A WebSocket continues in {@link Dispatcher.socket}, which a gateway also calls directly.
+   * `choice`. A WebSocket continues in `#beginSocketCall`.
    */
   #dispatch(original: BareRequest, context: DispatchContext, choice?: HandlerChoice): ResponseOrPromise {
     const { settings } = this;
-    const { router, backend, isWeb } = settings;
+    const { router, backend } = settings;
 
     // Find the method, and check where the request comes from.
     const match = choice ?? router.match(original, context.routeAt);
@@ -140,9 +143,9 @@ export class Dispatcher {
       return serveUnrouted(admittedRequest, this.#unroutedOf(admittedRequest), settings);
     }
     const { target: method, parameters } = match;
-    const refusal = isWeb ? this.#refusalOfSite(admittedRequest, method) : undefined;
+    const refusal = this.#refusalOf(admittedRequest, method);
     if (refusal !== undefined) return refuseRestRequest(original, refusal, admittedRequest);
-    if (isWeb && method.method.metadata.stream === "true" && wantsSocket(original)) {
+    if (method.method.metadata.stream === "true" && wantsSocket(original)) {
       return catchAsResponse(admittedRequest, () => this.#upgradeToSocket(admittedRequest, match));
     }
 
@@ -171,13 +174,13 @@ export class Dispatcher {
       ));
     context.onCall?.(response);
 
-    if (alwaysReconnects(method) || method.serverSentEvents && settings.reconnectStreams) {
+    if (alwaysReconnects(method) || method.serverSentEvents) {
       response = withRetryForEventSource(response, original, method);
     }
-    return isWeb && method.download !== undefined ? andThen(response, withDownloadPolicy) : response;
+    return method.download !== undefined ? andThen(response, withDownloadPolicy) : response;
   }
 
-  #refusalOfSite(
+  #refusalOf(
     { request, page, requestContext: context }: AdmittedRequest<DispatchContext>,
     method: ExposedMethod,
   ): MuonError | undefined {
@@ -204,8 +207,7 @@ export class Dispatcher {
     cannotSetHeaders: boolean,
     method?: ExposedMethod,
   ): BareRequest {
-    const readsQuery = cannotSetHeaders && this.settings.readsQueryToken;
-    return requestWithCookieToken(readsQuery ? requestWithQueryToken(request, method) : request, page);
+    return requestWithCookieToken(cannotSetHeaders ? requestWithQueryToken(request, method) : request, page);
   }
 
   /** Like `Admission.admit`, but also adds the metadata from the site's middleware. */
@@ -234,28 +236,24 @@ export class Dispatcher {
       throw new MuonError("unimplemented", "this server accepts no WebSockets", { id: ERROR_ID });
     }
     const head = headOf(admittedRequest.request);
-    const { admitted, serve } = this.socket(head, match, admittedRequest);
+    const { admitted, serve } = this.#beginSocketCall(head, match, admittedRequest);
     if (isTypedSocket(admittedRequest.request)) return admitted.then(() => typedSocketResponse(serve));
     const offersJson = subprotocols(head.header(SUBPROTOCOL_HEADER)).includes("json");
     const headers: BareAnswer["headers"] = offersJson ? { [SUBPROTOCOL_HEADER]: "json" } : {};
     return admitted.then(() => ({ status: 101, headers, body: null, opened: serve }));
   }
 
-  /** Begins a call over a WebSocket. If the caller is refused, `admitted` rejects, and `serve` sends only that error. */
-  socket(
+  /** Begins a call over a WebSocket. If the caller is refused, `admitted` rejects. */
+  #beginSocketCall(
     original: RequestHead,
     { target, parameters }: RouteMatch<ExposedMethod>,
     { requestContext: context, page }: Pick<AdmittedRequest<DispatchContext>, "requestContext" | "page">,
   ): { readonly admitted: Promise<unknown>; serve(socket: MessageSocket): void } {
-    const { backend, clock, limits, readsQueryToken } = this.settings;
-    const head = readsQueryToken ? headWithQueryToken(original, target) : original;
+    const { backend, clock, limits } = this.settings;
+    const head = headWithQueryToken(original, target);
     const sentHeaders: BareHeaders = {
       get: (name) => head.header(name),
-      forEach: head.forEach?.bind(head) ?? ((callback) => {
-        for (const name of SOCKET_METADATA_HEADERS) {
-          if (head.header(name) !== null) callback(head.header(name)!, name);
-        }
-      }),
+      forEach: (callback) => head.forEach!(callback),
     };
     const isTyped = offersTypedSocket(sentHeaders);
     const headers = headersWithCookieToken(headersWithSocketToken(sentHeaders) ?? sentHeaders, page);
@@ -298,10 +296,18 @@ export class Dispatcher {
   }
 
   #unroutedOf(admittedRequest: AdmittedRequest<DispatchContext>): Unrouted {
-    const { backend: { routes, catalog, absences }, clock, limits, errorAnswer, isWeb, cors } = this.settings;
+    const {
+      backend: { routes, catalog, absences },
+      clock,
+      limits,
+      errorAnswer,
+      checksCredentials = false,
+      cors,
+    } = this.settings;
     const { path, page, requestContext: context } = admittedRequest;
     const isUpgrade = context.isUpgrade === true;
-    const request = this.#withToken(admittedRequest, isUpgrade || isEventSource(admittedRequest.request));
+    const cannotSetHeaders = isUpgrade || isEventSource(admittedRequest.request);
+    const request = this.#withToken(admittedRequest, checksCredentials && cannotSetHeaders);
     return {
       request,
       path,
@@ -310,7 +316,6 @@ export class Dispatcher {
       catalog,
       ...absences && { absences },
       environment: context.environment,
-      isWeb,
       prefix: this.settings.router.prefix,
       apiAuth: this.settings.apiAuth,
       anySpelling: context.anySpelling,
@@ -329,7 +334,7 @@ export class Dispatcher {
           input,
         }),
       admit: async (name) => {
-        if (isWeb && page === "embedding") throw cors.refusal(pageHeaders(request), ERROR_ID);
+        if (page === "embedding") throw cors.refusal(pageHeaders(request), ERROR_ID);
         return await this.#admitRequest(request, context, { record: { name }, method: NO_METHOD });
       },
     };

@@ -18,16 +18,20 @@ import type { ExposedMethod } from "../routing/routes.ts";
 
 /** Options of a dispatcher. */
 export interface DispatcherOptions
-  extends Omit<RestServerOptions<never>, "accept">, Omit<EntryPointPolicy, "id">, Pick<Unrouted, "apiAuth"> {
+  extends
+    Omit<RestServerOptions<never>, "accept" | "reconnectStreams">,
+    Omit<EntryPointPolicy, "id">,
+    Pick<Unrouted, "apiAuth"> {
   readonly backend: Backend;
   readonly admission: Pick<Admission, "admit">;
   readonly limits: Required<Limits>;
-  /** Whether a stream or a WebSocket may have its token in `?access_token=`. */
-  readonly readsQueryToken: boolean;
+  /**
+   * Whether the admission checks credentials. Only then is `?access_token=` taken out of a request for the handlers,
+   * because a server behind the handler `proxy` may read that parameter itself. @default {false}
+   */
+  readonly checksCredentials?: boolean | undefined;
   /** The handlers for requests that match no route. They are tried in order. */
   readonly handlers: readonly GatewayHandler[];
-  /** Whether the rules of the option `web` apply, rather than those of a plain gateway. @default {false} */
-  readonly isWeb?: boolean;
   /** Records the caller and the method of each request, under `muon dev`. @default {nothing is recorded} */
   readonly requests?: RequestRecorder | undefined;
   /** Logs the errors of handlers whose text is hidden from the client. @default {none} */

@@ -11,12 +11,10 @@ import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { ProxyAnswer } from "../../runtime/system/host.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { refuseMisroutedCall } from "../calls/typed_call.ts";
-import { browserCalls } from "../deprecated/browser_calls.ts";
-import { methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
+import { methodsWithoutRoutes } from "../handlers/methods_by_name.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { isFromTypedClient, isTaggedCallByName } from "../routing/by_name.ts";
 import { type GatewayHandler, type Unrouted, WHOLE_BODY_READERS } from "../routing/handler.ts";
-import { type LastResort, lastResortFor, withLastResortList } from "../routing/last_resort.ts";
 import { withoutPrefix } from "../routing/prefix.ts";
 import type { DispatchContext, DispatchSettings } from "./settings.ts";
 
@@ -29,7 +27,7 @@ export async function serveUnrouted(
   unrouted: Unrouted,
   settings: DispatchSettings,
 ): Promise<ProxyAnswer> {
-  const { request, path, headers } = admitted;
+  const { request, path } = admitted;
   const { router, log } = settings;
   // A typed call that has missed its method must not reach a handler that serves any path.
   if (router.isMisrouted(request)) return refuseMisroutedCall(admitted, router);
@@ -37,14 +35,8 @@ export async function serveUnrouted(
     if (!(error instanceof MuonError)) log?.error("a handler failed", { path, error });
     return refuseRestRequest(request, error, admitted);
   };
-  const lastResorts: LastResort[] = [];
-  const response = await tryHandlers(admitted, withLastResortList(unrouted, lastResorts), settings)
+  return await tryHandlers(admitted, unrouted, settings)
     .then((served) => served ?? respondToUnserved(admitted, settings)).catch(errorResponse);
-  return await lastResortFor(response, lastResorts)
-    .then(
-      (found) => found ? { ...found, headers: { ...headers, ...found.headers } } : response,
-      errorResponse,
-    );
 }
 
 async function tryHandlers(
@@ -83,7 +75,7 @@ function respondToUnserved(
   admitted: AdmittedRequest<DispatchContext>,
   settings: DispatchSettings,
 ): ProxyAnswer {
-  const { backend: { routes, absences }, router, isWeb, id } = settings;
+  const { backend: { routes, absences }, router, id } = settings;
   const { request, path } = admitted;
   const isTagged = isTaggedCallByName(request);
   const relativePath = withoutPrefix(router.prefix, path);
@@ -97,27 +89,20 @@ function respondToUnserved(
   const allowedHttpMethods = isTagged || relativePath === undefined ? [] : routes.methodsOf(relativePath);
   if (allowedHttpMethods.length > 0) return methodNotAllowedResponse(admitted, allowedHttpMethods, id);
   if (!isTagged) admitted.requestContext.unserved?.();
-  const typedClientHint = isFromTypedClient(request) ? `; ${hintForTypedClient(admitted, settings)}` : "";
-  const hint = isWeb ? typedClientHint : "; /openapi.json has what is";
+  const hint = isFromTypedClient(request) ? `; ${hintForTypedClient(admitted, settings)}` : "";
   const detail = `nothing is served at ${request.method} ${path.slice(0, 200)}${hint}`;
   throw new MuonError("not_found", detail, { id });
 }
 
 function hintForTypedClient(
-  { request, path }: AdmittedRequest,
-  { handlers, router }: DispatchSettings,
+  { path }: AdmittedRequest,
+  { router }: DispatchSettings,
 ): string {
-  const byName = isTaggedCallByName(request) && handlers.includes(browserCalls);
-  if (!byName && !router.servesTypedCalls) {
-    const browserCallsHint = isTaggedCallByName(request)
-      ? "browserCalls, or for a client that knows the routes "
-      : "";
-    return `web needs the handler ${browserCallsHint}typedCalls`;
-  }
+  if (!router.servesTypedCalls) return "web needs the handler typedCalls";
   if (withoutPrefix(router.prefix, path) === undefined) {
     return `the client's url must end with ${router.prefix}, and nothing in front may remove that prefix`;
   }
-  return byName || router.namedAt(path) === undefined
+  return router.namedAt(path) === undefined
     ? "its service has not started, or the method has neither a route nor an entry in expose"
     : "the method has a route, so give createClient a contract or the option routes: true";
 }

@@ -9,7 +9,8 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { simulate } from "../../testing.ts";
 import { startMuon } from "../../tests/support/command.ts";
 import { rawRequest } from "../../tests/support/raw_http.ts";
-import { createGateway, events, rpc, seedApi } from "./mod.ts";
+import { events, rpc, seedApi } from "./mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 
@@ -37,7 +38,7 @@ test("a stream may be quiet for long, unless its method has a timeout", async ()
     }
     const options = { ...memory, system, registry: "file" };
     await createService(options).handle(News).start();
-    const gateway = await createGateway({ mesh: await connect(options), clock: system.clock });
+    const gateway = await testGateway({ mesh: await connect(options), clock: system.clock });
     const get = (path: string, accept = "text/event-stream") =>
       gateway.fetch(new Request(`http://localhost${path}`, { headers: { accept } }));
     const began = system.clock.now();
@@ -84,7 +85,7 @@ before(async () => {
   await service.start();
   mesh = await connect(memory);
   const handlers = [rpc, events({ mesh, clock: { wall: Date.now }, topics: ["hooks"] }), seedApi("")];
-  gateway = await createGateway({ mesh, expose: "web", handlers, limits: { maxFields: 3 } });
+  gateway = await testGateway({ mesh, expose: "web", handlers, limits: { maxFields: 3 } });
 });
 after(async () => {
   for (const part of [gateway, mesh, service]) await part[Symbol.asyncDispose]();

@@ -11,10 +11,11 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { createGateway, type GatewayOptions } from "./gateway.ts";
+import { type GatewayOptions } from "./gateway.ts";
 import { rpc } from "../handlers/rpc.ts";
 import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { goMicroTargetOf, seedPaths } from "../handlers/seed_paths.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const Item = z.object({ sku: z.string(), price: z.number() });
 const left = Promise.withResolvers<void>();
@@ -74,7 +75,7 @@ describe("the gateway", () => {
   });
 
   const open = async (options: Partial<GatewayOptions> = {}) => {
-    const gateway = await createGateway({ mesh, ...options });
+    const gateway = await testGateway({ mesh, ...options });
     const ask = async (path: string, init?: RequestInit, address = "192.0.2.1:4711") => {
       const request = new Request(`http://127.0.0.1:8080${path}`, init);
       const response = await gateway.fetch(request, { peer: { address } });

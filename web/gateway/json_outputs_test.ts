@@ -11,7 +11,7 @@ import { watched } from "../../tests/support/fakes/watched_transport.ts";
 import { nested, randomValue, rowsOf } from "../../tests/support/random_values.ts";
 import { PLAIN } from "../../tests/support/suites/packed_properties.ts";
 import { TAGGED_JSON } from "../client/tagged_json.ts";
-import { createGateway } from "./mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const ROWS = rowsOf(50);
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
@@ -48,7 +48,7 @@ async function startGateway({ limits = {}, wrap = (mesh) => mesh, ...options } =
   const { transport, calls } = watched(createMemoryTransport({ system: await system(), network, limits }));
   const mesh = stack.use(await connect({ ...memory, transport, limits, ...options }));
   await mesh.call("shop", "Shop.Value").catch(() => {});
-  const gateway = stack.use(await createGateway({ mesh: wrap(mesh), expose: "shop" }));
+  const gateway = stack.use(await testGateway({ mesh: wrap(mesh), expose: "shop" }));
   const request = async (path: string, init: RequestInit = {}) => {
     const response = await gateway.fetch(new Request(`http://localhost${path}`, init));
     const headers = [...response.headers].filter(([name]) => !name.includes("trace"));

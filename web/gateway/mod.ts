@@ -5,21 +5,22 @@
  * ```ts
  * import { connect } from "@muon/muon";
  * import { createGateway } from "@muon/muon/gateway";
+ * import { defineWeb } from "@muon/muon/web";
  *
  * await using mesh = await connect();
- * await using gateway = await createGateway({ mesh, expose: "shop.*" });
+ * const web = defineWeb({ hosts: ["api.shop.example"], expose: "shop.*" });
+ * await using gateway = await createGateway({ mesh, web });
  * Deno.serve((request) => gateway.fetch(request));
  * ```
  *
  * @module
  */
 
-export { createGateway, type Gateway, type GatewayOptions, type ListedGateway } from "./gateway.ts";
+export { createGateway, type Gateway, type GatewayOptions } from "./gateway.ts";
 export type { Account, Authorize, AuthorizeRequest } from "../access/authorize.ts";
 export type { GatewayHandler, Unrouted } from "../routing/handler.ts";
 export { docsPage } from "../openapi/docs_page.ts";
 export { events, type EventsOptions } from "../handlers/events.ts";
-export { exposedMethods } from "../handlers/exposed_methods.ts";
 export { typedCalls } from "../handlers/typed_calls.ts";
 export { openApiDocument, openApiHandler, type OpenApiOptions } from "../openapi/openapi.ts";
 export type { OpenApiErrors } from "../openapi/openapi_errors.ts";

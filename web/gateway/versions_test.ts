@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { createGateway } from "./mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 /** Starts versions as `[route, fields, checks]`. Returns the distinct responses to a path. */
 async function deploy(versions, meshOptions = {}) {
@@ -21,7 +21,7 @@ async function deploy(versions, meshOptions = {}) {
     await stack.use(createService({ ...options, checks }).handle(Shop)).start();
   }
   const mesh = stack.use(await connect({ ...options, ...meshOptions }));
-  const gateway = stack.use(await createGateway({ mesh }));
+  const gateway = stack.use(await testGateway({ mesh }));
   const responses = async (path) => {
     const texts = new Set();
     for (let n = 0; n < 60; n++) {

@@ -4,10 +4,12 @@ import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, type Mesh, Method, MuonError, Service, SILENT, system } from "../../mod.ts";
 import { exposureOf } from "../routing/exposure.ts";
-import { createGateway, type GatewayOptions } from "../gateway/gateway.ts";
+import { type GatewayOptions } from "../gateway/gateway.ts";
 import { events } from "./events.ts";
 import { proxy } from "./proxy.ts";
 import { seedApi } from "./seed_api.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
+import { defineWeb } from "../site/mod.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 
@@ -27,7 +29,7 @@ class Say {
 
 describe("Go Micro's handlers", () => {
   const received: { name: string; data: string; header: Record<string, { values: string[] }> }[] = [];
-  const service = createService({ ...memory, name: "shop", publicAddress: "127.0.0.1:0" })
+  const service = createService({ ...memory, name: "shop", web: defineWeb(), publicAddress: "127.0.0.1:0" })
     .subscribe("user", (event) => void received.push(event as typeof received[number]), { everyNode: true })
     .app((app) => {
       app.all("*", async (c) => {
@@ -54,7 +56,7 @@ describe("Go Micro's handlers", () => {
   });
 
   const ask = async (options: Partial<GatewayOptions>, path: string, init?: RequestInit) => {
-    await using gateway = await createGateway({ mesh, ...options });
+    await using gateway = await testGateway({ mesh, ...options });
     const response = await gateway.fetch(new Request(`http://127.0.0.1${path}`, init));
     return { status: response.status, headers: response.headers, text: await response.text() };
   };
@@ -103,7 +105,9 @@ describe("Go Micro's handlers", () => {
       @Method({ http: "POST /refund" })
       refund() {}
     }
-    await using bank = createService({ ...memory, publicAddress: "127.0.0.1:0" }).handle(Bank);
+    await using bank = createService({ ...memory, web: defineWeb(), publicAddress: "127.0.0.1:0" }).handle(
+      Bank,
+    );
     await bank.start();
     const expose = exposureOf("bank,!bank.refund");
     const handlers = [proxy({ exposure: expose, strip: true })];

@@ -5,21 +5,16 @@
  */
 
 import { importApart } from "../../runtime/system/async_context.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { type GatewayHandler, withPaths } from "../routing/handler.ts";
 
-/** Serves the page `/docs` and its files. `/` redirects there, unless a method has that route. */
+/** Serves the page `/docs` and its files. */
 export const docsPage: GatewayHandler = /* @__PURE__ */ withPaths(
   ["GET /docs"],
-  async ({ request, path, isWeb }) => {
+  async ({ request, path }) => {
     if (request.method !== "GET" && request.method !== "HEAD") return undefined;
-    // Redirect only without `web`, because a site has its own home page.
-    if (!isWeb && path === "/" && request.headers.get("accept")?.includes("text/html") === true) {
-      return responseWith(303, { location: "docs" });
-    }
     const file = await fileAt(path);
-    return file && responseWith(200, { "content-type": file.type }, utf8(file.text));
+    return file && { status: 200, headers: { "content-type": file.type }, body: utf8(file.text) };
   },
 );
 
@@ -34,12 +29,4 @@ async function fileAt(path: string) {
   if (name === undefined) return undefined;
   // Load the files lazily: every site imports this module, but few need the files.
   return await (await importApart(() => import("../static/page_files.ts"))).pageFile(name);
-}
-
-function responseWith(
-  status: number,
-  headers: BareAnswer["headers"],
-  body: BareAnswer["body"] = null,
-): BareAnswer {
-  return { status, headers, body };
 }

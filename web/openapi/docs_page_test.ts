@@ -15,9 +15,9 @@ import { z } from "zod";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { without } from "../../tools/programs.ts";
 import { serveGuarded } from "../../toolkit/serving/guarded_server.ts";
-import { createGateway } from "../gateway/gateway.ts";
 import { docsPage } from "./docs_page.ts";
 import { openApiDocument } from "./openapi.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const skip = without("chromium");
 
@@ -64,7 +64,7 @@ test("people read the API on its page, and call it by forms", { skip }, async ()
   await using service = createService(memory).handle(Users);
   await service.start();
   await using mesh = await connect(memory);
-  await using gateway = await createGateway({ mesh, handlers: [openApiDocument, docsPage] });
+  await using gateway = await testGateway({ mesh, handlers: [openApiDocument, docsPage] });
   await using server = await serveGuarded({ system: await system(), options: {} }, {
     name: "api",
     address: "127.0.0.1:0",
@@ -105,7 +105,7 @@ test("the page works under a prefix, with files, and an allowed page shows an im
   await using service = createService(memory).handle(Users);
   await service.start();
   await using mesh = await connect(memory);
-  await using gateway = await createGateway({ mesh, handlers: [openApiDocument, docsPage] });
+  await using gateway = await testGateway({ mesh, handlers: [openApiDocument, docsPage] });
   const front = createServer(async (request, response) => {
     const { method, url } = request;
     if (url === "/shop") {

@@ -229,7 +229,7 @@ function componentRef(path: string): Schema {
  *
  * @example
  * ```ts
- * await createGateway({ mesh, authorize, handlers: [exposedMethods, openApiHandler({ auth: "https://id.example" })] });
+ * defineWeb({ handlers: [openApiHandler({ title: "Shop", auth: "https://id.example" })] });
  * ```
  */
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {

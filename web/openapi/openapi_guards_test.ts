@@ -10,9 +10,9 @@ import { allow, allowAnyone, allowPublic, auth, describeGuard } from "../../os/m
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { apiDoor, publicDoor } from "../../tests/support/doors.ts";
-import { createGateway } from "../gateway/gateway.ts";
 import { defineWeb, openApiDocument, openApiHandler } from "../site/mod.ts";
 import { knownGuards, OpenApiSecurity } from "./openapi_security.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const validator = new Validator();
 const pass = (next) => next;
@@ -65,7 +65,7 @@ async function documentOf(shop, site = {}, process = {}) {
   const options = { ...inMemory(), log: SILENT, web, publicAddress: "127.0.0.1:0", ...process };
   await using service = createService(options).handle(shop);
   await service.start();
-  await using gateway = await createGateway({ mesh: service, web });
+  await using gateway = await testGateway({ mesh: service, web });
   const document = await documentAt(gateway);
   assert.deepEqual(await (await fetch(`http://${service.publicAddress}/openapi.json`)).json(), document);
   const onEdge = edge([shop], { log: SILENT, web, settings: { kv: "memory" }, ...process });
@@ -162,7 +162,7 @@ test("the document of a site knows --api_auth, and the door takes what it names"
 test("a gateway notices a node that changes only its guards, or only its edition", async () => {
   const options = { ...inMemory(), log: SILENT };
   await using mesh = await connect(options);
-  await using gateway = await createGateway({ mesh });
+  await using gateway = await testGateway({ mesh });
   const steps = [[{}, ""], [{ edition: 2027 }, ""], [{ edition: 2027, interceptors: [allow("*")] }, "401"]];
   for (const [ofClass, ofLogin] of steps) {
     await using service = createService(options).handle(shopWith(ofClass));

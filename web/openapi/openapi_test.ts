@@ -9,9 +9,9 @@ import { Orders } from "../../tests/fixtures/rest_orders.ts";
 import { ECHO, SAMPLES } from "../../tests/fixtures/schemas.ts";
 import { once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
-import { createGateway } from "../gateway/gateway.ts";
 import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { openApiDocument, openApiHandler } from "./openapi.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const Comment: z.ZodType<{ text: string; replies?: unknown[] }> = z.object({
   text: z.string(),
@@ -80,7 +80,7 @@ test("declared errors are responses, which the real ones fit, and once adds its 
   await using service = createService(memory).handle(Spam);
   await service.start();
   await using mesh = await connect(memory);
-  await using gateway = await createGateway({
+  await using gateway = await testGateway({
     mesh,
     expose: "blog.*",
     handlers: [openApiDocument, exposedMethods],
@@ -115,7 +115,7 @@ test("the document is valid OpenAPI 3.1, with the references of recursive schema
   await using service = createService(memory).handle(Posts);
   await service.start();
   await using mesh = await connect(memory);
-  await using gateway = await createGateway({ mesh, expose: "blog.*", handlers: [openApiDocument] });
+  await using gateway = await testGateway({ mesh, expose: "blog.*", handlers: [openApiDocument] });
   const response = await gateway.fetch(new Request("http://127.0.0.1/openapi.json"));
   const document = await response.json();
   const validator = new Validator();
@@ -154,7 +154,7 @@ async function serve(auth) {
   await stack.use(createService(options).handle(...ECHO).handle(Orders)).start();
   const mesh = stack.use(await connect(options));
   const handlers = [exposedMethods, openApiHandler({ auth })];
-  const gateway = stack.use(await createGateway({ mesh, expose: "*", handlers }));
+  const gateway = stack.use(await testGateway({ mesh, expose: "*", handlers }));
   const fetch = (path, init) => gateway.fetch(new Request(`http://127.0.0.1${path}`, init));
   const document = await (await fetch("/openapi.json")).json();
   const { valid, errors } = await new Validator().validate(structuredClone(document));
@@ -265,7 +265,7 @@ test("a query parameter that may be a text is not described as JSON, which would
   await using service = createService(memory).handle(Tags);
   await service.start();
   await using mesh = await connect(memory);
-  await using gateway = await createGateway({ mesh, expose: "tags", handlers: [openApiDocument] });
+  await using gateway = await testGateway({ mesh, expose: "tags", handlers: [openApiDocument] });
   const { paths } = await (await gateway.fetch(new Request("http://127.0.0.1/openapi.json"))).json();
   const [tag, day, owner, size] = paths["/tags"].get.parameters;
   assert.deepEqual([tag.schema?.anyOf.length, day.schema?.anyOf.length], [2, 2]);

@@ -20,8 +20,6 @@ export interface GatewayCatalog {
   recordsOf(service: string): readonly ServiceRecord[];
   /** Returns the schemas of a version; `undefined` if its nodes have none. */
   describe(record: ServiceRecord): Promise<Description | undefined>;
-  /** @deprecated Dispose the gateway, which disposes its catalog. */
-  [Symbol.asyncDispose]?(): Promise<void>;
 }
 
 /** A request that no route matches. */
@@ -47,11 +45,9 @@ export interface Unrouted {
    * @default {the entry point has no such flag}
    */
   readonly apiAuth?: string | undefined;
-  /** Whether the entry point serves a site of `defineWeb`. @default {false} */
-  readonly isWeb?: boolean | undefined;
   /**
    * Whether a file is served under any percent-encoding of its path, without a redirect to the canonical path.
-   * @default {only without `web`}
+   * @default {false}
    */
   readonly anySpelling?: boolean | undefined;
   /** The site's `prefix`. `path` includes it, but the paths of `routes` do not. @default {none} */

@@ -4,21 +4,14 @@
  * @module
  */
 
-import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
+import type { BareRequest } from "../../runtime/system/host.ts";
 
-/** A middleware view: the request that the middleware sees, with the conversions to and from the entry point. */
+/** A middleware view: the request that the middleware sees, with its conversion for the entry point. */
 export interface MiddlewareView {
   /** The request that the middleware gets. */
   readonly middlewareRequest: Request;
   /** Converts the request that the middleware passes on into the request for the entry point. */
-  toEntryPoint(passed: Request): BareRequest | Promise<BareRequest>;
-  /** Converts the entry point's response into the response for the middleware. @default {it is the same} */
-  readonly fromEntryPoint?: (response: ProxyAnswer) => ProxyAnswer;
-  /**
-   * Returns whether a request that a middleware makes is a copy of the shown request.
-   * @default {only that request itself is}
-   */
-  readonly isCopy?: (request: Request) => Promise<boolean>;
+  toEntryPoint(passed: Request): BareRequest;
 }
 
 /**

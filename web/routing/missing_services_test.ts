@@ -6,10 +6,11 @@ import { createService, Method, MuonError, Service } from "../../mod.ts";
 import { BillingNodes, broken, working } from "../../tests/support/worlds/billing_nodes.ts";
 import { within } from "../../tests/support/worlds/service_world.ts";
 import { TAGGED_JSON } from "../client/tagged_json.ts";
-import { createGateway, type GatewayOptions } from "../gateway/gateway.ts";
+import { type GatewayOptions } from "../gateway/gateway.ts";
 import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { rpc } from "../handlers/rpc.ts";
 import { defineWeb } from "../site/mod.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const AWAY = "503, again in 1";
 const BY_NAME: RequestInit = { method: "POST", headers: { "content-type": TAGGED_JSON }, body: "{}" };
@@ -26,7 +27,7 @@ class Refunds {
 
 async function open(nodes: BillingNodes, options: Partial<GatewayOptions> = {}) {
   const { clock } = nodes.world;
-  const gateway = await createGateway({
+  const gateway = await testGateway({
     mesh: await nodes.caller(),
     clock,
     handlers: [rpc, exposedMethods],

@@ -8,6 +8,7 @@ import type { Context } from "hono";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import {
   checkWeb,
+  NAMES_HOSTS,
   OPEN_DOOR,
   type SiteEntryPoint,
   type SiteEntryPointOptions,
@@ -57,6 +58,7 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   // Make the property non-enumerable, so that a copy such as `{ ...web, hosts }` is refused instead of silently
   // ignoring `hosts`.
   Object.defineProperty(web, OPEN_DOOR, { value: openEntryPoint.bind(undefined, settings) });
+  Object.defineProperty(web, NAMES_HOSTS, { value: settings.hosts !== undefined });
   OPTIONS_BY_WEB.set(web, settings);
   return web;
 }
@@ -115,6 +117,8 @@ function openEntryPoint(
     paths: site.paths,
     matches: () => true,
     declares: (path) => site.declares(path),
+    acceptsProbe: (request) => site.acceptsProbe(request),
+    hasRoute: (head) => site.hasRoute(head),
     ...serverNeedsOf({ ...web, server: options.server ?? web.server }),
     answer: (request, peer) =>
       site.answer(request, {

@@ -13,7 +13,6 @@ import { CSP_HEADER, type DownloadCheck } from "../../runtime/rest/page_warning.
 import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import { isPromise } from "../../runtime/util/async.ts";
 import { limitsForBase64 } from "../calls/typed_client.ts";
 import type { RouteFinder } from "../calls/router.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
@@ -123,7 +122,7 @@ export class LastHandler implements HonoDispatch {
     let calledMethod: ExposedMethod | undefined;
     const request = view?.toEntryPoint(passedRequest) ?? this.#withReadableBody(passedRequest);
     let dispatchedResponse = await this.#site.dispatcher.answer(
-      isPromise(request) ? await request : request,
+      request,
       {
         peer: requestContext.peer,
         environment: requestContext.environment,
@@ -140,7 +139,6 @@ export class LastHandler implements HonoDispatch {
         onCall: requestContext.onCall,
       },
     );
-    dispatchedResponse = view?.fromEntryPoint?.(dispatchedResponse) ?? dispatchedResponse;
     if (dispatchedResponse.body instanceof ReadableStream) {
       dispatchedResponse = { ...dispatchedResponse, body: this.streams.add(dispatchedResponse.body) };
     }

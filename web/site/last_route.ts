@@ -11,7 +11,6 @@
 import type { Context, ExecutionContext, Hono, MiddlewareHandler, Next } from "hono";
 import { type AppRoute, isMiddleware, LOG, logErrors } from "../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../runtime/system/log.ts";
-import { isPromise } from "../../runtime/util/async.ts";
 import { appNotFoundResponse } from "./hono.ts";
 import type { HonoApp } from "./options.ts";
 
@@ -40,7 +39,7 @@ export interface MatchedRoute {
  * Returns the {@link HonoDispatch} for a request. It is called for each context before its first middleware, also for the
  * requests that the application itself makes with `c.env`.
  */
-type DispatchFactory = (request: Request) => HonoDispatch | Promise<HonoDispatch>;
+type DispatchFactory = (request: Request) => HonoDispatch;
 
 /** Hono's description of a route. */
 type Route = { -readonly [K in keyof AppRoute]: AppRoute[K] } & { basePath: string };
@@ -170,17 +169,14 @@ class LastRouteRouter {
     const firstHandler = (context: Context, next: Next): unknown => {
       const dispatch = dispatchFactoryOf(context)?.(context.req.raw);
       if (dispatch === undefined) return handler(context, next);
-      const run = (resolvedDispatch: HonoDispatch): unknown => {
-        bindLastRoute?.(
-          resolvedDispatch.begin(context, () => sharedMatches.some(isOwnRoute)),
-          resolvedDispatch.respond,
-        );
-        const runHandlers = (): ReturnType<MiddlewareHandler> => handler(context, next);
-        return resolvedDispatch.finish === undefined
-          ? runHandlers()
-          : setFinalResponse(context, resolvedDispatch.finish(responseOf(context, runHandlers)));
-      };
-      return isPromise(dispatch) ? dispatch.then(run) : run(dispatch);
+      bindLastRoute?.(
+        dispatch.begin(context, () => sharedMatches.some(isOwnRoute)),
+        dispatch.respond,
+      );
+      const runHandlers = (): ReturnType<MiddlewareHandler> => handler(context, next);
+      return dispatch.finish === undefined
+        ? runHandlers()
+        : setFinalResponse(context, dispatch.finish(responseOf(context, runHandlers)));
     };
     matches[0] = [[firstHandler as MiddlewareHandler, route], parameters];
     return routerResult;
@@ -206,7 +202,7 @@ function dispatchFactoryOf(context: Context): DispatchFactory | undefined {
 async function lastRoute(context: Context): Promise<Response> {
   // Look up the entry point here too. An application from `basePath` shares its routes with the original application,
   // whose router is not a `LastRouteRouter`.
-  const dispatch = await dispatchFactoryOf(context)?.(context.req.raw);
+  const dispatch = dispatchFactoryOf(context)?.(context.req.raw);
   return await (dispatch?.respond(context) ?? appNotFoundResponse(context)) ??
     context.text("404 Not Found: app.request reaches methods only with c.env as its third argument", 404);
 }

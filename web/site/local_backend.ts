@@ -133,7 +133,7 @@ function createFailureFilter(
 ): (failure: Failure, call: { readonly metadata: Metadata }) => Failure {
   return ({ error, trailer }, { metadata }) => {
     const visibleError = errorForOutside(error, target.service, { isReply: true });
-    const progress = { trailer, id: error.id, answered: true, notProcessed: error.notProcessed };
+    const progress = { trailer, answered: true, notProcessed: error.notProcessed };
     return {
       error: target.tagged ? withRetryHints(visibleError, { target, metadata }, progress) : visibleError,
       trailer: withoutInternalMetadata(trailer),

@@ -7,7 +7,6 @@
 import type { ExecutionContext } from "hono";
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isGetOrHead } from "../../runtime/rest/body.ts";
-import { refusal } from "../../runtime/rest/errors.ts";
 import { middlewareFor } from "../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
@@ -16,7 +15,6 @@ import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { SiteEntryPointOptions } from "../../runtime/rest/web.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { responseOf } from "../../runtime/system/response.ts";
-import { isPromise } from "../../runtime/util/async.ts";
 import type { RouteFinder } from "../calls/router.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../calls/typed_socket.ts";
@@ -26,9 +24,6 @@ import { canonicalPathOf } from "../static/canonical_path.ts";
 import { hasStaleRoute, refuseMisroutedCall } from "../calls/typed_call.ts";
 import { connectionBindings, siteBindings } from "./conn_info.ts";
 import { executionContextOf } from "./execution_context.ts";
-import { TYPED_CALL_PARAMETER } from "../deprecated/as_route.ts";
-import { browserCalls } from "../deprecated/browser_calls.ts";
-import { imitateRouteRequest } from "../deprecated/imitation.ts";
 import { LastHandler, type LastHandlerSettings, type SiteRequestContext } from "./last_handler.ts";
 import { type HonoDispatch, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
@@ -134,8 +129,7 @@ export class MiddlewareRunner {
     let view: MiddlewareView | undefined;
     try {
       request ??= this.#requestFactory.of(original, delivery);
-      const pendingView = this.#middlewareViewOf(request, routeAt);
-      view = isPromise(pendingView) ? await pendingView : pendingView;
+      view = this.#middlewareViewOf(request, routeAt);
     } catch (error) {
       return { response: responseOf(refuseRestRequest(original, error)) };
     }
@@ -243,21 +237,8 @@ export class MiddlewareRunner {
   #middlewareViewOf(
     request: Request,
     routeAt: RouteFinder,
-  ): MiddlewareView | Promise<MiddlewareView> | undefined {
-    const { router, handlers } = this.#options;
-    // Refuse a request that has the reserved parameter, because a cache in the middleware would store its response as
-    // the response for the typed client.
-    const { url } = request;
-    if (
-      (url.includes(TYPED_CALL_PARAMETER) || url.includes("%")) &&
-      new URL(url).searchParams.has(TYPED_CALL_PARAMETER)
-    ) {
-      throw refusal("invalid_argument", `the parameter ${TYPED_CALL_PARAMETER} is reserved`);
-    }
-    const mayBeByName = handlers.includes(browserCalls) && router.match(request, routeAt) === undefined;
-    const imitatedView = mayBeByName ? imitateRouteRequest(request, this.#options) : undefined;
-    if (imitatedView !== undefined || !wantsSocket(request)) return imitatedView;
-    const target = router.match(request, routeAt)?.target;
+  ): MiddlewareView | undefined {
+    const target = wantsSocket(request) ? this.#options.router.match(request, routeAt)?.target : undefined;
     return target &&
       socketMiddlewareView(request, target.route?.method ?? "POST", headersWithSocketToken(request.headers));
   }
@@ -267,10 +248,10 @@ export class MiddlewareRunner {
    * response, unless it passes on the client's call: as a copy of the request, or as a call by name or a WebSocket at
    * another path.
    */
-  async #innerDispatch(request: Request, outer: LastHandler): Promise<HonoDispatch> {
+  #innerDispatch(request: Request, outer: LastHandler): HonoDispatch {
     const { router } = this.#options;
-    const { requestContext, call, middlewareView: view } = outer.appRequest;
-    if (request === outer.appRequest.request || await view?.isCopy?.(request)) return outer;
+    const { requestContext, call } = outer.appRequest;
+    if (request === outer.appRequest.request) return outer;
     const isSocket = requestContext.isUpgrade === true && request.headers.has("upgrade") &&
       router.streamAt(pathOf(request)) !== undefined;
     const isClientCall = isSocket || call !== undefined && this.#isTypedCall(request);

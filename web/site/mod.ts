@@ -14,7 +14,6 @@
 export type { Web } from "../../runtime/rest/web.ts";
 export { clientAddressOf } from "../../runtime/system/peer_address.ts";
 export type { GatewayHandler, Unrouted } from "../routing/handler.ts";
-export { browserCalls } from "../deprecated/browser_calls.ts";
 export { docsPage } from "../openapi/docs_page.ts";
 export { openApiDocument, openApiHandler, type OpenApiOptions } from "../openapi/openapi.ts";
 export type { OpenApiErrors } from "../openapi/openapi_errors.ts";

@@ -23,7 +23,10 @@ export interface WebOptions<C = Context> {
    * for another name gets 403. `localhost` and IP addresses need no entry. `*` admits every name, such as the domains
    * of customers, and turns off the protection from DNS rebinding.
    *
-   * @default {[]}
+   * The option is required beyond loopback, and for `fetchHandler` and `createGateway`. Write `[]` if no client uses a
+   * name.
+   *
+   * @default {none}
    */
   readonly hosts?: readonly string[] | undefined;
   /**

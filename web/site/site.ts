@@ -11,7 +11,7 @@ import type { SiteEntryPointOptions } from "../../runtime/rest/web.ts";
 import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/system/cors.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { pathOf, refuseHost, type ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
+import { pathOf, refuseHost, type ResponseOrPromise, routeMethod } from "../../runtime/rest/entry_checks.ts";
 import { createDownloadCheck } from "../../runtime/rest/page_warning.ts";
 import {
   isReadinessProbe,
@@ -20,16 +20,16 @@ import {
   readinessResponse,
 } from "../../runtime/rest/readiness_probe.ts";
 import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
-import type { BareAnswer, BareRequest, Peer } from "../../runtime/system/host.ts";
+import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
+import { withoutQuery } from "../../runtime/system/request_path.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { DispatcherOptions, DispatchSettings } from "../dispatch/settings.ts";
 import { methodTimeoutsHandler } from "../calls/typed_client.ts";
-import { browserCalls } from "../deprecated/browser_calls.ts";
-import { methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
+import { methodsWithoutRoutes } from "../handlers/methods_by_name.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
 import { belowPrefix, withPrefix } from "../routing/prefix.ts";
 import { withRequestRecording } from "../dispatch/recorded_requests.ts";
@@ -45,8 +45,8 @@ import { basePathOf, routeWarnings } from "./route_warnings.ts";
 /** The options that a process adds to the settings of a site. */
 export interface SiteOptions
   extends
-    Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
-    Pick<DispatcherOptions, "apiAuth" | "requests">,
+    Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers">,
+    Pick<DispatcherOptions, "apiAuth" | "requests" | "checksCredentials">,
     Pick<MiddlewareRunnerOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
     Pick<SiteEntryPointOptions, "stats" | "isReady">,
     CorsOptions {
@@ -86,6 +86,8 @@ export class Site {
   readonly #appRoutes: readonly AppRoute[];
   readonly #appPaths: readonly string[];
   readonly #basePath: string;
+  /** Whether the site says under which names it is reached. */
+  readonly #namesHosts: boolean;
   readonly #loggedWarnings = new Set<string>();
 
   /** @throws {TypeError} If a route was added to the application after `defineWeb`. */
@@ -93,16 +95,17 @@ export class Site {
     const { app, metadata, errors, prefix, forwardedProto, timeout = WEB_TIMEOUT } = web;
     this.#options = options;
     if (app !== undefined) checkLastRoute(app);
+    this.#namesHosts = (web.hosts ?? options.hosts) !== undefined;
     const servesAnyHost = web.hosts?.includes("*") === true;
     const cors = new Cors({
       ...options,
       origins: [...options.origins, ...web.cors ?? []],
       hosts: [...options.hosts ?? [], ...web.hosts ?? []],
-      setting: "the option cors of defineWeb",
+      setting: options.setting ?? "the option cors of defineWeb",
       methods: HTTP_METHODS.join(", "),
     }, { servesAnyHost });
     const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
-    if (handlers.includes(browserCalls) || handlers.includes(typedCalls)) {
+    if (handlers.includes(typedCalls)) {
       handlers.unshift(belowPrefix(methodTimeoutsHandler(timeout)));
     }
     const checkDownload = createDownloadCheck(options.log);
@@ -114,14 +117,11 @@ export class Site {
         has: (host) => cors.isOwnHost(host) || servesAnyHost && isHost(host),
       },
       handlers,
-      isWeb: true,
       prefix,
       refusesConflicts: app !== undefined,
       // With an application, downloads are checked after the middleware instead, because a middleware may still change
       // the headers.
       checkDownload: app === undefined ? checkDownload : undefined,
-      readsQueryToken: true,
-      reconnectStreams: options.reconnectStreams ?? true,
       errorAnswer: errors && createErrorFormatter(errors, options.log),
     });
     const settings = this.#settings = dispatcher.settings;
@@ -189,6 +189,14 @@ export class Site {
       this.#appPaths.some((appPath) => appPath.endsWith(` ${path}`));
   }
 
+  /** Whether a request, or the request that a preflight asks about, is for the route of a method. */
+  hasRoute(head: RequestHead): boolean {
+    return this.#settings.router.routeAt(
+      routeMethod(head.method, (name) => head.header(name)),
+      withoutQuery(head.path),
+    ) !== undefined;
+  }
+
   /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
   answer(request: BareRequest, requestContext: SiteRequestContext): ResponseOrPromise {
     if (this.#middleware === undefined) return this.#respondWithoutApp(request, requestContext);
@@ -252,7 +260,17 @@ export class Site {
   #isReadinessProbe(request: BareRequest, { isReady, isUpgrade }: SiteRequestContext): boolean {
     return isReady !== undefined && !isUpgrade &&
       isReadinessProbe({ method: request.method, path: pathOf(request) }) &&
-      !this.declares(READINESS_PATH);
+      !this.declares(READINESS_PATH) && this.acceptsProbe(request);
+  }
+
+  /**
+   * Whether a probe's host name is accepted. A load balancer may use any name. But a site without `hosts` refuses every
+   * domain, so it must not look healthy under one.
+   */
+  acceptsProbe(request: BareRequest): boolean {
+    if (this.#namesHosts) return true;
+    const host = pageHeaders(request).get("host");
+    return host === null || this.#settings.cors.isOwnHost(host);
   }
 
   /**
@@ -274,7 +292,9 @@ export class Site {
    * use any host name.
    */
   #healthResponse(request: BareRequest): BareAnswer | undefined {
-    if (pathOf(request) !== HEALTH_PATH || this.declares(HEALTH_PATH)) return undefined;
+    if (pathOf(request) !== HEALTH_PATH || this.declares(HEALTH_PATH) || !this.acceptsProbe(request)) {
+      return undefined;
+    }
     return request.method === "GET"
       ? HEALTHY_RESPONSE
       : request.method === "HEAD"

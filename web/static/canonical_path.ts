@@ -18,11 +18,6 @@ const PERCENT_ESCAPE_PATTERN = /%[\da-f]{2}/gi;
  */
 const NEVER_ESCAPED = /[\w.$&+,;=@-]/;
 
-/** Whether a request for a file must use the canonical spelling of the file's path. */
-export function needsCanonicalPath({ isWeb = false, anySpelling = false }: Unrouted): boolean {
-  return isWeb && !anySpelling;
-}
-
 /** Returns the canonical spelling of a path, without the percent escapes that would hide a character from a guard. */
 export function canonicalPathOf(path: string): string {
   return path.replace(PERCENT_ESCAPE_PATTERN, (escape) => {

@@ -13,7 +13,7 @@ import { UNDER_DEV } from "../../runtime/system/under_dev.ts";
 import { concat } from "../../runtime/util/bytes.ts";
 import { WHOLE_BODY_READERS } from "../routing/handler.ts";
 import { type FileSource, FORBIDDEN_NAME } from "./folder.ts";
-import { canonicalPathOf, needsCanonicalPath, redirectTo } from "./canonical_path.ts";
+import { canonicalPathOf, redirectTo } from "./canonical_path.ts";
 
 /** A file that may be served. */
 interface FileEntry {
@@ -104,7 +104,7 @@ export function diskFolder(folder: string): FileSource {
     const { request } = unrouted;
     const file = await findFile(root, names);
     if (!file?.stats.isFile()) return undefined;
-    if (file.isAlias && needsCanonicalPath(unrouted)) {
+    if (file.isAlias && !unrouted.anySpelling) {
       const requestedNames = names.filter((name) => name !== "");
       const namesOnDisk = await listedNames(root, requestedNames);
       if (namesOnDisk === undefined) return undefined;

@@ -11,11 +11,10 @@ import type { BareAnswer } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { withDefaultHeaders } from "../routing/default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
-import { offerLastResort } from "../routing/last_resort.ts";
 import { assetsFolder, isUnderVite } from "./assets_folder.ts";
 import { checkFolder, diskFolder, fileStatsOf, isMissingUnderDev } from "./disk_folder.ts";
 import { type FileSource, FORBIDDEN_NAME } from "./folder.ts";
-import { canonicalPathOf, needsCanonicalPath, redirectTo } from "./canonical_path.ts";
+import { canonicalPathOf, redirectTo } from "./canonical_path.ts";
 
 /** Options of {@link staticFiles}. */
 export interface StaticFilesOptions {
@@ -108,7 +107,7 @@ async function fileOrCanonicalRedirect(
   // `path`.
   const path = pathOf(unrouted.request);
   const canonicalPath = canonicalPathOf(path);
-  if (file === undefined || !needsCanonicalPath(unrouted) || canonicalPath === path) return file;
+  if (file === undefined || unrouted.anySpelling || canonicalPath === path) return file;
   if (file.body instanceof ReadableStream) await file.body.cancel();
   return redirectTo(canonicalPath, { request: unrouted.request, path });
 }
@@ -124,24 +123,9 @@ async function fileAt(files: FileSource, unrouted: Unrouted): Promise<BareAnswer
   const index = await files([...names, INDEX_FILE_NAME], unrouted);
   // Redirect to the path with a final slash, which the relative links of an index page need.
   if (index !== undefined) {
-    return { ...bodilessResponse(index, 302), headers: { location: locationWithSuffix("/", unrouted) } };
+    return { ...bodilessResponse(index, 302), headers: { location: locationWithSlash(unrouted) } };
   }
-  const pageNames = names.with(-1, `${names.at(-1)}.html`);
-  if (unrouted.isWeb) return await files(pageNames, unrouted);
-  // Offer no redirect if a wrapper has changed the file name, because no redirect of the request's path would lead to
-  // that file.
-  if (!pathOf(unrouted.request).endsWith(path.slice(path.lastIndexOf("/")))) return undefined;
-  // Without `web`, only redirect to the `.html` path, and only as a last resort. A handler or a proxy may guard the
-  // page by that exact path, and a later handler may serve the requested path.
-  offerLastResort(unrouted, async () => {
-    const page = await files(pageNames, unrouted);
-    return page &&
-      {
-        ...bodilessResponse(page, 302),
-        headers: { ...STATIC_FILE_HEADERS, location: locationWithSuffix(".html", unrouted) },
-      };
-  });
-  return undefined;
+  return await files(names.with(-1, `${names.at(-1)}.html`), unrouted);
 }
 
 /** Returns the decoded segments of a URL's path; `undefined` if a segment is malformed or forbidden. */
@@ -156,10 +140,10 @@ function segmentsOf(path: string): readonly string[] | undefined {
 }
 
 /**
- * Returns the redirect location for the request's path with a suffix. The location is relative, so that it also works
+ * Returns the redirect location for the request's path with a final slash. The location is relative, so that it also works
  * behind a proxy with a prefix.
  */
-function locationWithSuffix(suffix: string, { request, path }: Unrouted): string {
+function locationWithSlash({ request, path }: Unrouted): string {
   const query = (request.path ?? pathOfUrl(request.url)).slice(pathOf(request).length);
-  return `./${path.split("/").at(-1)}${suffix}${query}`;
+  return `./${path.split("/").at(-1)}/${query}`;
 }

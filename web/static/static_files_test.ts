@@ -8,11 +8,11 @@ import { seeded } from "../../runtime/system/random.ts";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { runMuon, startMuon } from "../../tests/support/command.ts";
-import { createGateway } from "../gateway/gateway.ts";
 import type { Unrouted } from "../routing/handler.ts";
 import { defineWeb } from "../site/mod.ts";
 import { staticFiles } from "./static_files.ts";
 import { imitate, NEEDS_POSIX } from "../../tests/support/systems.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
 
 const parent = mkdtempSync(join(tmpdir(), "muon-static-"));
 after(() => rmSync(parent, { recursive: true }));
@@ -51,7 +51,7 @@ test("only web serves a page without its extension, so that other doors pass no 
   await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
   const handlers = [staticFiles(folder, { fallback: "index.html" })];
   for (const [options, expected] of [[{ handlers }, "home"], [{ web: defineWeb({ handlers }) }, "about"]]) {
-    await using gateway = await createGateway({ mesh, ...options });
+    await using gateway = await testGateway({ mesh, ...options });
     const request = new Request("http://localhost/about", { headers: { accept: "text/html" } });
     assert.equal(await (await gateway.fetch(request)).text(), expected);
   }
@@ -62,7 +62,7 @@ test("without web, a page's path without .html leads to the one path that its gu
   const files = staticFiles(folder);
   const guard = ({ path }) => path === "/about.html" ? { status: 403, headers: {}, body: null } : undefined;
   const below = (asked) => files({ ...asked, path: asked.path.replace(/^\/site\//, "/") });
-  await using gateway = await createGateway({ mesh, handlers: [guard, below] });
+  await using gateway = await testGateway({ mesh, handlers: [guard, below] });
   const get = (path, init) => gateway.fetch(new Request(`http://localhost${path}`, init));
   const targets = {
     "/about": "/about.html",
@@ -92,7 +92,7 @@ test("without web, a page's path without .html leads to the one path that its gu
 test("a path for which a wrapper has chosen another name is not redirected to that name", async () => {
   await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
   const files = staticFiles(folder);
-  await using gateway = await createGateway({
+  await using gateway = await testGateway({
     mesh,
     handlers: [(asked) => files({ ...asked, path: "/about" })],
   });
@@ -103,7 +103,7 @@ test("the redirect to a page replaces only a response that says that nothing is 
   const code = { ...inMemory({ isolated: true }), log: SILENT };
   await using mesh = await connect(code);
   const statusWith = async (later, options) => {
-    await using gateway = await createGateway({
+    await using gateway = await testGateway({
       mesh,
       handlers: [staticFiles(folder), ...later],
       ...options,

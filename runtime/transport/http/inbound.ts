@@ -48,7 +48,7 @@ export interface HttpCallOptions {
   readonly type: MediaType;
   /** Whether the request uses gzip. Only then does the response. @default {false} */
   readonly gzip?: boolean;
-  /** As {@link IncomingCall.isPublic}. @default {false} */
+  /** Whether the call comes from outside of the mesh. @default {false} */
   readonly isPublic?: boolean;
   /** Whether every caller that reads a single value gets it in the same form. @default {false} */
   readonly hasOneForm?: boolean;
@@ -283,10 +283,6 @@ export class HttpCall implements IncomingCall {
    */
   get joinsRequestSpan(): boolean {
     return this.#options.isPublic === true || !this.head.metadata.has(TRACEPARENT);
-  }
-
-  get isPublic(): boolean | undefined {
-    return this.#options.isPublic && this.shown === undefined;
   }
 
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {

@@ -5,8 +5,9 @@
  */
 
 import { ErrorReports, REPORT_TIMEOUT } from "../../../runtime/system/error_reports.ts";
+import { API_HANDOVER_VARIABLE } from "../../../runtime/system/under_dev.ts";
 import { patternMatchesAnyRecord } from "../../../web/routing/exposure.ts";
-import type { ListedGateway } from "../../../web/gateway/gateway.ts";
+import type { Gateway } from "../../../web/gateway/gateway.ts";
 import type { Routes } from "../../../web/routing/routes.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { type Command, defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
@@ -15,7 +16,8 @@ import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "./flags.ts";
 import { serveApi, type ServeOptions } from "./serve.ts";
-import { API_HANDOVER_VARIABLE, gatewayMessageLine, HANDOVER_WITH_REQUESTS } from "./handover.ts";
+import { gatewayMessageLine } from "./dev_messages.ts";
+import { checkSiteVariables } from "./site.ts";
 
 /** How long running calls have to finish after Ctrl-C or SIGTERM, in ms. */
 const DRAIN_TIMEOUT = 10_000;
@@ -47,7 +49,7 @@ export function apiCommand({ web, withScope, onStarted }: ApiCommandOptions = {}
     ],
     details:
       'It serves what methods declare, as @Method({ http: "GET /users/:id" }), and what --expose names.\n' +
-      "Beyond this machine it needs to know who calls: --api_auth.",
+      "Beyond this machine it needs to know who calls, and under which names: --api_auth and --api_host.",
     flags: web === undefined ? API_FLAGS : flagsWithoutWeb as typeof API_FLAGS,
     serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file", "overload_queue"],
     logLevel: "warn",
@@ -62,17 +64,18 @@ export function apiCommand({ web, withScope, onStarted }: ApiCommandOptions = {}
         );
       }
       const { flags } = commandLine;
-      const handoverEnvValue = commandLine.system.platform.env(API_HANDOVER_VARIABLE);
-      const isRunByDevCommand = handoverEnvValue !== undefined;
-      const claimPort = isRunByDevCommand ? () => io.out(gatewayMessageLine({ state: "loaded" })) : undefined;
+      const { platform } = commandLine.system;
+      const isRunByDevCommand = platform.env(API_HANDOVER_VARIABLE) !== undefined;
+      // `muon dev` ignores the gateway's variables, because they may hold production settings.
+      if (!isRunByDevCommand) checkSiteVariables(platform);
       const { onError } = commandLine.options;
       await using errorReporter = onError &&
         new ErrorReports({ onError, log: commandLine.log }, commandLine.system.clock);
       await using apiServer = await serveApi({ ...commandLine, log: errorReporter?.log ?? commandLine.log }, {
         web,
         withScope,
-        requestPortRelease: claimPort,
-        recordRequest: handoverEnvValue === HANDOVER_WITH_REQUESTS
+        isReplacedByDev: isRunByDevCommand,
+        recordRequest: isRunByDevCommand
           ? (request) => io.out(gatewayMessageLine({ state: "request", request }))
           : undefined,
       });
@@ -106,7 +109,7 @@ function printRoutes(
   io: Io,
   { url, gateway: { routes, paths }, isWaiting: isWaitingForServices }: {
     readonly url: string;
-    readonly gateway: ListedGateway;
+    readonly gateway: Gateway;
     readonly isWaiting: boolean;
   },
 ): void {

@@ -22,8 +22,6 @@ export const API_FLAGS = {
   api_host: { type: "string", help: "Host names that clients use, separated by commas" },
   ...API_AUTH_FLAGS,
   api_cors: { type: "string", help: "Origins whose pages may call, separated by commas" },
-  api_static: { type: "string", help: "Folder of files that everyone may read, such as a web application" },
-  api_static_fallback: { type: "string", help: "Page in that folder for paths without a file: index.html" },
   api_rate: { type: "string", help: "Requests that each client may send: 50/s, 300/m or 1000/h" },
   api_limits: { type: "string", help: "Limits for requests: maxMessage=16777216,bodyTimeout=30000" },
   api_routed: { type: "boolean", help: "Apply the routes and load weights in the store of --kv" },
@@ -32,7 +30,6 @@ export const API_FLAGS = {
     help: "Number of proxies in front, to know the client's address",
     default: 0,
   },
-  api_reconnect_streams: { type: "boolean", help: "Let an EventSource connect again after a deployment" },
   api_details: { type: "boolean", help: "Send the text of internal errors, too" },
   api_handler: {
     type: "string",

@@ -8,8 +8,7 @@ import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { CALL_POLICY, type Limits, limitsOf } from "../../../runtime/model/policy.ts";
-import { isProvider } from "../../../runtime/model/policy_provider.ts";
+import { type Limits, limitsOf } from "../../../runtime/model/policy.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { READINESS_PATH } from "../../../runtime/rest/readiness_probe.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
@@ -17,14 +16,9 @@ import { checkNativeServer } from "../../../runtime/system/native_server.ts";
 import { createScopeRunner, scoped, type WithScope } from "../../../runtime/system/scopes.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
-import { type ListedGateway, openGateway } from "../../../web/gateway/gateway.ts";
-import { docsPage } from "../../../web/openapi/docs_page.ts";
-import { exposedMethods } from "../../../web/handlers/exposed_methods.ts";
-import { openApiDocument } from "../../../web/openapi/openapi.ts";
-import { typedCalls } from "../../../web/handlers/typed_calls.ts";
+import { type Gateway, openGateway } from "../../../web/gateway/gateway.ts";
 import { rpc } from "../../../web/handlers/rpc.ts";
 import { seedPaths } from "../../../web/handlers/seed_paths.ts";
-import { staticFiles } from "../../../web/static/static_files.ts";
 import { createRouteNamer } from "../../../web/gateway/route_name.ts";
 import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
@@ -34,8 +28,8 @@ import { checked, type COMMON_FLAGS, listOf, wrongUse } from "../command.ts";
 import { type GatewayHandler, withPaths } from "../../../web/routing/handler.ts";
 import { serverNeedsOf, webOptionsOf } from "../../../web/site/define.ts";
 import type { API_FLAGS } from "./flags.ts";
+import { defaultSite, hostNamesOf } from "./site.ts";
 import { loadWeb } from "./web_file.ts";
-import { whenPortIsFree } from "./handover.ts";
 
 /** The parsed command line of a command that has the gateway's flags. */
 export type ApiCommandLine = CommandLine<typeof API_FLAGS & typeof COMMON_FLAGS>;
@@ -44,24 +38,21 @@ export type ApiCommandLine = CommandLine<typeof API_FLAGS & typeof COMMON_FLAGS>
 export interface ServeOptions {
   /** The settings of the gateway. @default {the flags of the command line} */
   readonly flags?: ApiCommandLine["flags"];
-  /** The site. @default {that of `--api_web`, if the flag is set} */
+  /** The site. @default {that of `--api_web`, else the default site} */
   readonly web?: Web | undefined;
   /** Gives each request an async context of its own. @default {none} */
   readonly withScope?: WithScope | undefined;
   /** Whether the gateway is only for this machine, and refuses what comes through a proxy. @default {false} */
   readonly isPrivate?: boolean;
-  /**
-   * Asks another process to release the port. The gateway then waits until the port is free.
-   * @default {a port that is taken is an error}
-   */
-  readonly requestPortRelease?: (() => void) | undefined;
+  /** Whether `muon dev` replaces this process at its stop, so that clients get more time to move. @default {false} */
+  readonly isReplacedByDev?: boolean;
   /** Called with each handled request, so that the dashboard can show it. @default {nothing is recorded} */
   readonly recordRequest?: ((request: RecordedRequest) => void) | undefined;
 }
 
 /** A gateway together with its listening server. Disposing this object closes both. */
 export interface ApiServer extends GuardedServer {
-  readonly gateway: ListedGateway;
+  readonly gateway: Gateway;
 }
 
 /**
@@ -89,12 +80,12 @@ async function startGateway(
     web: webDefinitionFromCode,
     withScope,
     isPrivate = false,
-    requestPortRelease,
+    isReplacedByDev = false,
     recordRequest,
   }: ServeOptions,
   openedResources: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
-  const { options: { tls, policy }, system: { clock, platform } } = commandLine;
+  const { options: { tls }, system: { clock, platform } } = commandLine;
   const { api_address: address, api_trusted_proxies: trustedProxyCount } = flags;
   const { hostname } = await checked(
     () => parseAddress(address, "--api_address"),
@@ -124,26 +115,28 @@ async function startGateway(
   const webDefinition = flags.api_web === undefined
     ? webDefinitionFromCode
     : await loadWeb(flags.api_web, platform);
-  const siteOptions = webDefinition &&
-    await checked(() => webOptionsOf(webDefinition), "export default defineWeb({ … })");
+  const web = webDefinition ?? defaultSite();
+  const siteOptions = await checked(() => webOptionsOf(web), "export default defineWeb({ … })");
+  const hostsOfFlag = hostNamesOf(flags.api_host);
+  if (!isLoopback(hostname) && hostsOfFlag.length === 0 && siteOptions.hosts === undefined) {
+    throw wrongUse(
+      `Will not listen on ${address} without host names: every request for your domain would get 403`,
+      `--api_host shop.example, or the IP address that clients use${
+        webDefinition ? "; or hosts in defineWeb" : ""
+      }`,
+    );
+  }
   const hosts = [
-    ...listOf(flags.api_host),
-    ...siteOptions?.hosts ?? [],
+    ...hostsOfFlag,
+    ...siteOptions.hosts ?? [],
     ...isLoopback(hostname) ? [] : [platform.hostname],
   ];
-  const exposePatterns = flags.expose ?? siteOptions?.expose;
+  const exposePatterns = flags.expose ?? siteOptions.expose;
   const corsOrigins = await checked(
     () => listOf(flags.api_cors).map((origin) => parseOrigin(origin, "--api_cors")),
     "muon help api",
   );
-  const { files: fileHandlers, fallback: fallbackHandlers } = await checked(
-    () => staticHandlers(flags.api_static, flags.api_static_fallback),
-    "--api_static dist --api_static_fallback index.html",
-  );
-  const handlers: GatewayHandler[] = webDefinition === undefined
-    ? [exposedMethods, ...fileHandlers, openApiDocument, docsPage, typedCalls]
-    : [...fileHandlers];
-  if (flags.enable_rpc) handlers.unshift(rpc);
+  const handlers: GatewayHandler[] = flags.enable_rpc ? [rpc] : [];
   const { api_handler: handlerName, api_namespace: namespace, api_topics: topicPatternsText } = flags;
   const goMicroHandlers = await handlersForName(handlerName, {
     mesh,
@@ -155,22 +148,18 @@ async function startGateway(
   });
   handlers.push(
     ...goMicroHandlers.map((handler) => withPaths([`ALL /* (--api_handler ${handlerName})`], handler)),
-    ...fallbackHandlers,
   );
   const gateway = await checked(
     async () =>
       await openGateway({
-        web: webDefinition,
+        web,
         mesh,
         expose: exposePatterns ?? "",
         expect: listOf(flags.api_expect),
         authorize: await createApiAuthorizer(commandLine, mesh),
         cors: corsOrigins,
-        corsFlag: "--api_cors",
-        reconnectStreams: flags.api_reconnect_streams || undefined,
         rate: flags.api_rate,
         limits,
-        defaultTimeout: isProvider(policy) ? undefined : policy?.timeout ?? CALL_POLICY.timeout,
         ...trustedProxyCount > 0 && { trustedProxies: trustedProxyCount },
         details: flags.api_details,
         overloadQueue: commandLine.options.overloadQueue,
@@ -179,7 +168,7 @@ async function startGateway(
         log: commandLine.log,
       }, {
         hosts,
-        refusesEmbedding: true,
+        corsFlag: webDefinition === undefined ? "--api_cors" : undefined,
         hasProbe: true,
         webTimeout: commandLine.flags.timeout,
         auth: flags.api_auth,
@@ -189,8 +178,8 @@ async function startGateway(
   );
   openedResources.push(gateway);
   const usesProxyHandler = ["http", "proxy", "web"].includes(handlerName);
-  const siteServerRequirements = siteOptions && serverNeedsOf(siteOptions);
-  if (siteServerRequirements?.native !== undefined) {
+  const siteServerRequirements = serverNeedsOf(siteOptions);
+  if (siteServerRequirements.native !== undefined) {
     const isEnabledByFeatureLabel = {
       [`--api_handler ${handlerName}`]: usesProxyHandler,
       "client certificates (--tls_client_ca_file)": tls?.clientCa !== undefined &&
@@ -207,66 +196,40 @@ async function startGateway(
   const routeNameOf = createRouteNamer(gateway, {
     proxies: usesProxyHandler,
     namespace,
-    app: siteOptions?.app,
-    prefix: siteOptions?.prefix,
+    app: siteOptions.app,
+    prefix: siteOptions.prefix,
   });
   const opsEndpoints = await openOps(commandLine, { mesh, routeOf: routeNameOf });
   openedResources.push(opsEndpoints);
-  const startListening = (): Promise<GuardedServer> =>
-    serveGuarded(commandLine, {
-      name: "api",
-      door: webDefinition === undefined ? "gateway" : "web",
-      address,
-      hosts,
-      servesAnyHost: siteOptions?.hosts?.includes("*"),
-      origins: corsOrigins,
-      // Accept every content type here, because each handler decides which types it reads.
-      types: ["*"],
-      limits,
-      authFlag: isPrivate ? null : "--api_auth",
-      authenticates: !isPrivate && flags.api_auth !== undefined,
-      fetch: scoped(runInScope, gateway.respond),
-      // Leave out the lightweight `answer` path if a proxy handler is used: a proxy needs the real URL of a `Request`,
-      // and its `Response` gets all headers of the guard.
-      ...!usesProxyHandler && { answer: scoped(runInScope, gateway.answer) },
-      ...(usesProxyHandler || siteOptions) && { upgrade: scoped(runInScope, gateway.upgrade) },
-      hasApp: false,
-      ...siteServerRequirements,
-      sockets: gateway,
-      hasTypedSockets: true,
-      isReady: () => routeNameOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
-      ops: opsEndpoints,
-    });
-  requestPortRelease?.();
-  const server = await (requestPortRelease === undefined ? startListening() : whenPortIsFree(startListening));
+  const server = await serveGuarded(commandLine, {
+    name: "api",
+    door: webDefinition === undefined ? "gateway" : "web",
+    address,
+    hosts,
+    servesAnyHost: siteOptions.hosts?.includes("*"),
+    origins: corsOrigins,
+    // Accept every content type here, because each handler decides which types it reads.
+    types: ["*"],
+    limits,
+    authFlag: isPrivate ? null : "--api_auth",
+    authenticates: !isPrivate && flags.api_auth !== undefined,
+    fetch: scoped(runInScope, gateway.respond),
+    // Leave out the lightweight `answer` path if a proxy handler is used: a proxy needs the real URL of a `Request`,
+    // and its `Response` gets all headers of the guard.
+    ...!usesProxyHandler && { answer: scoped(runInScope, gateway.answer) },
+    upgrade: scoped(runInScope, gateway.upgrade),
+    ...siteServerRequirements,
+    isReady: () => routeNameOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
+    ops: opsEndpoints,
+  });
   openedResources.push(server);
   const drain = async (signal: AbortSignal): Promise<void> => {
-    await server.handOver?.(signal, requestPortRelease === undefined);
+    await server.handOver?.(signal, !isReplacedByDev);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
     // Drain the gateway again, because the last requests may have started calls or left background work.
     await gateway.drain(signal);
   };
   return { url: server.url, gateway, drain };
-}
-
-/**
- * Returns the handlers for `--api_static`. They are separate because a static file takes precedence over muon's own
- * pages, while the fallback page gets only the requests that no other handler serves.
- */
-function staticHandlers(
-  folder: string | undefined,
-  fallbackPage: string | undefined,
-): Readonly<Record<"files" | "fallback", readonly GatewayHandler[]>> {
-  if (folder === undefined) {
-    if (fallbackPage !== undefined) {
-      throw new TypeError("--api_static_fallback needs the folder of --api_static");
-    }
-    return { files: [], fallback: [] };
-  }
-  return {
-    files: [staticFiles(folder)],
-    fallback: fallbackPage === undefined ? [] : [staticFiles(folder, { fallback: fallbackPage })],
-  };
 }
 
 /**

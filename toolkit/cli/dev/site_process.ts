@@ -18,12 +18,8 @@ import type { DevEvent } from "./supervisor.ts";
 import { muonRuntimeArguments, muonScriptFor } from "./own_command.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
 import { OWN_RUNTIME, type Runtime, runtimeHint } from "./program.ts";
-import {
-  API_HANDOVER_VARIABLE,
-  GATEWAY_MESSAGE_PREFIX,
-  type GatewayDevMessage,
-  HANDOVER_WITH_REQUESTS,
-} from "../api/handover.ts";
+import { GATEWAY_MESSAGE_PREFIX, type GatewayDevMessage } from "../api/dev_messages.ts";
+import { API_HANDOVER_VARIABLE } from "../../../runtime/system/under_dev.ts";
 
 /** Options of {@link SiteProcess}. */
 export interface SiteProcessOptions extends Pick<ProcessOptions, "env" | "runtimeArgs"> {
@@ -110,7 +106,7 @@ export class SiteProcess implements AsyncDisposable {
       name in API_FLAGS && value !== undefined
     );
     const gatewayProcess = new ServiceProcess(muonScriptFor(file, runtime), {
-      env: { ...CLEARED_API_VARIABLES, ...env, [API_HANDOVER_VARIABLE]: HANDOVER_WITH_REQUESTS },
+      env: { ...CLEARED_API_VARIABLES, ...env, [API_HANDOVER_VARIABLE]: "requests" },
       args: ["api", ...apiFlagEntries.map(([name, value]) => `--${name}=${value}`)],
       runtime,
       runtimeArgs: muonRuntimeArguments(file, { runtime, runtimeArgs }),
@@ -127,7 +123,7 @@ export class SiteProcess implements AsyncDisposable {
           outputLine.slice(messagePrefixIndex + GATEWAY_MESSAGE_PREFIX.length),
         );
         if (message.state === "request") return recordRequest(message.request);
-        if (message.state !== "ready" || gatewayProcess.isStopping) return;
+        if (gatewayProcess.isStopping) return;
         this.servedRoutes = message.paths;
         const startupMs = Math.round(performance.now() - gatewayProcess.startedAt);
         this.#switchToProcess(gatewayProcess, port).then(() => {

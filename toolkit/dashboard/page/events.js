@@ -77,7 +77,7 @@ function withWrapPoints(text) {
 
 /**
  * Returns the most specific ID of a dead letter. Several dead letters may hold the same event, and several events may
- * share an `id`. Nodes of earlier releases report only the less specific IDs.
+ * share an `id`.
  */
 const deadLetterIdOf = (/** @type {{ id: string, uniqueId?: string, letterId?: string }} */ letter) =>
   letter.letterId ?? letter.uniqueId ?? letter.id;

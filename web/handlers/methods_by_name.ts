@@ -12,20 +12,9 @@ import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handle
 import { belowPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 
-/** Serves `/<service>/<method>`: with `POST`, and with `GET` if the method changes nothing. */
-export const exposedMethods: GatewayHandler = belowPrefix(withPaths(
-  ({ methods }) => methods.flatMap(pathsOf),
-  (unrouted) => {
-    const [, service, member, extraSegment] = unrouted.path.split("/");
-    if (service === undefined || member === undefined || extraSegment !== undefined) return undefined;
-    const method = unrouted.routes.find(service, member);
-    return method && callByName(method, unrouted);
-  },
-));
-
 /**
- * With `web`, serves the exposed methods that have no route. Each method has exactly one path, so that a guard on that
- * path cannot be bypassed.
+ * Serves the exposed methods that have no route at `/<service>/<method>`: with `POST`, and with `GET` if the method
+ * changes nothing. Each method has exactly one path, so that a guard on that path cannot be bypassed.
  */
 export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.filter(({ route }) => route === undefined).flatMap(pathsOf),
