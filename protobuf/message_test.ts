@@ -29,7 +29,7 @@ import { Color, ItemSchema, OfferSchema } from "../tests/fixtures/proto/shop_pb.
 import { until } from "../testing/conformance/real_time.ts";
 import { randomMessage } from "../tests/support/random_messages.ts";
 import { createClient } from "../web/client/mod.ts";
-import { browserCalls, defineWeb } from "../web/site/mod.ts";
+import { defineWeb, typedCalls } from "../web/site/mod.ts";
 import { registryOf } from "./files.ts";
 import { message } from "./mod.ts";
 
@@ -127,7 +127,7 @@ async function placesFor(desc: DescMessage) {
     createService({
       ...options,
       publicAddress: "127.0.0.1:0",
-      web: defineWeb({ expose: name, handlers: [browserCalls] }),
+      web: defineWeb({ expose: name, handlers: [typedCalls] }),
       policy: { timeout: 60_000 },
     })
       .handle(Places),

@@ -2,12 +2,13 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge, Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { LOGIN, METADATA, openId } from "../../tests/support/fakes/openid.ts";
 import { bearer } from "../../tests/support/worlds/auth_world.ts";
 import { identifyBy } from "../../web/access/authorize.ts";
 import { allow, osCredentials } from "../mod.ts";
+import { openEdge } from "../../tests/support/edge.ts";
 
 const ORIGIN = "http://login.example:8080";
 const ALLOWED = { auth: ORIGIN, auth_http_origin: ORIGIN };
@@ -47,7 +48,7 @@ test("a service and the gateway accept the tokens of the issuer or key set at th
 
 test("the edge reads the variable", async () => {
   await using w = await withoutTls();
-  const app = edge(Shop, { system: w.options.system, settings: { kv: "memory:" }, log: SILENT });
+  const app = openEdge(Shop, { system: w.options.system, settings: { kv: "memory:" }, log: SILENT });
   const request = new Request("https://shop.example/run", { headers: bearer(w.token).metadata });
   const response = await app.fetch(request, { MUON_AUTH: ORIGIN, MUON_AUTH_HTTP_ORIGIN: ORIGIN });
   assert.equal(response.status, 200);

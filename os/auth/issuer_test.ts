@@ -1,7 +1,7 @@
 /** When the keys of an OpenID provider are fetched, and what happens if that fails. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge, Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge.ts";
 import { jsonLogger, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { elapse } from "../../tests/support/elapse.ts";
@@ -9,6 +9,7 @@ import { KEY, LOGIN, METADATA, openId } from "../../tests/support/fakes/openid.t
 import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { identifyBy } from "../../web/access/authorize.ts";
 import { allow } from "../mod.ts";
+import { openEdge } from "../../tests/support/edge.ts";
 
 const down = () => new Response(null, { status: 503 });
 const UNKNOWN_KEY = { kid: "k2" };
@@ -140,7 +141,7 @@ test("with the URL of a key set, the gateway needs no metadata, and takes any is
 
 test("the requests of an isolate share the keys, and the pause between two fetches", async () => {
   await using w = await openId({ kv: "memory:" });
-  const app = edge(Shop, { ...w.options, log: SILENT });
+  const app = openEdge(Shop, { ...w.options, log: SILENT });
   const after = async (ms, header) => {
     await w.clock.advance(ms);
     const waited = [];

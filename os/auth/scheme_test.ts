@@ -48,11 +48,11 @@ test("tokenOf reads another scheme only with the setting", async () => {
   assert.equal(tokenOf({ metadata: Metadata.from(sent("abc").metadata) }), undefined);
 });
 
-test("a stream outlasts its token, and ends when that is revoked", async () => {
+test("with keep, a stream outlasts its token, and ends when that is revoked", async () => {
   await using w = await twoNodes({ kind: "server", interceptors: [allow("*")] }, async function* (_, ctx) {
     yield 1;
     await onceEmitted(ctx.signal, "abort");
-  }, { process });
+  }, { process: { settings: { ...process.settings, auth_expired_streams: "keep" } } });
   const token = await w.mesh.use(auth).issue({ id: "ada" }, { ttl: 1_000 });
   const items = w.shop.run(1, { ...sent(token), timeout: Infinity })[Symbol.asyncIterator]();
   await items.next();

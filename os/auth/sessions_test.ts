@@ -13,15 +13,17 @@ const ADA = { id: "ada" };
 const REFUSED = "unauthenticated";
 
 /** One process keeps the sessions, and another process checks their tokens. */
-async function start() {
+async function start(settings = {}) {
   const world = new AuthWorld();
-  const shop = await world.serve((service) =>
-    service.handle(shopWith({ kind: "server", interceptors: [allow("*")] }), {
-      async *run(_, { signal }) {
-        yield 1;
-        await once(signal, "abort");
-      },
-    })
+  const shop = await world.serve(
+    (service) =>
+      service.handle(shopWith({ kind: "server", interceptors: [allow("*")] }), {
+        async *run(_, { signal }) {
+          yield 1;
+          await once(signal, "abort");
+        },
+      }),
+    { settings },
   );
   const mesh = await world.mesh();
   const kv = await mesh.use(stores).of(AUTH_BUCKET).open();
@@ -139,8 +141,8 @@ test("endAll ends every session of one account, and a new login works at once", 
   for (const id of [ADA, ""]) await assert.rejects(w.logins.endAll(id), /needs the id of an account/);
 });
 
-test("a stream outlasts its token, but not its session", async () => {
-  await using w = await start();
+test("with keep, a stream outlasts its token, but not its session", async () => {
+  await using w = await start({ auth_expired_streams: "keep" });
   const first = await w.logins.start(ADA, { ttl: 10_000 });
   const stream = await w.stream(first);
   await w.logins.extend(first, { ttl: 40_000 });

@@ -40,7 +40,12 @@ function worker({ subscribe = {}, bindings = {}, options = {} } = {}) {
   };
   const context = { waitUntil() {} };
   const platform = { ...system().platform, bindings: environment, endOfTurn: (work) => queueMicrotask(work) };
-  const app = cloudflare(Shop, { system: { ...system(), clock, platform }, log: SILENT, ...options });
+  const app = cloudflare(Shop, {
+    system: { ...system(), clock, platform },
+    log: SILENT,
+    public: "all",
+    ...options,
+  });
 
   async function place(minutes) {
     const init = { method: "POST", headers: { "content-type": "application/json" }, body: `${minutes}` };

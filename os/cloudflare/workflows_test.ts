@@ -130,13 +130,16 @@ describe("the first request of a service with a workflow fails", () => {
 
   test("on another platform", async () => {
     await assert.rejects(
-      first(edge(Shop, { public: "routes" })),
+      first(edge(Shop)),
       /workflow shop\/order needs a process, or the entry/,
     );
   });
 
   test("if all methods are public, and the workflow does not expose them", async () => {
-    await assert.rejects(first(cloudflare(Shop)), /Anybody could call Shop.OrderCancel.*public: "routes"/);
+    await assert.rejects(
+      first(cloudflare(Shop, { public: "all" })),
+      /Anybody could call Shop.OrderCancel.*public: "all"/,
+    );
   });
 
   test("on a store that cannot wake it", async () => {

@@ -25,7 +25,7 @@ function deploy(service: object) {
     openDenoKv: () => Promise.resolve(database),
     cron: (_name, schedule, options, call) => crons.push({ schedule, ...options, call }),
   };
-  const app = deno(service, { log: SILENT, system: { ...system(), clock, platform } });
+  const app = deno(service, { log: SILENT, public: "all", system: { ...system(), clock, platform } });
   const start = async () => (await (app as HasCore)[CORE](undefined, () => {})).visit(() => {}).mesh;
   return { database, clock, crons, app, start };
 }

@@ -2,13 +2,14 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { edge, Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge.ts";
 import { createService } from "../../mod.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { PlayedStore, unreachable } from "../../tests/support/fakes/played_store.ts";
 import { track } from "../../tests/support/stepped_time.ts";
 import { kv } from "./bucket.ts";
+import { openEdge } from "../../tests/support/edge.ts";
 
 const counters = kv("counters", z.number());
 const increment = (count = 0) => count + 1;
@@ -143,7 +144,7 @@ describe("the updates of requests on the edge", () => {
       }
     }
     const { system, log, plugins, settings } = connection.options;
-    const app = edge(Counter, { system, log, plugins, settings });
+    const app = openEdge(Counter, { system, log, plugins, settings });
     async function request(signal = undefined) {
       begun = Promise.withResolvers();
       const sent = new Request("https://counter.example/counter.Counter/Count", { method: "POST", signal });

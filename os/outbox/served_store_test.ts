@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { edge, Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
@@ -10,6 +10,7 @@ import { inKv } from "../../tests/support/outbox/storages.ts";
 import { edgeSystem } from "../../tests/support/worlds/edge_system.ts";
 import "../../tools/test/without_runner.ts";
 import { event, kv } from "../mod.ts";
+import { openEdge } from "../../tests/support/edge.ts";
 
 const notes = kv("notes", z.string());
 
@@ -28,7 +29,7 @@ test("an edge leaves the events in muon.kv to muon os, and publishes those in a 
   const { plugins } = inKv(new VirtualClock()).options;
   const publications = [];
   for (const store of ["muon", "kept:"]) {
-    const site = await system.deploy(edge(Shop, { log: SILENT, plugins }), { MICRO_KV: store });
+    const site = await system.deploy(openEdge(Shop, { log: SILENT, plugins }), { MICRO_KV: store });
     const response = await fetch(`${site.url}/note`);
     assert.ok(response.ok, await response.text());
     await site.idle();

@@ -53,14 +53,14 @@ test("without a secret, no proof holds", async () => {
   assert.match(message, /has no MUON_EDGE_SECRET/);
 });
 
-test("routes get only those requests of a closed protocol that it yields and they match", async () => {
+test("the site gets only those requests of a closed protocol that it yields, and that have a route", async () => {
   const { door, ask } = start();
   const yields = ({ path }) => path.includes("unknown");
-  door.mount(protocolAt("calls", { yields }), "inner", protocolAt("route"));
-  door.mount(protocolAt("firm"), "inner", protocolAt("route"));
-  door.mount(protocolAt("alone", { yields }), "inner");
+  door.mount(protocolAt("calls", { yields }), "inner");
+  door.mount(protocolAt("firm"), "inner");
+  door.site = { hasRoute: ({ path }) => path.includes("route"), respond: () => new Response("route") };
   assert.equal(await (await ask("/calls/unknown/route")).text(), "route");
-  for (const path of ["/calls/route", "/calls/unknown", "/firm/route", "/alone/unknown"]) {
+  for (const path of ["/calls/route", "/calls/unknown", "/firm/route"]) {
     assert.equal((await ask(path)).status, 403, path);
   }
 });

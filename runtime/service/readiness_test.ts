@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { edge, type EdgeOptions } from "../../edge.ts";
+import { type EdgeOptions } from "../../edge.ts";
 import {
   byLabel,
   type Context,
@@ -14,6 +14,7 @@ import {
 } from "../../mod.ts";
 import { BillingNodes, broken, working } from "../../tests/support/worlds/billing_nodes.ts";
 import { registryThat } from "../../tests/support/worlds/service_world.ts";
+import { openEdge } from "../../tests/support/edge.ts";
 
 const hanging = (): Promise<void> => new Promise(() => {});
 
@@ -69,7 +70,7 @@ for (const kind of ["records", "addresses"] as const) {
     };
     Object.assign(platform, { fetchWith: () => fetch });
     const { broker: _, ...options } = nodes.options;
-    const front = edge(Front, options as EdgeOptions);
+    const front = openEdge(Front, options as EdgeOptions);
     for (let n = 0; n < 12; n++) {
       assert.equal(await (await front.fetch(new Request("http://front/who"))).json(), "a");
     }

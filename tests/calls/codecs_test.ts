@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
 import { connect, createService, Method, MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
 import type { Codec, Marshal } from "../../plugin.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { until } from "../../testing/conformance/real_time.ts";
+import { openEdge, subscriberOptions } from "../support/edge.ts";
 
 const TYPE = "application/x-scrambled";
 const marshal: Marshal = {
@@ -113,7 +113,7 @@ describe("a codec of one's own", () => {
   });
 
   test("is read on the edge", async () => {
-    const { fetch } = edge(Teller, { codecs: [scrambled] });
+    const { fetch } = openEdge(Teller, { ...subscriberOptions(), codecs: [scrambled] });
     const answer = await fetch(
       new Request("http://edge/teller.Teller/Hello", {
         method: "POST",

@@ -13,9 +13,9 @@ import {
   SILENT,
   Subscribe,
 } from "../../mod.ts";
-import { edge } from "../../edge.ts";
 import { accountOf, allow, auth, cached, once } from "../../os/mod.ts";
 import { z } from "zod";
+import { openEdge, subscriberOptions } from "../support/edge.ts";
 
 const options = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;
 
@@ -137,7 +137,7 @@ describe("interceptors", () => {
   });
 
   test("of a class and a method run on the edge", async () => {
-    const served = edge([Guarded, Other], { log: SILENT });
+    const served = openEdge([Guarded, Other], { ...subscriberOptions(), log: SILENT });
     const call = async (path: string, headers = {}) => {
       const request = new Request(`https://edge.example/${path}`, {
         method: "POST",

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
 import {
   byLabel,
   type ClientOptions,
@@ -19,6 +18,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import { runningSystem } from "../support/running_clock.ts";
+import { openEdge } from "../support/edge.ts";
 
 const memory = {
   registry: "memory",
@@ -166,7 +166,7 @@ describe("the options of a client", () => {
     }
     const node = { id: "catalog-1", address: "127.0.0.1:1", metadata: {} };
     const records = [{ name: "catalog", version: "2.0.0", metadata: {}, endpoints: [], nodes: [node] }];
-    const { fetch } = edge(Caller, {
+    const { fetch } = openEdge(Caller, {
       log: SILENT,
       registry: {
         name: "fixed",

@@ -166,11 +166,11 @@ test("the cookie counts only for that page", async () => {
   }
 });
 
-test("without that entry, another name is refused, also with --api_host *", async () => {
+test("without that entry, another name is refused", async () => {
   const web = defineWeb({ hosts: ["*.shop.example"] });
   await using own = await publicDoor([Status], { web, namespace: "listed" });
-  await using api = await apiDoor(web, "--api_host '*'");
-  await using withoutSite = await commandDoor("api", "--api_host '*'");
+  await using api = await apiDoor(web);
+  await using withoutSite = await commandDoor("api");
   for (const door of [own, api, withoutSite]) {
     assert.equal((await door.send("GET /live", { headers: { host } })).status, 403);
   }

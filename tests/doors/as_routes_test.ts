@@ -17,9 +17,10 @@ import { edge } from "../../edge.ts";
 import { type Context, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { browserCalls, defineWeb, getConnInfo, openApiDocument, staticFiles } from "../../web/site/mod.ts";
+import { defineWeb, getConnInfo, openApiDocument, staticFiles, typedCalls } from "../../web/site/mod.ts";
 import { publicDoor, siteDoors } from "../support/doors.ts";
 import { testGateway } from "../support/gateway.ts";
+import { contract } from "../../decorators/contract.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-routes-"));
 after(() => rmSync(folder, { recursive: true }));
@@ -82,14 +83,21 @@ class Shop {
   }
 }
 
+const ROUTES = contract("shop", {
+  home: { http: "GET /" },
+  get: { http: "GET /orders/:id" },
+  remove: { http: "DELETE /orders/:id" },
+  note: { http: "POST /notes" },
+  unrouted: {},
+});
 const JSON_TYPE = { "content-type": "application/json" };
 
 /** A site without a port. */
 function siteOf(app, options = {}) {
-  const web = defineWeb({ app, expose: "shop", handlers: [browserCalls, staticFiles(folder)], ...options });
+  const web = defineWeb({ app, expose: "shop", handlers: [typedCalls, staticFiles(folder)], ...options });
   const { fetch } = edge(Shop, { web, log: SILENT });
   const send = (path, init) => fetch(new Request(`http://localhost${path}`, init));
-  return { fetch, send, typed: createClient("shop", { url: "http://localhost", fetch }) };
+  return { fetch, send, typed: createClient(ROUTES, { url: "http://localhost", fetch }) };
 }
 
 async function echoOver(url) {
@@ -186,7 +194,7 @@ test("a middleware hands a call on: as a copy, or by name or over a WebSocket at
   assert.deepEqual(await typed.get({ id: "7" }), { id: "7", at: new Date(0) });
   assert.deepEqual(await typed.remove({ id: "7" }), new Date(0));
   await assert.rejects(typed.get({ id: "lost" }), { detail: "no such order" });
-  const moved = createClient("shop", { url: "http://localhost/old", fetch });
+  const moved = createClient(ROUTES, { url: "http://localhost/old", fetch });
   assert.equal(await moved.unrouted(), "ran");
   await assert.rejects(moved.note({ text: "" }), { detail: /^this method is served only at its own path/ });
   await using door = await publicDoor([Shop], { web: defineWeb({ app }) });
@@ -203,7 +211,7 @@ test("a cache in the middleware learns that a typed call depends on its caller",
   await typed.get({ id: "7" });
   for (const vary of seen) assert.match(vary, /authorization, cookie/);
   await typed.get({ id: "shared" });
-  assert.equal(seen.at(-1), null);
+  assert.equal(seen.at(-1), "muon-call, accept");
 });
 
 test("a request that muon rebuilds keeps the facts of its platform", async () => {
@@ -214,7 +222,7 @@ test("a request that muon rebuilds keeps the facts of its platform", async () =>
   }));
   const withFacts = (request) =>
     fetch(Object.assign(new Request(request, { redirect: "manual" }), { geo: "NZ" }));
-  await createClient("shop", { url: "http://localhost", fetch: withFacts }).get({ id: "7" });
+  await createClient(ROUTES, { url: "http://localhost", fetch: withFacts }).get({ id: "7" });
   await withFacts(new Request("http://localhost/shop/get", { method: "OPTIONS" }));
   await withFacts(new Request("http://localhost/orders/7#part"));
   await withFacts(new Request("http://localhost/chat", { headers: { upgrade: "websocket" } }));
@@ -273,7 +281,7 @@ for (const Router of [RegExpRouter, TrieRouter]) {
       "internal",
       2,
     ]);
-    assert.deepEqual(await after(typed.get({ id: "lost" })), [...at("/orders/:id", "lost"), undefined, 2]);
+    assert.deepEqual(await after(typed.get({ id: "lost" })), [...at("/orders/:id", "lost"), "not_found", 2]);
     assert.deepEqual(await after(typed.unrouted()), [...at("/shop/unrouted"), undefined, 2]);
     assert.deepEqual(await after(send("/own/7")), [...at("/own/:id", "7"), undefined, 3]);
     assert.deepEqual(await after(send("/nothing")), ["/*", "/*", undefined, undefined, 2]);
@@ -281,9 +289,9 @@ for (const Router of [RegExpRouter, TrieRouter]) {
   });
 }
 
-test("with the edition, c.error has each error of a method, but none of a request that has missed it", async () => {
-  @Service("modern", { edition: 2027 })
-  class Modern {
+test("c.error has each error of a method, but none of a request that has missed it", async () => {
+  @Service("orders")
+  class Orders {
     @Method({ http: "GET /lost" })
     lost() {
       throw new MuonError("not_found", "lost");
@@ -294,7 +302,7 @@ test("with the edition, c.error has each error of a method, but none of a reques
     await next();
     seen.push([c.error?.status, matchedRoutes(c).at(-1).method]);
   });
-  const { fetch } = edge(Modern, { web: defineWeb({ app }), log: SILENT });
+  const { fetch } = edge(Orders, { web: defineWeb({ app }), log: SILENT });
   for (const method of ["GET", "PUT"]) {
     await (await fetch(new Request("http://localhost/lost", { method }))).text();
   }
@@ -329,28 +337,24 @@ test("getConnInfo knows the client, and believes only trusted proxies", async ()
   assert.deepEqual(await (await unknown.send("/who")).json(), [{ remote: {} }, null]);
 });
 
-test("the URL has the scheme that trusted proxies report, with the edition or forwardedProto", async () => {
-  @Service("modern", { edition: 2027 })
-  class Modern {}
-  const schemeOf = async (classes, options, told = "https") => {
+test("the URL has the scheme that trusted proxies report, unless forwardedProto is off", async () => {
+  const schemeOf = async (options, told = "https") => {
     const web = defineWeb({
       app: new Hono().post("/url", async (c) => c.text(c.req.url + await c.req.text())),
       ...options,
     });
     const init = { method: "POST", headers: { "x-forwarded-proto": told }, body: "!" };
-    const response = await edge(classes, { web, log: SILENT }).fetch(
+    const response = await edge(Shop, { web, log: SILENT }).fetch(
       new Request("http://localhost/url", init),
     );
     return (await response.text()).replace("://localhost/url!", "");
   };
-  assert.equal(await schemeOf([Modern], { trustedProxies: 1 }), "https");
-  assert.equal(await schemeOf([Modern], { trustedProxies: 2 }), "https");
-  assert.equal(await schemeOf([Modern], { trustedProxies: 2 }, "http, https, http"), "https");
-  assert.equal(await schemeOf([Shop], { trustedProxies: 1, forwardedProto: true }), "https");
-  assert.equal(await schemeOf([Modern], { trustedProxies: 1 }, "https, http"), "http");
-  assert.equal(await schemeOf([Modern], {}), "http");
-  assert.equal(await schemeOf([Modern, Shop], { trustedProxies: 1 }), "http");
-  assert.equal(await schemeOf([Modern], { trustedProxies: 1, forwardedProto: false }), "http");
+  assert.equal(await schemeOf({ trustedProxies: 1 }), "https");
+  assert.equal(await schemeOf({ trustedProxies: 2 }), "https");
+  assert.equal(await schemeOf({ trustedProxies: 2 }, "http, https, http"), "https");
+  assert.equal(await schemeOf({ trustedProxies: 1 }, "https, http"), "http");
+  assert.equal(await schemeOf({}), "http");
+  assert.equal(await schemeOf({ trustedProxies: 1, forwardedProto: false }), "http");
 });
 
 test("an edge that gets the c.env of a site still has its bindings", async () => {
@@ -368,7 +372,7 @@ test("prefix moves methods, typed calls and WebSockets, but no file", async () =
     routes.push(routePath(c, -1));
     return c.req.header("refuse") ? c.text("no", 403) : await next();
   });
-  const handlers = [browserCalls, openApiDocument, staticFiles(folder)];
+  const handlers = [typedCalls, openApiDocument, staticFiles(folder)];
   await using site = await siteDoors([Shop], defineWeb({ app, prefix: "/api", expose: "shop", handlers }));
   await site.each(async ({ send, address }) => {
     const served = ["GET /api", "GET /api/orders/7", "POST /api/shop/unrouted", "GET /index.html"];
@@ -383,7 +387,7 @@ test("prefix moves methods, typed calls and WebSockets, but no file", async () =
     assert.equal((await send("PUT /api/notes")).status, 405);
     const { servers, paths } = JSON.parse((await send("GET /openapi.json")).text);
     assert.deepEqual([servers, "/orders/{id}" in paths], [[{ url: "./api" }], true]);
-    const typed = createClient("shop", { url: `http://${address}/api` });
+    const typed = createClient(ROUTES, { url: `http://${address}/api` });
     routes.length = 0;
     assert.deepEqual([await typed.home(), await typed.note({ text: "a" }), await typed.unrouted()], [
       "root",
@@ -394,7 +398,7 @@ test("prefix moves methods, typed calls and WebSockets, but no file", async () =
     await assert.rejects(typed.home(undefined, { metadata: { refuse: "1" } }), {
       status: "permission_denied",
     });
-    await assert.rejects(createClient("shop", { url: `http://${address}` }).home(), { status: "not_found" });
+    await assert.rejects(createClient(ROUTES, { url: `http://${address}` }).home(), { status: "not_found" });
   });
   for (const { address } of [site.doors.public, site.doors.api]) {
     assert.equal(await echoOver(`ws://${address}/api/chat`), '"HI"');

@@ -11,7 +11,6 @@ import { contextStorage, getContext } from "hono/context-storage";
 import { setCookie } from "hono/cookie";
 import { cors } from "hono/cors";
 import { etag } from "hono/etag";
-import { methodOverride } from "hono/method-override";
 import { secureHeaders } from "hono/secure-headers";
 import { WebSocket } from "ws";
 import { z } from "zod";
@@ -20,8 +19,8 @@ import { type Context, createService, Method, Service, SILENT } from "../../mod.
 import { cached, once as onlyOnce } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { exposedMethods, rpc } from "../../web/gateway/mod.ts";
-import { browserCalls, defineWeb } from "../../web/site/mod.ts";
+import { rpc } from "../../web/gateway/mod.ts";
+import { defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 import { testGateway } from "../support/gateway.ts";
 
@@ -106,10 +105,11 @@ const PASSWORD = { authorization: `Basic ${btoa("admin:tea")}` };
 const guard = () => basicAuth({ username: "admin", password: "tea" });
 const TAGGED = { "content-type": "application/vnd.muon.tagged" };
 const JSON_TYPE = { "content-type": "application/json" };
-const serve = (app, more = {}) => siteDoors([Shop], defineWeb({ app, handlers: [browserCalls], ...more }));
+const serve = (app, more = {}) => siteDoors([Shop], defineWeb({ app, handlers: [typedCalls], ...more }));
 const withSockets = ({ doors }) =>
   [doors.public, doors.api, doors.native ?? [], doors.nativeApi ?? []].flat();
-const clientAt = ({ address }, metadata = {}) => createClient("shop", { url: `http://${address}`, metadata });
+const clientAt = ({ address }, metadata = {}) =>
+  createClient("shop", { url: `http://${address}`, metadata, routes: true });
 
 test("no other path, name or handler leads around a guard", async () => {
   const app = new Hono().use("/admin/*", guard()).use("/shop/unrouted", guard());
@@ -117,7 +117,7 @@ test("no other path, name or handler leads around a guard", async () => {
     path.endsWith("/file") ? { status: 200, headers: {}, body: "secret" } : undefined;
   await using site = await serve(app, {
     expose: "shop",
-    handlers: [browserCalls, exposedMethods, rpc, files],
+    handlers: [typedCalls, rpc, files],
   });
   await site.each(async (door) => {
     ran.length = 0;
@@ -157,7 +157,9 @@ test("a guard holds where the server leaves dots in the URL", async () => {
 test("middleware sees a typed call once, as a request to its route", async () => {
   const seen = [];
   const app = new Hono().use(async (c, next) => {
-    seen.push(`${c.req.method} ${c.req.url.replace(/^http:..[^/]+/, "")} ${await c.req.text()}`);
+    if (!c.req.path.startsWith("/.well-known/")) {
+      seen.push(`${c.req.method} ${c.req.url.replace(/^http:..[^/]+/, "")} ${await c.req.text()}`);
+    }
     await next();
   }).get("/users/:id", (c, next) => c.req.param("id") === "boss" ? c.text("not yours", 403) : next());
   await using site = await serve(app);
@@ -168,36 +170,15 @@ test("middleware sees a typed call once, as a request to its route", async () =>
     assert.deepEqual(await shop.user(input), input);
     await shop.wipe({ all: true });
     await shop.hook({ data: Uint8Array.of(65), n: 1 });
-    await assert.rejects(shop.hook({ data: "text" }), { status: "invalid_argument" });
     assert.deepEqual(seen, [
-      "GET /users/a%2Fb?at=1970-01-01T00%3A00%3A00.000Z&tags=x&tags=%7B%22y%22%3A1%7D&muon-typed-call=1 ",
+      "GET /users/a%2Fb?at=1970-01-01T00%3A00%3A00.000Z&tags=x&tags=%7B%22y%22%3A1%7D ",
       'POST /admin/wipe {"all":true}',
       "POST /hook?n=1 A",
-      "POST /hook text",
     ]);
     await assert.rejects(shop.user({ id: "boss" }), { status: "permission_denied", detail: "not yours" });
     for (const id of ["me", "..", ".", "", undefined, null, ["boss"]]) {
       await assert.rejects(shop.user({ id }), { status: "invalid_argument" }, String(id));
     }
-    const replaced = await door.send("POST /shop/user?id=boss", { headers: TAGGED, body: '{"id":"ada"}' });
-    assert.equal(replaced.text, '{"id":"ada"}');
-    assert.equal((await door.send("GET /users/ada?muon-typed-call=1")).status, 400);
-  });
-});
-
-test("a typed call fails if a middleware changes its method or its body", async () => {
-  const app = new Hono();
-  app.use(methodOverride({ app, header: "x-method" })).post("/admin/wipe", guard()).use(
-    "/hook",
-    (c, next) => {
-      c.req.raw = new Request(c.req.url, { method: "POST", body: "cleaned" });
-      return next();
-    },
-  );
-  await using site = await serve(app);
-  await site.each(async (door) => {
-    await assert.rejects(clientAt(door, { "x-method": "PUT" }).wipe(), { status: "permission_denied" });
-    await assert.rejects(clientAt(door).hook({ data: Uint8Array.of(1) }), { status: "internal" });
   });
 });
 
@@ -231,7 +212,7 @@ test("Hono's cors allows a page, and cookies only with credentials", async () =>
     assert.equal(await post("/admin/wipe", { origin: "https://evil.example" }), 403);
     assert.equal(await post("/hook", { origin }), 200);
     assert.equal(await post("/hook", { origin, cookie: "a=1" }), 403);
-    const asked = await door.send("OPTIONS /shop/wipe", {
+    const asked = await door.send("OPTIONS /admin/wipe", {
       headers: { origin, "access-control-request-method": "POST" },
     });
     assert.equal(asked.headers.get("access-control-allow-origin"), origin);
@@ -251,10 +232,10 @@ test("a method gets the exact bytes that a middleware has read", async () => {
   });
 });
 
-test("without web, a body that other code has read is not the client's fault", async () => {
+test("a body that other code has read is not the client's fault", async () => {
   const request = new Request("http://localhost/hook", { method: "POST", body: "a" });
   await request.text();
-  const response = await edge(Shop, { log: SILENT }).fetch(request);
+  const response = await edge(Shop, { web: defineWeb(), log: SILENT }).fetch(request);
   assert.match(`${response.status} ${await response.text()}`, /^500 .*a middleware has read the body/);
 });
 
@@ -392,7 +373,7 @@ test("stored responses keep callers apart whom only the middleware knows", async
   assert.notEqual((await order("b")).text, '"a"');
 });
 
-test("without web, the start names each route that a middleware does not cover", async () => {
+test("the start names each route that a middleware of service.app does not cover", async () => {
   const routes = [];
   const log = {
     ...SILENT,
@@ -503,7 +484,7 @@ test("the start warns about settings that do not do what they seem to do", async
       child: () => log,
       warn: (_, fields) => warnings.push(Object.values(fields).join(" ")),
     };
-    const web = defineWeb({ handlers: [browserCalls], ...options });
+    const web = defineWeb({ handlers: [typedCalls], ...options });
     await using own = await publicDoor([Shop], { web, log, stopTimeout: 10_000 });
     await using _ = await testGateway({ mesh: own.service, web, log });
     return warnings;
@@ -551,14 +532,6 @@ test("a refusal after the method says that the method has run, and opens no WebS
   for (const { address } of withSockets(site)) {
     await assert.rejects(once(new WebSocket(`ws://${address}/admin/chat`), "open"));
   }
-});
-
-test("a typed call fails if a middleware changes its URL, which the method would not see", async () => {
-  await using site = await serve(new Hono().use((c, next) => {
-    c.req.raw = new Request(`${c.req.url}&tenant=mine`, c.req.raw);
-    return next();
-  }));
-  await site.each((door) => assert.rejects(clientAt(door).user({ id: "7" }), { status: "internal" }));
 });
 
 test("a replaced response has no header of the method, also with a Response that shares its headers", async () => {

@@ -15,9 +15,9 @@ import { Method, Service, SILENT } from "../../mod.ts";
 import { message } from "../../protobuf/mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { browserCalls, defineWeb, staticFiles, typedCalls } from "../../web/site/mod.ts";
+import { defineWeb, staticFiles, typedCalls } from "../../web/site/mod.ts";
 import { FieldsSchema } from "../fixtures/proto/fields_pb.ts";
-import { publicDoor, siteDoors } from "../support/doors.ts";
+import { siteDoors } from "../support/doors.ts";
 import { NEEDS_POSIX } from "../support/systems.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-paths-"));
@@ -32,14 +32,14 @@ for (const name of NAMES) {
 }
 
 /** Each method responds with the path that its input stands for. */
-function shopOf(options) {
+function shopOf() {
   const taking = (kind, id) => ({ input: z.object({ id }), output: z.string(), http: `GET /${kind}/:id` });
   const fields = (kind, name) => ({
     input: message(FieldsSchema),
     output: z.string(),
     http: `GET /${kind}/:${name}`,
   });
-  @Service("shop", options)
+  @Service("shop")
   class Shop {
     @Method(taking("int", z.int()))
     int({ id }) {
@@ -85,10 +85,10 @@ function shopOf(options) {
   return Shop;
 }
 
-const Modern = shopOf({ edition: 2027 });
+const Shop = shopOf();
 
 function siteOf(service, app) {
-  const web = defineWeb({ app, handlers: [browserCalls, staticFiles(folder)] });
+  const web = defineWeb({ app, handlers: [typedCalls, staticFiles(folder)] });
   const { fetch } = edge(service, { web, log: SILENT });
   return { fetch, get: (path) => fetch(new Request(new URL(path, "http://localhost"))) };
 }
@@ -113,7 +113,7 @@ function chance(seed) {
 
 test("each file is served only at the path that its guard knows", async () => {
   let seen;
-  const { get } = siteOf(Modern, new Hono().use((c, next) => (seen = c.req.path, next())));
+  const { get } = siteOf(Shop, new Hono().use((c, next) => (seen = c.req.path, next())));
   const { pick, spell, slash } = chance(1);
   const served = new Set();
   for (let round = 0; round < 300; round++) {
@@ -138,7 +138,7 @@ test("a wrapper and the application's own request still reach a file with escape
   const below = (asked) => files({ ...asked, path: asked.path.replace("/static", "") });
   const app = new Hono().use("/@team/*", (c, _) => c.text("no", 403));
   app.get("/show/:name", (c) => app.request(`/${encodeURIComponent(c.req.param("name"))}/f.txt`, {}, c.env));
-  const { fetch } = edge(Modern, { web: defineWeb({ app, handlers: [below] }), log: SILENT });
+  const { fetch } = edge(Shop, { web: defineWeb({ app, handlers: [below] }), log: SILENT });
   const get = (path) => fetch(new Request(`http://localhost${path}`));
   assert.equal(
     (await get("/static/a%2Bb=c/f.txt?v=1")).headers.get("location"),
@@ -148,7 +148,7 @@ test("a wrapper and the application's own request still reach a file with escape
   assert.equal((await get("/show/@team")).status, 302);
 });
 
-test("with the edition, a method gets exactly the route and the value that its guard has seen", async () => {
+test("a method gets exactly the route and the value that its guard has seen", async () => {
   let seen;
   const app = new Hono().use("/text/me", (c, next) => (c.set("route", ", the fixed route"), next()))
     .use("/:kind/:id", async (c, next) => {
@@ -156,7 +156,7 @@ test("with the edition, a method gets exactly the route and the value that its g
       await next();
       if (c.res.ok) assert.equal(routePath(c, -1).endsWith("/me"), c.get("route") !== undefined);
     });
-  const { get } = siteOf(Modern, app);
+  const { get } = siteOf(Shop, app);
   const { pick, spell, slash } = chance(2);
   const served = new Set();
   const values = [
@@ -193,8 +193,8 @@ test("with the edition, a method gets exactly the route and the value that its g
 
 test("every door asks for the one spelling, also of a typed call and a WebSocket", async () => {
   await using site = await siteDoors(
-    [Modern],
-    defineWeb({ app: new Hono(), handlers: [browserCalls, typedCalls] }),
+    [Shop],
+    defineWeb({ app: new Hono(), handlers: [typedCalls] }),
   );
   await site.each(async ({ send, address }) => {
     assert.match((await send("GET /int/01")).text, /"code":400.*id is a part of the path: write it as 1/);
@@ -204,33 +204,22 @@ test("every door asks for the one spelling, also of a typed call and a WebSocket
     for (const path of ["/int/-1", "/long/9007199254740993", "/text/01", "/either/0x", "/level/LEVEL_HIGH"]) {
       assert.equal((await send(`GET ${path}`)).text, `"${path}"`);
     }
-    for (const routes of [false, true]) {
-      const typed = createClient("shop", { url: `http://${address}`, routes });
-      assert.equal(await typed.coerced({ id: 1 }), "/coerced/1");
-      assert.equal(await typed.big({ id: -1n }), "/big/-1");
-      assert.equal(await typed.flag({ id: true }), "/flag/true");
-      assert.equal(await typed.long({ oneInt64: 1n }), "/long/1");
-      for (const id of ["01", true, new Date(1)]) {
-        await assert.rejects(typed.coerced({ id }), { detail: /^id is a part of the path/ }, String(id));
-      }
-      await assert.rejects(typed.flag({ id: 1 }), { detail: /^id is a part of the path/ });
-      await assert.rejects(typed.long({ oneInt64: "01" }), { detail: /^one_int64 is a part of the path/ });
+    const typed = createClient("shop", { url: `http://${address}`, routes: true });
+    assert.equal(await typed.coerced({ id: 1 }), "/coerced/1");
+    assert.equal(await typed.big({ id: -1n }), "/big/-1");
+    assert.equal(await typed.flag({ id: true }), "/flag/true");
+    assert.equal(await typed.long({ oneInt64: 1n }), "/long/1");
+    for (const id of ["01", true, new Date(1)]) {
+      await assert.rejects(typed.coerced({ id }), { detail: /^id is a part of the path/ }, String(id));
     }
+    await assert.rejects(typed.flag({ id: 1 }), { detail: /^id is a part of the path/ });
+    await assert.rejects(typed.long({ oneInt64: "01" }), { detail: /^one_int64 is a part of the path/ });
   });
   const socket = new WebSocket(`ws://${site.doors.public.address}/live/01`, "json");
   await once(socket, "open");
   socket.send("{}");
   assert.match(String(await once(socket, "message")), /write it as 1/);
   await once(socket, "close");
-  await using withoutWeb = await publicDoor([Modern]);
-  assert.equal((await withoutWeb.send("GET /int/01")).status, 400);
-});
-
-test("without the edition, a number keeps all its spellings", async () => {
-  const { get } = siteOf(shopOf({}), new Hono());
-  for (const path of ["/int/01", "/flag/on", "/long/01", "/level/1"]) {
-    assert.equal((await get(path)).status, 200, path);
-  }
 });
 
 test("a file system that ignores case leads to the listed name", { skip: NEEDS_POSIX }, async () => {
@@ -248,7 +237,7 @@ test("a file system that ignores case leads to the listed name", { skip: NEEDS_P
   process.getBuiltinModule = (name) =>
     name === "node:fs/promises" ? { ...files, readdir } : getBuiltinModule(name);
   try {
-    const { get } = siteOf(Modern, new Hono());
+    const { get } = siteOf(Shop, new Hono());
     assert.equal((await get("/PLAIN/f.txt")).headers.get("location"), "../plain/f.txt");
     assert.equal((await get("/PLAIN~1/f.txt")).status, 404);
     assert.equal(await (await get("/linked/f.txt")).text(), "/plain/f.txt");

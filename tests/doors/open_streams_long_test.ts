@@ -9,13 +9,14 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocket, WebSocketServer } from "ws";
-import { edge, system as edgeSystem } from "../../edge.ts";
+import { system as edgeSystem } from "../../edge.ts";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { allow, auth } from "../../os/mod.ts";
 import { RECHECK_INTERVAL } from "../../runtime/server/rechecks.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { startMuon } from "../support/command.ts";
 import { defineWeb } from "../../web/site/mod.ts";
+import { openEdge } from "../support/edge.ts";
 
 const ENDED = /permission for this call has ended/;
 const CUT = /^cut off$/;
@@ -108,7 +109,7 @@ test("long calls last until their permission is taken away", { timeout: 120_000 
   const mcp = await serve("mcp", "--expose shop");
   const [{ nodes: [{ metadata: { public: publicUrl } }] }] = await service.registry.getService("shop");
   // Processes with the same clock share the store in memory.
-  const isolate = edge(Shop, { ...shared, system: { ...edgeSystem(), clock: (await system()).clock } });
+  const isolate = openEdge(Shop, { ...shared, system: { ...edgeSystem(), clock: (await system()).clock } });
   const revoked = await tokens.issue({ id: "ada" });
   const callers = {
     key: { "x-api-key": "k1" },

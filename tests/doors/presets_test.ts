@@ -1,4 +1,4 @@
-/** What each door does without `web`. Released programs rely on these differences. */
+/** Where the HTTP entry points differ: a service's own port, a site at each of its places, and a sidecar. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { z } from "zod";
@@ -72,7 +72,7 @@ before(async () => {
   doors.own = doorAt(service.address);
   doors.public = doorAt(service.publicAddress);
   doors.api = await commandDoor("api", "--api_host shop.example --api_auth auth:,none");
-  doors.edge = await edgeDoor([Shop], { public: "routes" });
+  doors.edge = await edgeDoor([Shop], {});
   doors.sidecar = await commandDoor("sidecar");
 });
 after(async () => {
@@ -110,17 +110,13 @@ const ROWS = {
     async (d) => "authorization" in await d.seen({ cookie: `__Host-muon-token=${await issue()}` }),
     [false, true, true, true, false],
   ],
-  "a method with a route, by name": [(d) => d.post(d.named("create")), [200, 404, 201, 404, 204]],
+  "a method with a route, by name": [(d) => d.post(d.named("create")), [200, 404, 404, 404, 204]],
   "a method without a route, by name": [(d) => d.post(d.named("hidden")), [200, 404, 404, 404, 204]],
-  "Connect": [(d) => d.post(connectPath("hidden")), [200, 404, 404, 403, 503]],
-  "the typed client": [
-    async (d) =>
-      (await d.post("/shop/seen", { "content-type": "application/vnd.muon.tagged" }, '"~"')).status === 200,
-    [false, false, true, false, false],
-  ],
+  "Connect": [(d) => d.post(connectPath("hidden")), [200, 404, 404, 404, 503]],
+  "the typed client": [(d) => d.get("/.well-known/muon/routes?service=shop"), [404, 404, 200, 404, 404]],
   "OpenAPI": [(d) => d.get("/openapi.json"), [404, 404, 200, 404, 404]],
-  "a route of service.app": [(d) => d.get("/own"), [200, 200, 404, 404, 404]],
-  "a call has a deadline": [async (d) => (await d.seen()).hasDeadline, [false, false, true, false, true]],
+  "a route of service.app": [(d) => d.get("/own"), [200, 404, 404, 404, 404]],
+  "a call has a deadline": [async (d) => (await d.seen()).hasDeadline, [false, true, true, true, true]],
   "dates, bigints and bytes": [
     async (d) => (await d.call("types", {}, TYPES)).text,
     everywhere('"2030 bigint 2"'),
@@ -160,7 +156,7 @@ const ROWS = {
   ],
   "the text of an internal MuonError is sent": [
     async (d) => /disk/.test((await d.call("fail")).text),
-    [true, true, false, true, true],
+    [true, false, false, false, true],
   ],
   "a revoked cookie": [(d) => d.call("seen", { cookie: `__Host-muon-token=${revoked}` }), [
     200,
@@ -206,20 +202,20 @@ const ROWS = {
     (d) => d.call("seen", { origin: "null", "sec-fetch-site": "cross-site" }),
     everywhere(403),
   ],
-  "a foreign page's image": [(d) => d.get("/file", IMAGE), [404, 200, 403, 200, 403]],
+  "a foreign page's image": [(d) => d.get("/file", IMAGE), [404, 403, 403, 403, 403]],
   "a method's HTML has a strict policy": [
     async (d) => (await d.download()).headers.has("content-security-policy"),
-    [false, false, true, false, true],
+    [false, true, true, true, true],
   ],
   "a preflight for another method of a route": [
     (d) => d.send("OPTIONS /file", { headers: { "access-control-request-method": "PUT" } }),
-    [404, 405, 204, 405, 204],
+    [404, 204, 204, 204, 204],
   ],
   "a GET that names another method": [
     (d) => d.get("/form", { "access-control-request-method": "POST" }),
     [404, 405, 405, 405, 404],
   ],
-  "/healthz": [(d) => d.get("/healthz"), [200, 404, 200, 200, 200]],
+  "/healthz": [(d) => d.get("/healthz"), everywhere(200)],
 };
 
 function issue() {

@@ -2,6 +2,7 @@
 // test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Hono } from "hono";
 import { connect, createService } from "../../mod.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
 import { definition } from "../support/worlds/service_world.ts";
@@ -9,24 +10,18 @@ import { defineWeb } from "../../web/site/mod.ts";
 
 const memory = { registry: "memory", broker: "memory" } as const;
 
-test("the public port serves only routes, and closes after the last response", async () => {
+test("the public port serves only the site, and closes after the last response", async () => {
   const entered = Promise.withResolvers<void>();
   const release = Promise.withResolvers<void>();
-  const service = createService({
-    ...memory,
-    log: jsonLogger(() => {}),
-    web: defineWeb(),
-    publicAddress: "127.0.0.1:0",
-  })
+  const app = new Hono().get("/", (c) => c.text("welcome")).get("/slow", async (c) => {
+    entered.resolve();
+    await release.promise;
+    return c.text("done");
+  });
+  const web = defineWeb({ app });
+  const service = createService({ ...memory, log: jsonLogger(() => {}), web, publicAddress: "127.0.0.1:0" })
     .handle(definition, { hello: () => "hi", hang: () => {} })
-    .app((app) => {
-      app.get("/", (c) => c.text("welcome"));
-      app.get("/slow", async (c) => {
-        entered.resolve();
-        await release.promise;
-        return c.text("done");
-      });
-    });
+    .app((own) => own.get("/inner", (c) => c.text("inner")));
   await service.start();
   const status = async (address: string | undefined, path: string, method = "GET") => {
     const answer = await fetch(`http://${address}${path}`, { method });
@@ -34,9 +29,9 @@ test("the public port serves only routes, and closes after the last response", a
     return answer.status;
   };
   assert.equal(await status(service.publicAddress, "/"), 200);
-  for (const path of ["/metrics", "/healthz", "/readyz"]) {
+  for (const path of ["/metrics", "/inner", "/healthz", "/readyz"]) {
     assert.equal(await status(service.address, path), 200);
-    assert.equal(await status(service.publicAddress, path), path === "/readyz" ? 200 : 404);
+    assert.equal(await status(service.publicAddress, path), path.endsWith("z") ? 200 : 404);
   }
   for (const path of ["/greeter.Greeter/Hello", "/greeter.Debug/Describe", "/"]) {
     assert.equal(await status(service.publicAddress, path, "POST"), 404);
@@ -57,15 +52,18 @@ test("the public port serves only routes, and closes after the last response", a
   await assert.rejects(fetch(`http://127.0.0.1:${new URL((await slow).url).port}/`));
 });
 
-test("the public port needs routes, and beyond loopback TLS or --insecure", async () => {
-  const start = async (options: object, routes = true) => {
-    const service = createService({ ...memory, log: jsonLogger(() => {}), ...options })
+test("the public port needs TLS or --insecure beyond loopback", async () => {
+  const start = async (options: object) => {
+    const service = createService({
+      ...memory,
+      log: jsonLogger(() => {}),
+      web: defineWeb({ hosts: [] }),
+      ...options,
+    })
       .handle(definition, { hello: () => "hi", hang: () => {} });
-    if (routes) service.app((app) => app.get("/", (c) => c.text("welcome")));
     await service.start();
     return service;
   };
-  await assert.rejects(start({ publicAddress: ":0" }, false), /publicAddress has nothing to serve/);
   await assert.rejects(start({ publicAddress: "0.0.0.0:0" }), /0\.0\.0\.0:0.*without TLS.*load balancer/);
   const service = await start({ publicAddress: "0.0.0.0:0", insecure: true });
   assert.match(service.publicAddress!, /^0\.0\.0\.0:/);

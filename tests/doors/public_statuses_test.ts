@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, describe, test } from "node:test";
-import { Hono } from "hono";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { EngineError } from "../../runtime/engine_support/errors.ts";
@@ -116,20 +115,6 @@ for (const door of Object.keys(doors)) {
     });
   });
 }
-
-test("a route of the service's own wins over 405, even with a 404", async () => {
-  await using both = createService({ ...open, name: "both" }).handle(Files)
-    .app((app) => {
-      app.use((_, next) => next());
-      app.put("/text", (c) => c.text("mine"));
-      app.all("/cut", (c) => c.notFound());
-    })
-    .app(new Hono().patch("/text", (c) => c.notFound()));
-  await both.start();
-  const lines = ["PUT /text", "PATCH /text", "PUT /cut", "DELETE /text", "DELETE /other"];
-  const responses = await Promise.all(lines.map((line) => rawRequest(both.publicAddress!, line)));
-  assert.deepEqual(responses.map(({ status }) => status), [200, 404, 404, 405, 404]);
-});
 
 for (const transport of ["ws", "http"]) {
   test(`an output above the gateway's limit is a 500, and its log names the limit (${transport})`, async () => {

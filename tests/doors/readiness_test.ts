@@ -105,29 +105,21 @@ test("a site's own route, middleware, handler and fallback page win", async () =
   });
 });
 
-test("without a site, the route of a method and those of service.app win", async () => {
+test("the route of a method wins, also at the default site", async () => {
   await using links = await publicDoor([Links]);
   assert.match((await probe(links))[1], /no such link/);
   await using api = await commandDoor("api");
   assert.match((await probe(api))[1], /no such link/);
-  for (const [path, expected] of [["/readyz", [200, "own"]], ["*", [200, "own"]], ["/other", READY]]) {
-    await using service = createService({ ...IN_PROCESS, web: defineWeb(), publicAddress: "127.0.0.1:0" })
-      .handle(Shop)
-      .app((app) => app.get(path, (c) => c.text("own")));
-    await service.start();
-    assert.deepEqual(await probe(doorAt(service.publicAddress!)), expected, path);
-  }
 });
 
 test("the edge, createGateway and fetchHandler leave the path to the server around them", async () => {
   await using site = await siteDoors([Shop], defineWeb({}));
   for (const door of [site.doors.edge, site.doors.gateway]) assert.equal((await probe(door))[0], 404);
-  for (const web of [undefined, defineWeb({})]) {
-    await using service = createService({ ...IN_PROCESS, web, publicAddress: "127.0.0.1:0" }).handle(Shop);
-    const handler = fetchHandler(service);
-    await service.start();
-    assert.equal((await handler(new Request("http://localhost/readyz"))).status, 404);
-  }
+  const web = defineWeb({ hosts: [] });
+  await using service = createService({ ...IN_PROCESS, web, publicAddress: "127.0.0.1:0" }).handle(Shop);
+  const handler = fetchHandler(service);
+  await service.start();
+  assert.equal((await handler(new Request("http://localhost/readyz"))).status, 404);
 });
 
 test("a gateway needs no token for it, and is ready when it has seen the services that it expects", async () => {

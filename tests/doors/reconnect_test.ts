@@ -46,63 +46,52 @@ test("the end of a stream and a handler's own error are final", async () => {
   });
 });
 
-const SETTINGS = [
-  [{ web: defineWeb() }, "reconnects"],
-  [{ reconnectStreams: true }, "reconnects"],
-  [{}, "closes"],
-];
+test("an EventSource reconnects at a stop", async () => {
+  finish = Promise.withResolvers();
+  await using own = await publicDoor([Feed], { stopTimeout: 600 });
+  await using api = await commandDoor("api");
+  const open = (end) =>
+    Promise.all([own, api].map(({ address }) => fetch(`http://${address}/${end}`, { headers })));
+  const [stop, never, finite] = [await open("stop"), await open("never"), await open("finish")];
+  const stopped = own.service.stop();
+  for (const response of stop) assert.equal(await next(response), "reconnects");
+  finish.resolve();
+  for (const response of finite) assert.equal(await next(response), "closes", "it is complete");
+  for (const response of never) assert.equal(await next(response), "reconnects");
+  await stopped;
+  assert.equal(
+    await next(await fetch(`http://${api.address}/never`, { headers })),
+    "reconnects",
+    "no node runs",
+  );
+  assert.equal((await api.send("GET /never")).status, 503);
+});
 
-for (const [options, expected] of SETTINGS) {
-  const title = `with ${Object.keys(options)[0] ?? "no setting"}, an EventSource ${expected}`;
-
-  test(`${title} at a stop`, async () => {
-    finish = Promise.withResolvers();
-    await using own = await publicDoor([Feed], { ...options, stopTimeout: 600 });
-    await using api = await commandDoor("api", expected === "closes" ? "" : "--api_reconnect_streams");
-    const open = (end) =>
-      Promise.all([own, api].map(({ address }) => fetch(`http://${address}/${end}`, { headers })));
-    const [stop, never, finite] = [await open("stop"), await open("never"), await open("finish")];
-    const stopped = own.service.stop();
-    for (const response of stop) assert.equal(await next(response), expected);
-    finish.resolve();
-    for (const response of finite) assert.equal(await next(response), "closes", "it is complete");
-    for (const response of never) assert.equal(await next(response), expected);
-    await stopped;
-    assert.equal(
-      await next(await fetch(`http://${api.address}/never`, { headers })),
-      expected,
-      "no node runs",
-    );
-    assert.equal((await api.send("GET /never")).status, 503);
-  });
-
-  test(`${title} when its token expires, and at a crash`, async () => {
-    await simulate(async (sim) => {
-      const mesh = { registry: "file", broker: "memory", log: SILENT };
-      const node = sim.spawn("feed", (system) => createService({ ...mesh, system }).handle(Feed).start());
-      await node.result;
-      const system = await sim.spawn("gateway", (system) => system).result;
-      let isValid = true;
-      const authorize = () =>
-        isValid ? { name: "ada" } : Promise.reject(new MuonError("unauthenticated", "expired"));
-      const gateway = await testGateway({
-        ...options,
-        mesh: await connect({ ...mesh, system }),
-        clock: system.clock,
-        authorize,
-      });
-      const open = () => gateway.fetch(new Request("http://localhost/never", { headers }));
-      const expiring = await open();
-      isValid = false;
-      await sleep(system.clock, 5_000);
-      assert.equal(await next(expiring), expected);
-      assert.equal(await next(await open()), "closes", "the token was not renewed");
-      isValid = true;
-      const crashing = await open();
-      node.crash();
-      await sleep(system.clock, 100);
-      assert.equal(await next(crashing), expected);
-      assert.equal(await next(await open()), expected, "the registry still lists the node");
+test("an EventSource reconnects when its token expires, and at a crash", async () => {
+  await simulate(async (sim) => {
+    const mesh = { registry: "file", broker: "memory", log: SILENT };
+    const node = sim.spawn("feed", (system) => createService({ ...mesh, system }).handle(Feed).start());
+    await node.result;
+    const system = await sim.spawn("gateway", (system) => system).result;
+    let isValid = true;
+    const authorize = () =>
+      isValid ? { name: "ada" } : Promise.reject(new MuonError("unauthenticated", "expired"));
+    const gateway = await testGateway({
+      mesh: await connect({ ...mesh, system }),
+      clock: system.clock,
+      authorize,
     });
+    const open = () => gateway.fetch(new Request("http://localhost/never", { headers }));
+    const expiring = await open();
+    isValid = false;
+    await sleep(system.clock, 5_000);
+    assert.equal(await next(expiring), "reconnects");
+    assert.equal(await next(await open()), "closes", "the token was not renewed");
+    isValid = true;
+    const crashing = await open();
+    node.crash();
+    await sleep(system.clock, 100);
+    assert.equal(await next(crashing), "reconnects");
+    assert.equal(await next(await open()), "reconnects", "the registry still lists the node");
   });
-}
+});

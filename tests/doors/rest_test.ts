@@ -1,6 +1,7 @@
 /** Methods at routes of their own, over plain HTTP. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { Hono } from "hono";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
@@ -60,10 +61,10 @@ describe("routes of methods", () => {
     registry: "memory",
     broker: "memory",
     log: SILENT,
-    web: defineWeb(),
+    web: defineWeb({ app: new Hono().get("/page", (c) => c.text("a page")) }),
     publicAddress: "127.0.0.1:0",
     cors: ["https://shop.example"],
-  }).handle(Orders).app((app) => app.get("/page", (c) => c.text("a page")));
+  }).handle(Orders);
   before(() => service.start());
   after(() => service.stop());
 
@@ -184,7 +185,7 @@ describe("routes of methods", () => {
     assert.match(preflight.headers.get("access-control-allow-methods")!, /DELETE/);
   });
 
-  test("the public port serves declared routes and the service's own, and nothing else", async () => {
+  test("the public port serves declared routes and the site's own, and nothing else", async () => {
     assert.equal((await ask("/page")).text, "a page");
     for (const path of ["/users/a/b", "/shop.orders.Orders/Inner", "/shop.orders/inner", "/metrics"]) {
       assert.equal((await ask(path)).status, 404, path);
@@ -198,9 +199,8 @@ test("a public port on loopback refuses requests for a foreign host name", async
     registry: "memory",
     broker: "memory",
     log: SILENT,
-    web: defineWeb(),
+    web: defineWeb({ hosts: ["shop.example"] }),
     publicAddress: "127.0.0.1:0",
-    cors: ["https://shop.example"],
   }).handle(Orders);
   await service.start();
   const { request } = await import("node:http");

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { limit } from "../../os/router/limit.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
@@ -11,6 +10,7 @@ import { createClient } from "../../web/client/mod.ts";
 import { startMuon } from "../support/command.ts";
 import { rawRequest } from "../support/raw_http.ts";
 import { defineWeb } from "../../web/site/mod.ts";
+import { openEdge } from "../support/edge.ts";
 
 const PAGE = "https://app.example";
 const MODIFIED = "Sat, 31 Jan 2026 12:00:00 GMT";
@@ -92,7 +92,7 @@ class Media {
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 const service = createService({ ...memory, web: defineWeb(), publicAddress: "127.0.0.1:0", cors: [PAGE] })
   .handle(Media);
-const worker = edge(Media, { log: SILENT, cors: [PAGE] });
+const worker = openEdge(Media, { log: SILENT, cors: [PAGE] });
 const gateways: AsyncDisposable[] = [];
 const addresses: Record<string, string> = {};
 const warnings: string[] = [];

@@ -6,7 +6,6 @@ import { z } from "zod";
 import { connect, createService, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
 import type { App } from "../../runtime/service/routes.ts";
 import { inMemory } from "../../testing.ts";
-import { defineWeb } from "../../web/site/mod.ts";
 
 @Service("cart")
 class Cart {
@@ -67,11 +66,11 @@ test("a route for all paths does not answer muon's clients, whose record of a no
 test("the start warns of each route that muon serves itself", async () => {
   const warned: string[] = [];
   const log = jsonLogger((line) => /not your route/.test(line) && warned.push(JSON.parse(line).path));
-  const taken = ["/cart.Cart/Add", "/cart.Debug/*", "/items", "/healthz"];
-  await using service = createService({ ...options(), log, web: defineWeb(), publicAddress: "127.0.0.1:0" })
+  const taken = ["/cart.Cart/Add", "/cart.Debug/*", "/healthz"];
+  await using service = createService({ ...options(), log })
     .handle(Cart);
   await service.app((app) => {
-    for (const path of [...taken, "/", "*"]) app.all(path, (c) => c.text("mine"));
+    for (const path of [...taken, "/items", "/", "*"]) app.all(path, (c) => c.text("mine"));
     routes(app).post("/metrics", (c) => c.text("mine"));
   }).start();
   assert.deepEqual(warned, taken);

@@ -183,19 +183,6 @@ test("the values of an import reach neither a method's WebSocket nor a listener 
   assert.deepEqual(seen, Array(12).fill("nobody"));
 });
 
-test("each request to a route of service.app runs in the span of a tracer", async () => {
-  using _ = instrumentHttp();
-  await using service = createService({
-    ...IN_PROCESS,
-    name: "own",
-    web: defineWeb(),
-    publicAddress: "127.0.0.1:0",
-  })
-    .app((app) => app.get("/own", (c) => c.text(spans.getStore() ?? "none")));
-  await service.start();
-  assert.equal(await (await fetch(`http://${service.publicAddress}/own`)).text(), "GET /own");
-});
-
 test("the router's result has the route of a method before any handler runs, which is when Sentry reads it", async () => {
   for (const app of [new Hono(), new Hono().use((_, next) => next())]) {
     await using site = await siteDoors([Shop], defineWeb({ app, prefix: "/api" }));

@@ -10,7 +10,7 @@ import { edge } from "../../edge.ts";
 import { connect, type Context, createService, Method, Service, SILENT, type Throws } from "../../mod.ts";
 import { message } from "../../protobuf/mod.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { browserCalls, defineWeb, typedCalls } from "../../web/site/mod.ts";
+import { defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { FieldsSchema } from "../fixtures/proto/fields_pb.ts";
 import { IN_PROCESS } from "../support/doors.ts";
 import { testGateway } from "../support/gateway.ts";
@@ -129,20 +129,16 @@ test("the client asks for the routes once, and then sends their own requests", a
   ]);
 });
 
-test("a method with a route has no second path, unless the site also has browserCalls", async () => {
+test("a method with a route has no second path", async () => {
   const site = siteOf();
   const byName = site.client({ routes: undefined });
   await assert.rejects(byName.mine(), { status: "not_found", message: /contract or the option routes/ });
   assert.deepEqual(await byName.unrouted(WHEN), WHEN);
   await site.client().unrouted();
   assert.match(await altered(site, { path: "/shop/mine", note: { method: "mine" } }), /^400 .* \[\]$/);
-
-  const both = siteOf({ app: new Hono(), handlers: [browserCalls, typedCalls] });
-  for (const routes of [false, true]) assert.deepEqual(await both.client({ routes }).mine(), { at: WHEN });
-  assert.deepEqual(both.seen, ["POST /shop/mine", ROUTES, "GET /items/mine"]);
 });
 
-test("a contract needs no list, and a gateway serves it without web", async () => {
+test("a contract needs no list, also at a gateway", async () => {
   const Items = contract("shop", { mine: { http: "GET /items/mine" }, unrouted: {} });
   await using service = createService(IN_PROCESS).handle(Shop);
   await service.start();
@@ -155,12 +151,9 @@ test("a contract needs no list, and a gateway serves it without web", async () =
 
 test("a door without typedCalls refuses the call before the method runs", async () => {
   const Items = contract("shop", { mine: { http: "GET /items/mine" } });
-  const site = siteOf({ handlers: [browserCalls] });
+  const site = siteOf({ handlers: [] });
   await assert.rejects(site.client().mine(), /needs the handler typedCalls/);
-  for (const door of [site.door, edge(Shop, { log: SILENT })]) {
-    site.door = door;
-    await assert.rejects(site.client({}, Items).mine(), { status: "unimplemented", message: /typedCalls/ });
-  }
+  await assert.rejects(site.client({}, Items).mine(), { status: "unimplemented", message: /typedCalls/ });
   assert.deepEqual(ran, []);
 });
 
@@ -385,21 +378,17 @@ test("a cache can tell the two forms of a response apart", async () => {
   await assert.rejects(ignoresVary.mine(), { status: "internal", message: /typedCalls/ });
 });
 
-test("with the edition and without typedCalls, a response for everyone has no Vary", async () => {
-  @Service("shop", { edition: 2027 })
-  class Modern {
+test("without typedCalls, a response for everyone has no Vary", async () => {
+  @Service("shop")
+  class Items {
     @Method({ http: "GET /items/:id" })
     item({ id }, ctx: Context) {
       if (id !== "mine") ctx.setHeader({ "cache-control": "public" });
       return id;
     }
   }
-  for (const other of [siteOf({ handlers: [] }), siteOf({}, [Modern])]) {
-    assert.equal((await other.get("/items/1")).headers.get("vary"), "accept");
-  }
-  const withoutWeb = await edge(Modern, { log: SILENT }).fetch(new Request(`${URL_OF_SITE}/items/1`));
-  assert.equal(withoutWeb.headers.get("vary"), null);
-  const site = siteOf({ handlers: [] }, [Modern]);
+  assert.equal((await siteOf({}, [Items]).get("/items/1")).headers.get("vary"), "accept");
+  const site = siteOf({ handlers: [] }, [Items]);
   assert.equal((await site.get("/items/1")).headers.get("vary"), null);
   assert.match((await site.get("/items/mine")).headers.get("vary"), /cookie/);
   assert.equal((await site.get("/items/1", { accept: "text/event-stream" })).headers.get("vary"), "accept");

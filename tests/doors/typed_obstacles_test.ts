@@ -107,10 +107,9 @@ test("a request with the header of another request is plain REST, at every door"
   for (const path of ["/items/2?page=1", "/items/1?page=2", "/items/1"]) {
     assert.match(await (await site.get(path, headers)).text(), /^{.*"at":"2030/, path);
   }
-  for (const door of [edge(Shop, { log: SILENT }), siteOf({ handlers: [] })]) {
-    const status = async (path) => (await door.fetch(new Request(SITE + path, { headers }))).status;
-    assert.deepEqual([await status("/items/2"), await status("/items/1?page=1")], [200, 501]);
-  }
+  const door = siteOf({ handlers: [] });
+  const status = async (path) => (await door.fetch(new Request(SITE + path, { headers }))).status;
+  assert.deepEqual([await status("/items/2"), await status("/items/1?page=1")], [200, 501]);
   const below = siteOf({ handlers: [], prefix: "/api" });
   assert.equal((await below.get("/api/items/1?page=1", headers)).status, 501);
 });

@@ -46,7 +46,7 @@ const DOORS = {
     return Object.assign(parts, { send: parts.use(await fetchDoor(gateway.fetch)).send });
   },
 };
-const SITES = { "no site": undefined, "a site": defineWeb({}), "an application": behind(secureHeaders()) };
+const SITES = { "a site": defineWeb({}), "an application": behind(secureHeaders()) };
 
 for (const [place, open] of Object.entries(DOORS)) {
   for (const [site, web] of Object.entries(SITES)) {

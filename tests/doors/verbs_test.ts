@@ -7,7 +7,7 @@ import { Hono } from "hono";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { TAGGED_JSON } from "../../web/client/tagged_json.ts";
 import { seedPaths } from "../../web/handlers/seed_paths.ts";
-import { browserCalls, defineWeb, openApiDocument } from "../../web/site/mod.ts";
+import { defineWeb, openApiDocument, typedCalls } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 import { testGateway } from "../support/gateway.ts";
 
@@ -30,7 +30,7 @@ class Shop {
 
 const stack = new AsyncDisposableStack();
 after(() => stack.disposeAsync());
-const web = defineWeb({ app: new Hono(), expose: "verbs.shop", handlers: [browserCalls, openApiDocument] });
+const web = defineWeb({ app: new Hono(), expose: "verbs.shop", handlers: [typedCalls, openApiDocument] });
 let opened;
 const site = () => opened ??= siteDoors([Shop], web).then((doors) => stack.use(doors));
 
@@ -84,7 +84,7 @@ test("the error for a typed call of an unknown method names a handler only if th
 test("TRACE gets 405, and is no error of the server", async () => {
   const errors = [];
   const log = { ...SILENT, error: (message) => errors.push(message), child: () => log };
-  for (const options of [{}, { web: defineWeb() }, { web }]) {
+  for (const options of [{}, { web }]) {
     await using door = await publicDoor([Shop], { ...options, log, namespace: "trace" });
     assert.equal((await door.send("TRACE /stock")).status, 405);
   }

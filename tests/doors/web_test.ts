@@ -11,13 +11,7 @@ import { z } from "zod";
 import { edge } from "../../edge.ts";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { createClient } from "../../web/client/mod.ts";
-import {
-  browserCalls,
-  clientAddressOf,
-  defineWeb,
-  openApiDocument,
-  staticFiles,
-} from "../../web/site/mod.ts";
+import { clientAddressOf, defineWeb, openApiDocument, staticFiles, typedCalls } from "../../web/site/mod.ts";
 import { runMuon } from "../support/command.ts";
 import { commandDoor, edgeDoor, IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 import { testGateway } from "../support/gateway.ts";
@@ -108,14 +102,14 @@ test("an empty site serves only routes", async () => {
     ) {
       assert.equal((await door.send(line)).status, 404, line);
     }
-    await assert.rejects(clientAt(door).seen(), /needs the handler browserCalls/);
+    await assert.rejects(clientAt(door).seen(), /needs the handler typedCalls/);
     assert.equal((await door.send("GET /seen", { headers: { "muon-routes-only": "1" } })).status, 403);
   });
 });
 
 for (const app of [undefined, new Hono()]) {
   test(`pages, files and errors, ${app ? "with" : "without"} an application`, async () => {
-    const handlers = [browserCalls, openApiDocument, staticFiles(folder, { fallback: "index.html" })];
+    const handlers = [typedCalls, openApiDocument, staticFiles(folder, { fallback: "index.html" })];
     await using site = await serve({
       app,
       handlers,
@@ -201,7 +195,7 @@ test("errors chooses the status and the body, except for the typed client", asyn
     if (type !== undefined) return { body: { [data.field]: type } };
     return httpStatus === 405 ? undefined : { body: detail, headers: { "Content-Type": "text/plain" } };
   };
-  await using site = await serve({ errors, handlers: [browserCalls, openApiDocument] });
+  await using site = await serve({ errors, handlers: [typedCalls, openApiDocument] });
   await site.each(async (door) => {
     const answer = (line) => door.send(line).then(({ status, text }) => `${status} ${text}`);
     assert.equal(await answer("POST /users?user.age=1"), '422 {"wrong":["user.age"]}');
@@ -245,7 +239,7 @@ test("services of one process share a door, and a gateway lists every path", asy
     "/hooks/8f14e45fceea167a5a36dedd",
     (c) => c.text("ok"),
   );
-  const web = defineWeb({ app, expose: "b", handlers: [browserCalls] });
+  const web = defineWeb({ app, expose: "b", handlers: [typedCalls] });
   await using site = await siteDoors([A, B], web);
   await site.each(async (door) => {
     for (const line of ["GET /a", "POST /b/set"]) assert.equal((await door.send(line)).status, 204);

@@ -1,11 +1,13 @@
 /** Who may call what on the edge. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Hono } from "hono";
 import { edge, Method, Service, Subscribe, system } from "../../edge.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
 import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const SECRET = "0123456789abcdef";
 const clock = new VirtualClock();
@@ -29,7 +31,11 @@ class Mailer {
   mail() {}
 }
 
-const serve = (options) => edge(Shop, { system: createVirtualSystem({ clock }), log: SILENT, ...options });
+const virtual = createVirtualSystem({ clock });
+/** A platform such as workerd, which has the default site. */
+const hosted = { ...virtual, platform: { ...virtual.platform, routesByHost: true } };
+const web = defineWeb({ hosts: ["shop.example"] });
+const serve = (options) => edge(Shop, { system: hosted, log: SILENT, ...options });
 const send = (app, path, init, variables = { MUON_EDGE_SECRET: SECRET }) =>
   app.fetch(new Request(`https://shop.example${path}`, init), variables);
 const post = (app, path, headers) =>
@@ -64,12 +70,35 @@ test("a binding and a valid proof reach all methods, and no other proof does", a
 
 test('with public: "all", strangers can call all methods', async () => {
   assert.equal(await statuses(serve({ public: "all" })), "200,200,200,200");
+  assert.equal(await statuses(serve({ public: "all", web })), "200,200,200,200");
+});
+
+test('public: "all" cannot be combined with middleware, which its calls would bypass', async () => {
+  const app = serve({ public: "all", web: defineWeb({ app: new Hono() }) });
+  await assert.rejects(send(app, "/shop"), /would bypass the middleware/);
+});
+
+test("a site of the program hides the other methods from strangers", async () => {
+  assert.equal(await statuses(serve({ web })), "200,404,404,404");
+});
+
+test("a route whose path looks like a call of another service is served", async () => {
+  @Service("files")
+  class Files {
+    @Method({ http: "POST /v1.Docs/:name" })
+    save() {}
+  }
+  for (const options of [{}, { public: "all" }]) {
+    const app = edge(Files, { system: hosted, log: SILENT, ...options });
+    assert.equal((await post(app, "/v1.Docs/Plan")).status, 204);
+  }
 });
 
 test('strangers cannot push events, even with public: "all"', async () => {
   const app = edge([Mailer, Shop], {
     log: SILENT,
     public: "all",
+    web,
     registry: createMemoryRegistry({ system: system() }),
     advertise: "https://shop.example",
   });
@@ -78,7 +107,7 @@ test('strangers cannot push events, even with public: "all"', async () => {
 
 test("a subscription that gets no events fails the first request", async () => {
   for (const options of [{}, { public: "all" }]) {
-    const app = edge([Mailer, Shop], { log: SILENT, ...options });
+    const app = edge([Mailer, Shop], { log: SILENT, web, ...options });
     await assert.rejects(send(app, "/shop", {}, {}), /MUON_EDGE_SECRET/);
   }
 });

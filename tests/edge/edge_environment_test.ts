@@ -1,11 +1,12 @@
 /** An isolate outlives its `env`: Cloudflare keeps it through a deployment that changes only secrets or bindings. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge, fromEnv, Method, Service } from "../../edge.ts";
+import { fromEnv, Method, Service } from "../../edge.ts";
 import { limit } from "../../os/mod.ts";
 import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
 import { lineLogger, SILENT } from "../../runtime/system/log.ts";
 import { webClock } from "../../adapters/workers/clock.ts";
+import { openEdge } from "../support/edge.ts";
 
 const CONTEXT = { waitUntil() {} };
 const OLD = "a".repeat(64), NEW = "b".repeat(64);
@@ -58,7 +59,7 @@ const read = async (app, path, env) => await (await send(app, path, env)).json()
 /** Returns how often the services start for some environments, if the options read `VALUE`. */
 async function startsFor(...environments) {
   let starts = 0;
-  const app = edge(Pay, ({ VALUE: _ }) => {
+  const app = openEdge(Pay, ({ VALUE: _ }) => {
     starts++;
     return { log: SILENT };
   });
@@ -67,7 +68,7 @@ async function startsFor(...environments) {
 }
 
 test("requests that overlap each see their own env, also in a service that they call", async () => {
-  const app = edge(Pay);
+  const app = openEdge(Pay);
   for (const path of ["/env", "/relayed"]) {
     const release = Promise.withResolvers();
     const slow = read(app, path, { VALUE: "old", WAIT: () => release.promise });
@@ -79,7 +80,10 @@ test("requests that overlap each see their own env, also in a service that they 
 
 test("a rotated MUON_EDGE_SECRET opens nothing, and the log names the variable without its value", async () => {
   const lines = [];
-  const app = edge(Pay, { public: "routes", log: lineLogger((line) => lines.push(line), { time: false }) });
+  const app = openEdge(Pay, {
+    public: "routes",
+    log: lineLogger((line) => lines.push(line), { time: false }),
+  });
   const status = async (deployed, known) => {
     const headers = { [EDGE_PROOF]: await new EdgeKey(known, webClock).proofFor("pay.example:443") };
     return (await send(app, "/readyz", { MUON_EDGE_SECRET: deployed }, { headers })).status;
@@ -89,7 +93,7 @@ test("a rotated MUON_EDGE_SECRET opens nothing, and the log names the variable w
 });
 
 test("a lasting resource follows a setting that is changed, removed or added", async () => {
-  const app = edge(Pay, { log: SILENT });
+  const app = openEdge(Pay, { log: SILENT });
   const seen = [];
   for (const env of [{ MUON_PASSWORD: "1" }, { MUON_PASSWORD: "2" }, {}, { MICRO_PASSWORD: "3" }]) {
     seen.push(await read(app, "/password", env));
@@ -98,13 +102,13 @@ test("a lasting resource follows a setting that is changed, removed or added", a
 });
 
 test("a variable that is first read after its change has the new value", async () => {
-  const app = edge(Pay);
+  const app = openEdge(Pay);
   await read(app, "/key", { APP_A: "old" });
   assert.deepEqual(await read(app, "/variables", { APP_A: "new" }), { APP_A: "new" });
 });
 
 test("a change within the same object counts", async () => {
-  const app = edge(Pay, { log: SILENT });
+  const app = openEdge(Pay, { log: SILENT });
   const env = { MUON_PASSWORD: "1" };
   await read(app, "/password", env);
   env.MUON_PASSWORD = "2";
@@ -112,7 +116,7 @@ test("a change within the same object counts", async () => {
 });
 
 test("a value that a router adds for each request does not reset the counts of a limit", async () => {
-  const app = edge(Pay, { log: SILENT });
+  const app = openEdge(Pay, { log: SILENT });
   assert.equal((await send(app, "/limited", { REQUEST_ID: "1" })).status, 204);
   assert.equal((await send(app, "/limited", { REQUEST_ID: "2" })).status, 429);
 });
@@ -143,7 +147,7 @@ test("environments that alternate start once each, and only the latest four are 
 
 test("a start that has failed is tried again, and leaves the other starts in place", async () => {
   let starts = 0;
-  const app = edge(Pay, () => ({ log: SILENT, registerTtl: ++starts === 2 ? 0 : 1 }));
+  const app = openEdge(Pay, () => ({ log: SILENT, registerTtl: ++starts === 2 ? 0 : 1 }));
   await read(app, "/key", {});
   await assert.rejects(send(app, "/key", { A: "" }), /registerTtl/);
   await read(app, "/key", { A: "" });
@@ -152,7 +156,7 @@ test("a start that has failed is tried again, and leaves the other starts in pla
 });
 
 test("the function for the options may change a value of env", async () => {
-  const app = edge(Pay, (env) => {
+  const app = openEdge(Pay, (env) => {
     env.VALUE = "changed";
     return {};
   });
@@ -160,13 +164,13 @@ test("the function for the options may change a value of env", async () => {
 });
 
 test("fetch takes an env without a context", async () => {
-  const response = await edge(Pay).fetch(new Request("https://pay.example/env"), { VALUE: "given" });
+  const response = await openEdge(Pay).fetch(new Request("https://pay.example/env"), { VALUE: "given" });
   assert.equal(await response.json(), "given");
 });
 
 test("a class is constructed at the first request, and once", async () => {
   const before = Pay.made;
-  const app = edge(Pay, { log: SILENT });
+  const app = openEdge(Pay, { log: SILENT });
   assert.equal(Pay.made, before);
   await Promise.all([{}, {}, { MUON_PASSWORD: "1" }].map((env) => read(app, "/key", env)));
   assert.equal(Pay.made, before + 1);
@@ -174,7 +178,7 @@ test("a class is constructed at the first request, and once", async () => {
 
 test("fromEnv gives a constructor its secret, and the new one after a rotation", async () => {
   const before = Pay.made;
-  const app = edge(fromEnv(Pay, (env) => new Pay(env.KEY)), { log: SILENT });
+  const app = openEdge(fromEnv(Pay, (env) => new Pay(env.KEY)), { log: SILENT });
   for (const KEY of ["old", "old", "new"]) assert.equal(await read(app, "/key", { KEY }), KEY);
   assert.equal(Pay.made, before + 2);
 });
@@ -184,18 +188,18 @@ test("a constructor with arguments, and a misused fromEnv, get an error that say
   class Needy {
     constructor(readonly db) {}
   }
-  assert.throws(() => edge(Needy), /takes 1 argument: .* or use fromEnv/);
+  assert.throws(() => openEdge(Needy), /takes 1 argument: .* or use fromEnv/);
   assert.throws(() => fromEnv(class Plain {}, () => ({})), /Plain is no service/);
   assert.throws(() => fromEnv(Needy), /needs a function/);
   assert.throws(() => new (fromEnv(Pay, () => new Pay()))(), /works only on the edge/);
   await assert.rejects(
-    send(edge(fromEnv(Needy, () => new Pay())), "/", {}),
+    send(openEdge(fromEnv(Needy, () => new Pay())), "/", {}),
     /Needy, …\) must return an instance/,
   );
 });
 
 test("a variable may be JSON, as wrangler's vars allow", async () => {
-  const app = edge(Pay, { log: SILENT });
+  const app = openEdge(Pay, { log: SILENT });
   const env = {
     MUON_SERVER_CORS: ["https://a.example", "https://b.example"],
     MUON_SERVER_METADATA: { zone: "a" },
@@ -210,7 +214,7 @@ test("a variable may be JSON, as wrangler's vars allow", async () => {
 test("a variable may be a secret of Secrets Store, which is read again after 2 seconds", async () => {
   const { now } = webClock;
   using _restore = { [Symbol.dispose]: () => webClock.now = now };
-  const app = edge(Pay, { log: SILENT });
+  const app = openEdge(Pay, { log: SILENT });
   const values = ["old", "new"];
   const env = { MUON_PASSWORD: { get: () => Promise.resolve(values.shift()) } };
   for (const [time, expected] of [[0, "old"], [1_999, "old"], [2_000, "new"]]) {
@@ -220,7 +224,7 @@ test("a variable may be a secret of Secrets Store, which is read again after 2 s
 });
 
 test("a secret that cannot be read fails what needs it, and other bindings are no secrets", async () => {
-  const app = edge(Pay, { log: SILENT });
+  const app = openEdge(Pay, { log: SILENT });
   const missing = { get: () => Promise.reject(new Error("not found")) };
   await assert.rejects(
     send(app, "/key", { MUON_EDGE_SECRET: missing }),

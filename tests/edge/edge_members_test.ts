@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { edge, leanEdge, Method, Service, Subscribe, withCalls, withRoutes } from "../../edge.ts";
+import { leanEdge, Method, Service, Subscribe, withCalls, withRoutes } from "../../edge.ts";
 import { createService } from "../../mod.ts";
 import { limit } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
@@ -10,6 +10,7 @@ import { MAX_LOOKUP_AGE } from "../../runtime/edge/lookups.ts";
 import { EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../../runtime/system/edge_key.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
+import { openEdge } from "../support/edge.ts";
 
 const SECRET = "0123456789abcdef";
 const setting = { name: "setting", open: ({ setting }) => setting("color", "none") };
@@ -74,7 +75,7 @@ class Stock {
   }
 }
 
-function world(options = {}, env = {}, serve = (shop, options) => edge([shop, Stock], options)) {
+function world(options = {}, env = {}, serve = (shop, options) => openEdge([shop, Stock], options)) {
   const clock = new VirtualClock();
   const lines = [];
   const log = lineLogger((line) => lines.push(line), { time: false });

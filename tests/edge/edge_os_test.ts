@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import { describe, test } from "node:test";
 import { exportJWK, generateKeyPair, SignJWT } from "jose";
 import { z } from "zod";
-import { edge, Method, Service, system as edgeSystem } from "../../edge.ts";
+import { Method, Service, system as edgeSystem } from "../../edge.ts";
 import { connect, SILENT } from "../../mod.ts";
 import { accountOf, allow, auth, config, configStore, kv, serviceToken } from "../../os/mod.ts";
 import memory from "../../os/store/drivers/memory.ts";
@@ -12,6 +12,7 @@ import { ISOLATE_CACHE_TTL } from "../../os/recent.ts";
 import { definePlugin } from "../../plugin.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { realLimit } from "../../testing/conformance/real_time.ts";
+import { openEdge } from "../support/edge.ts";
 
 const prices = config("prices", z.object({ discount: z.number().default(0) }));
 
@@ -47,7 +48,7 @@ function world(settings = {}, options = {}) {
     name: "counted",
     create: (context) => (store.opened++, memory.create(context)),
   });
-  const app = edge(Shop, {
+  const app = openEdge(Shop, {
     system,
     log: SILENT,
     plugins: [counted],
@@ -94,7 +95,7 @@ function posts(env) {
   // As on workerd. Deno's own KV would be the default store.
   const system = edgeSystem();
   const platform = { ...system.platform, openDenoKv: undefined };
-  const app = edge(service, { public: "routes", log: SILENT, system: { ...system, platform } });
+  const app = openEdge(service, { public: "routes", log: SILENT, system: { ...system, platform } });
   const post = (path) =>
     app.fetch(new Request(`https://posts.example${path}`, { method: "POST" }), env, { waitUntil() {} });
   return { service, post };

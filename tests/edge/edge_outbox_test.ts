@@ -2,12 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
-import { type Context, edge, Method, Service, system, topic } from "../../edge.ts";
+import { type Context, Method, Service, system, topic } from "../../edge.ts";
 import memory from "../../os/store/drivers/memory.ts";
 import { event, kv } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { BROKER_ABILITIES } from "../../runtime/broker/abilities.ts";
 import { createBroker } from "../../runtime/broker/create_broker.ts";
+import { openEdge } from "../support/edge.ts";
 
 test("a request publishes the event of its last write before it ends", async () => {
   const counts = kv("counts", z.number());
@@ -41,7 +42,7 @@ test("a request publishes the event of its last write before it ends", async () 
     },
   });
   const pending: Promise<unknown>[] = [];
-  const app = edge(Shop, { broker: broker(), plugins: [far], settings: { kv: "far:" } });
+  const app = openEdge(Shop, { broker: broker(), plugins: [far], settings: { kv: "far:" } });
   const response = await app.fetch(new Request("https://shop.example/count"), {}, {
     waitUntil: (work: Promise<unknown>) => pending.push(work),
   });

@@ -9,6 +9,7 @@ import { limit } from "../../os/mod.ts";
 import { calls } from "../../runtime/edge/parts.ts";
 import { warmUp } from "../../runtime/edge/warm_up.ts";
 import { lineLogger, SILENT } from "../../runtime/system/log.ts";
+import { openEdge } from "../support/edge.ts";
 
 const CONTEXT = { waitUntil() {} };
 const DEPLOY = { DENO_DEPLOYMENT_ID: "abc" };
@@ -60,7 +61,7 @@ function post(path, headers = {}) {
 }
 
 test("the pages of a service's own host may call only on a hosted platform", async () => {
-  const app = edge(Pages, { log: SILENT });
+  const app = edge(Pages, () => ({ log: SILENT, public: "all" }));
   for (const path of ["/likes", "/pages.Pages/Like"]) {
     const from = (origin, env) => app.fetch(post(path, { origin }), env, CONTEXT);
     assert.equal((await from("https://pages.example", DEPLOY)).status, 200);
@@ -68,12 +69,13 @@ test("the pages of a service's own host may call only on a hosted platform", asy
     for (const other of ["https://other.example", "https://pages.example:8443", "null"]) {
       assert.equal((await from(other, DEPLOY)).status, 403, other);
     }
-    assert.match(await (await from("https://pages.example", {})).text(), /may not call .* MUON_SERVER_CORS/);
   }
+  const call = post("/pages.Pages/Like", { origin: "https://pages.example" });
+  assert.match(await (await openEdge(Pages).fetch(call)).text(), /may not call .* MUON_SERVER_CORS/);
 });
 
 test("Bun's idle timeout is lifted for a request, and holds again after a response that is no stream", async () => {
-  const app = edge(Pages);
+  const app = openEdge(Pages);
   const timeoutsOf = async (request) => {
     const timeouts = [];
     await (await app.fetch(request, { requestIP: () => null, timeout: (_, s) => timeouts.push(s) })).text();
@@ -87,7 +89,7 @@ test("Bun's idle timeout is lifted for a request, and holds again after a respon
 });
 
 test("a limit by address counts a client's connections together", async () => {
-  const app = edge(Pages, { log: SILENT });
+  const app = openEdge(Pages, { log: SILENT });
   const from = async (hostname, port) =>
     (await app.fetch(post("/limited"), { remoteAddr: { hostname, port } })).status;
   assert.deepEqual([await from("192.0.2.1", 1), await from("192.0.2.1", 2)], [204, 429]);
@@ -108,21 +110,21 @@ test("a hosted platform gets each line as JSON, by the console's method for its 
   using _restore = { [Symbol.dispose]: () => Object.assign(console, { info, warn, error }) };
   const lines = [];
   for (const level of ["info", "warn", "error"]) console[level] = (line) => lines.push([level, line]);
-  await edge(Pages).fetch(post("/lines"), DEPLOY, CONTEXT);
+  await openEdge(Pages).fetch(post("/lines"), DEPLOY, CONTEXT);
   assert.deepEqual(
     lines.map(([level, line]) => `${level} ${JSON.parse(line).message}`),
     ["info one", "warn two", "warn three", "error four"],
   );
   for (const [env, level] of [[{}, "error"], [{ ...DEPLOY, MUON_LOG_FORMAT: "text" }, "info"]]) {
     lines.length = 0;
-    await edge(Pages).fetch(post("/lines"), env, CONTEXT);
+    await openEdge(Pages).fetch(post("/lines"), env, CONTEXT);
     assert.match(lines[0].join(" "), new RegExp(`^${level} \\S+ info  one `));
   }
 });
 
 test("onError gets what a handler has thrown or logged as an error, without secrets, and no refusal", async () => {
   const reports = [];
-  const app = edge(Pages, {
+  const app = openEdge(Pages, {
     log: lineLogger(() => {}),
     onError: (error, fields) => reports.push({ error, ...fields }),
   });
@@ -136,11 +138,11 @@ test("onError gets what a handler has thrown or logged as an error, without secr
 test("an onError that fails is logged once, and changes no response", async () => {
   const lines = [];
   const log = lineLogger((line) => lines.push(line));
-  const app = edge(Pages, { log, onError: () => Promise.reject(new Error("away")) });
+  const app = openEdge(Pages, { log, onError: () => Promise.reject(new Error("away")) });
   assert.equal((await (await app.fetch(post("/fault"))).json()).status, "internal");
   assert.equal(lines.filter((line) => line.includes("onError has failed")).length, 1);
   await assert.rejects(
-    edge(Pages, { onError: "log" }).fetch(post("/likes")),
+    openEdge(Pages, { onError: "log" }).fetch(post("/likes")),
     /"onError" .* must be a function/,
   );
 });
@@ -149,7 +151,7 @@ test("a request stays alive until an asynchronous onError has ended", async () =
   let isReported = false;
   const onError = () => new Promise((resolve) => setTimeout(resolve, 20)).then(() => isReported = true);
   const left = [];
-  const app = edge(Pages, { log: lineLogger(() => {}), onError });
+  const app = openEdge(Pages, { log: lineLogger(() => {}), onError });
   await app.fetch(post("/fault"), {}, { waitUntil: (work) => left.push(work) });
   await Promise.all(left);
   assert.ok(isReported);

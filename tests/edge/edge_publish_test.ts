@@ -5,12 +5,13 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { edge, Method, MuonError, Service } from "../../edge.ts";
+import { Method, MuonError, Service } from "../../edge.ts";
 import { connect, SILENT } from "../../mod.ts";
 import { auth, event, kv, osCredentials, table, traces } from "../../os/mod.ts";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { edgeSystem } from "../support/worlds/edge_system.ts";
+import { openEdge } from "../support/edge.ts";
 
 const notes = kv("notes", z.string());
 const rows = table("rows", z.object({ n: z.number() }), { index: ["n"] });
@@ -80,14 +81,14 @@ async function world(how = {}, more = {}) {
       ),
     more,
   );
-  const site = await system.deploy(edge(Door, { public: "routes", log: SILENT }));
+  const site = await system.deploy(openEdge(Door, { public: "routes", log: SILENT }));
   const call = (method, input, options = {}) => process.call("door", `Door.${method}`, input, options);
   return Object.assign(system, { heard, site, call });
 }
 
 test("an edge of another namespace neither writes nor publishes", async () => {
   await using w = await world();
-  const { url } = await w.deploy(edge(Door, { log: SILENT }), { MUON_NAMESPACE: "staging" });
+  const { url } = await w.deploy(openEdge(Door, { log: SILENT }), { MUON_NAMESPACE: "staging" });
   for (const [method, input] of [["Note", "a"], ["Ring", {}]]) {
     await assert.rejects(
       w.call(method, input, { address: url, retries: 0 }),
@@ -105,7 +106,7 @@ test("an event that is too large is no reason to retry the call", async () => {
 // On some versions of workerd, a signal throws in any request but the one that created it.
 test("no request uses a signal of another", async () => {
   await using w = await edgeSystem();
-  const app = edge(Door, { log: SILENT });
+  const app = openEdge(Door, { log: SILENT });
   const requests = new AsyncLocalStorage();
   const strange = [];
   const { AbortController: Original } = globalThis;

@@ -4,13 +4,14 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
-import { edge, leanEdge, Method, Service, Subscribe, withEvents } from "../../edge.ts";
+import { leanEdge, Method, Service, Subscribe, withEvents } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { limit, traces } from "../../os/mod.ts";
 import { PUSH_ROUTE, signAnnouncement, verifiedAnnouncement } from "../../runtime/edge/push_wire.ts";
 import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { edgeSystem, SECRET } from "../support/worlds/edge_system.ts";
+import { openEdge } from "../support/edge.ts";
 
 const wall = { wall: () => Date.now() };
 
@@ -38,7 +39,7 @@ function mailer(topic, options, handle, more = {}) {
       throw new Error("no luck");
     }
   }
-  return edge(Mailer, { public: "routes", log: SILENT, ...more });
+  return openEdge(Mailer, { public: "routes", log: SILENT, ...more });
 }
 
 const queues = async (w) => await w.os.broker.queues();
@@ -79,7 +80,7 @@ describe("@Subscribe on the edge", () => {
         enter("buyer");
       }
     }
-    await w.deploy(edge(Billing, { public: "routes", log: SILENT }));
+    await w.deploy(openEdge(Billing, { public: "routes", log: SILENT }));
     await joined(w, "sold");
     await w.os.publish("sold", 1);
     await until(() => seen.length === 2);

@@ -11,7 +11,6 @@ import {
   MuonError,
   type Registry,
   Service,
-  Subscribe,
   system,
 } from "../../edge.ts";
 import { createPolledRegistry, type PolledBackend, type ServiceRecord } from "../../plugin.ts";
@@ -64,9 +63,6 @@ class Greeter {
       );
     }
   }
-
-  @Subscribe("user.created", { everyNode: true })
-  welcome() {}
 }
 
 const DAY = 86_400_000;
@@ -103,7 +99,7 @@ function made(options: EdgeOptions = {}) {
   const say = (message: string, fields?: object) => void lines.push(`${message} ${JSON.stringify(fields)}`);
   const log: Logger = { debug: say, info: say, warn: say, error: say, with: () => log };
   const system = createVirtualSystem({ clock });
-  const { fetch, scheduled } = edge(Greeter, { system, log, ...options });
+  const { fetch, scheduled } = edge(Greeter, { system, log, public: "all", ...options });
   const call = (method: string, ...beside: unknown[]) =>
     fetch(
       new Request(`http://edge/greeter.Greeter/${method}`, {
@@ -178,7 +174,6 @@ describe("edge", () => {
     const [node] = record.nodes;
     assert.deepEqual([record.name, ttl, node!.id], ["greeter", DAY, "greeter-greeter.example:443"]);
     assert.deepEqual([node!.address, node!.metadata.secure], ["greeter.example:443", "true"]);
-    // It is not told of events: they would be sent to where nobody takes them.
     assert.deepEqual(record.endpoints.map(({ name }) => name), [
       "Greeter.Hello",
       "Greeter.Who",
@@ -306,14 +301,6 @@ describe("edge", () => {
     await edge(Idle, { log }).fetch(new Request("http://edge/"));
     assert.equal(lines.length, 1);
     assert.match(lines[0]!, /none of its members has @Method or @Subscribe.*"service":"idle"/);
-  });
-
-  test("says that it takes no events", async () => {
-    const { call, lines } = made();
-    await call("Hello");
-    assert.ok(
-      lines.some((line) => /cannot work.*greeter.* gets no events of .*user.created/.test(line)),
-    );
   });
 
   test("lets pages call whose origin is named, and no others", async () => {

@@ -86,7 +86,7 @@ test("a site without an application counts the failure of a handler", async () =
 
 test("a site counts a request for which its application has no response", async () => {
   const app = new Hono().get("/", fail).onError(fail);
-  await using service = createService({ ...code, web: defineWeb({ app }) }).handle(Shop);
+  await using service = createService({ ...code, web: defineWeb({ hosts: [], app }) }).handle(Shop);
   const handle = fetchHandler(service);
   await service.start();
   assert.equal((await handle(new Request("http://localhost/"), { clientAddress: "127.0.0.1" })).status, 500);
@@ -94,13 +94,11 @@ test("a site counts a request for which its application has no response", async 
 });
 
 test("the routes of service.app count, and a service without routes has no such series", async () => {
-  await using service = createService({ ...code, web: defineWeb(), publicAddress: "127.0.0.1:0" }).handle(
-    Shop,
-  );
+  await using service = createService(code).handle(Shop);
   await using plain = createService(code).handle(Other);
   service.app((app) => app.get("/page", fail).get("/", (c) => c.text("home")));
   await Promise.all([service.start(), plain.start()]);
-  assert.deepEqual(await statusesAt(service, ["/page", "/"]), [500, 200]);
+  assert.deepEqual(await statusesAt({ publicAddress: service.address }, ["/page", "/"]), [500, 200]);
   assert.deepEqual(await linesOf(service, "muon_site_responses_total"), results(0, 1, 1));
   assert.deepEqual(await linesOf(plain, "muon_site_responses_total"), []);
 });

@@ -30,12 +30,12 @@ import { event, Every, kv, workflows } from "../../os/mod.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createGateway } from "../../web/gateway/mod.ts";
 import { contextOf, defineWeb } from "../../web/site/mod.ts";
 import { startMuon } from "../support/command.ts";
 import { HAS_NATIVE_SERVER, IN_PROCESS, publicDoor } from "../support/doors.ts";
 import "../support/fakes/context_manager.ts";
 import { shopWith } from "../support/worlds/workflow_world.ts";
+import { testGateway } from "../support/gateway.ts";
 
 const handled = Promise.withResolvers<void>();
 
@@ -203,7 +203,7 @@ const look = (caller, metadata?) => caller.call("telemetry.stock", "Stock.Look",
 for (const transport of ["ws", "http", "grpc"]) {
   test(`over ${transport}, a caller without the SDK leaves the decision to the sampler, and its trace id stays`, async () => {
     await using world = await traced({ transport });
-    await using gateway = await createGateway({ mesh: world.plain });
+    await using gateway = await testGateway({ mesh: world.plain });
     const seen = [
       await look(world.plain),
       await (await gateway.fetch(new Request("http://api/look"))).json(),

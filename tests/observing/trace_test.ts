@@ -12,8 +12,8 @@ import {
   Subscribe,
   topic,
 } from "../../mod.ts";
-import { edge } from "../../edge.ts";
 import { traceIdOf } from "../../runtime/model/trace.ts";
+import { openEdge } from "../support/edge.ts";
 
 const packed = topic("trace.packed", z.object({ id: z.string() }));
 const Sent = topic("trace.sent", z.string());
@@ -206,7 +206,7 @@ class Edged {
 
 test("on the edge a call has a trace, and a failed call is logged", async () => {
   const lines: Record<string, unknown>[] = [];
-  const served = edge(Edged, { log: jsonLogger((line) => lines.push(JSON.parse(line))) });
+  const served = openEdge(Edged, { log: jsonLogger((line) => lines.push(JSON.parse(line))) });
   const call = async (endpoint: string, headers: Record<string, string> = {}) => {
     const request = new Request(`http://edge/trace.edge.Edge/${endpoint}`, { method: "POST", headers });
     return await (await served.fetch(request)).json() as string;

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 @Service("search")
 class Search {
@@ -30,7 +31,12 @@ test("a request during the start reaches the process's own service only if the r
     let found;
     const request = async () =>
       void (found ??= await (await handle(new Request("http://localhost/"))).json());
-    await using service = createService({ ...memory, checks: { request }, checkTimeout: 10_000 }).handle(
+    await using service = createService({
+      ...memory,
+      checks: { request },
+      checkTimeout: 10_000,
+      web: defineWeb({ hosts: [] }),
+    }).handle(
       Front,
     ).handle(Search);
     const handle = fetchHandler(service);

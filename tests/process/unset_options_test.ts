@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import type { CallPolicy } from "../../plugin.ts";
 import { CALL_OPTIONS } from "../../runtime/client/target.ts";
 import { MESH_OPTIONS, type MeshOptions, SERVICE_OPTIONS } from "../../runtime/config/options.ts";
+import { openEdge } from "../support/edge.ts";
 
 @Service("echo", { version: undefined, metadata: undefined, handler: undefined, forward: undefined })
 class Echo {
@@ -62,7 +62,7 @@ test("an option that is undefined or null is the default, in services, meshes an
     headers: { "content-type": "application/json" },
   });
   const { policy, limits } = nested(undefined);
-  const answer = await edge(Echo, { policy, limits, registerTtl: undefined, log: SILENT }).fetch(
+  const answer = await openEdge(Echo, { policy, limits, registerTtl: undefined, log: SILENT }).fetch(
     request,
   );
   assert.equal(await answer.text(), '"hi"');
@@ -80,7 +80,7 @@ test("a log that is null counts as not given", async () => {
     headers: { "content-type": "application/json" },
   });
   const { log, logLevel } = options;
-  assert.equal((await edge(Echo, { log, logLevel }).fetch(request)).status, 200);
+  assert.equal((await openEdge(Echo, { log, logLevel }).fetch(request)).status, 200);
 });
 
 test("a number that makes no sense is refused before anything starts", async () => {

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import semver from "semver";
 import manifest from "../../package.json" with { type: "json" };
 import { connect, createKvRegistry, createService, MuonError, SILENT } from "../../mod.ts";
-import { edge, Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge.ts";
 import { FLAGS } from "../../runtime/config/flag_table.ts";
 import { helpText } from "../../runtime/config/help.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
@@ -22,6 +22,7 @@ import { main } from "../../toolkit/cli/main.ts";
 import first from "../fixtures/releases/216e56d.json" with { type: "json" };
 import second from "../fixtures/releases/d510b07.json" with { type: "json" };
 import { frame, HEAD, hex, type TestEnd, testHead, TestPair } from "../support/worlds/muon_v1.ts";
+import { openEdge } from "../support/edge.ts";
 
 const { record } = first;
 const ttl = 60_000;
@@ -259,7 +260,7 @@ describe("errors over HTTP", () => {
         throw new MuonError("unavailable", "busy", { id: "shop", code: 599 });
       }
     }
-    const { fetch } = edge(Shop, { log: SILENT });
+    const { fetch } = openEdge(Shop, { log: SILENT });
     const post = async (method: string, headers: Record<string, string>) => {
       const init = {
         method: "POST",

@@ -7,10 +7,12 @@
 import { type Gateway, type GatewayOptions, openGateway } from "../../web/gateway/gateway.ts";
 import { defineWeb, openApiDocument, typedCalls } from "../../web/site/mod.ts";
 
-/** Creates a gateway. Without `web` and `handlers`, it serves the methods, OpenAPI and the typed client. */
+/** Creates a gateway. Without `web` and `handlers`, it serves the methods, OpenAPI and the typed client under any name. */
 export function testGateway(
   options: Omit<GatewayOptions, "web"> & Partial<GatewayOptions>,
 ): Promise<Gateway> {
-  const { web = defineWeb({ handlers: options.handlers ? [] : [openApiDocument, typedCalls] }) } = options;
+  const {
+    web = defineWeb({ hosts: ["*"], handlers: options.handlers ? [] : [openApiDocument, typedCalls] }),
+  } = options;
   return openGateway({ ...options, web }, {});
 }

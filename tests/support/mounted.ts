@@ -5,6 +5,7 @@ import * as current from "../../edge.ts";
 import { type Context, type Interceptor, SILENT } from "../../mod.ts";
 import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
 import { definePlugin } from "../../plugin.ts";
+import { openEdge } from "./edge.ts";
 
 /**
  * Mounts one method, which returns the user and the number of its run. `recognize` is the middleware, and `muon` may be
@@ -42,7 +43,7 @@ export function mounted(
     name: "own",
     create: ({ system }) => new MemoryKv(system, memory),
   });
-  const site = edge(Shop, {
+  const site = openEdge(Shop, {
     log: SILENT,
     plugins: [store, ...plugins],
     settings: { kv: "own", ...settings },

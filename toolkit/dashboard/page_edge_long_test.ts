@@ -3,12 +3,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type Context, edge, Method, Service, Subscribe } from "../../edge.ts";
+import { type Context, Method, Service, Subscribe } from "../../edge.ts";
 import { kv } from "../../os/mod.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 import { edgeSystem } from "../../tests/support/worlds/edge_system.ts";
 import { without } from "../../tools/programs.ts";
+import { openEdge } from "../../tests/support/edge.ts";
 
 const carts = kv("carts.open", z.number());
 const tokens = [];
@@ -65,7 +66,7 @@ test(
     await using system = await edgeSystem();
     await system.process((service) => service.handle(Orders), { name: "shop.orders", uses: [carts] });
     await system.process((service) => service.handle(Mailer), { name: "shop.mailer" });
-    const site = await system.deploy(edge(Front));
+    const site = await system.deploy(openEdge(Front));
     await using web = await startWeb(system.options);
     await using stack = new AsyncDisposableStack();
     const page = await stack.adopt(await launchChromium(), (browser) => browser.close()).newPage();

@@ -21,7 +21,6 @@ const TRACE = "1".repeat(32);
 
 for (
   const [name, web] of Object.entries({
-    gateway: undefined,
     site: defineWeb(),
     app: defineWeb({ app: new Hono() }),
   })
@@ -59,7 +58,7 @@ for (
   });
 }
 
-test("a call without a recorded request, as over a plain gateway's WebSocket, stays as it is", async () => {
+test("a call without a recorded request stays as it is", async () => {
   const recorder = new RequestRecorder(await system(), assert.fail);
   const peer = { address: "127.0.0.1:1" };
   recorder.isFor(peer, "shop", "trace");

@@ -67,7 +67,7 @@ before(async () => {
     name: "api",
     address: "127.0.0.1:0",
     fetch: (request, peer) => gateway.fetch(request, { peer }),
-    sockets: gateway,
+    upgrade: gateway.upgrade,
   });
 });
 after(async () => {
@@ -176,7 +176,11 @@ test("a client whose waiting messages exceed 16 of the largest is cut off", asyn
     send: (bytes) => sent.push(JSON.parse(new TextDecoder().decode(bytes))),
     close: closed.resolve,
   };
-  small.socket(socket, { address: "" }, { method: "GET", path: "/chat/sum", header: () => null });
+  const headers = { connection: "upgrade", upgrade: "websocket" };
+  const { opened } = await small.upgrade(new Request("http://localhost/chat/sum", { headers }), {
+    address: "",
+  });
+  opened(socket);
   assert.equal(await closed.promise, 1011);
   assert.match(sent[0].error.detail, /^1700 bytes wait for the service/);
 });

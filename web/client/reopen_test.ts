@@ -4,7 +4,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { type Context, createService, fetchHandler, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { browserCalls, defineWeb, typedCalls } from "../site/mod.ts";
+import { defineWeb, typedCalls } from "../site/mod.ts";
 import { createClient } from "./mod.ts";
 
 const aborted = (signal) =>
@@ -37,7 +37,7 @@ class Prices {
 async function site(t, routes: boolean, first = "old") {
   const world = { service: undefined, handler: undefined, pauses: 0, atPause: () => {}, responded: () => {} };
   const start = async (node) => {
-    const web = defineWeb({ handlers: [routes ? typedCalls : browserCalls] });
+    const web = defineWeb({ handlers: [typedCalls] });
     const service = createService({ ...inMemory(), log: SILENT, web, stopTimeout: 100 }).handle(
       new Prices(node),
     );

@@ -6,6 +6,7 @@ import { Method, Service } from "../../mod.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createClient } from "./mod.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
+import { defineWeb, typedCalls } from "../site/mod.ts";
 
 const never = () => new Promise<never>(() => {});
 
@@ -33,7 +34,12 @@ async function start(world: AuthWorld) {
   }
   await world.serve((service) => service.handle(Lab));
   const gateway = world.own(
-    await testGateway({ mesh: await world.mesh(), clock, expose: "lab", defaultTimeout: 5_000 }),
+    await testGateway({
+      mesh: await world.mesh(),
+      clock,
+      expose: "lab",
+      web: defineWeb({ hosts: ["*"], timeout: 5_000, handlers: [typedCalls] }),
+    }),
   );
   const { setInterval, clearInterval } = globalThis;
   const checks = new Set<() => void>();

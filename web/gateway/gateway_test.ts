@@ -13,7 +13,6 @@ import {
 } from "../../mod.ts";
 import { type GatewayOptions } from "./gateway.ts";
 import { rpc } from "../handlers/rpc.ts";
-import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { goMicroTargetOf, seedPaths } from "../handlers/seed_paths.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
@@ -221,7 +220,7 @@ describe("the gateway", () => {
   test("with a namespace, paths name services as in Go Micro", async () => {
     await using api = await open({
       expose: "go.micro.api.*",
-      handlers: [exposedMethods, seedPaths("go.micro.api")],
+      handlers: [seedPaths("go.micro.api")],
     });
     assert.equal((await api.post("/greeter/say/hello", { name: "John" })).text, '{"msg":"Hello John"}');
     assert.equal((await api.ask("/greeter/say/hello?name=John")).status, 405);

@@ -1,6 +1,7 @@
 /** Go Micro's handlers `event`, `http`, `web` and `api`. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { Hono } from "hono";
 import { z } from "zod";
 import { connect, createService, type Mesh, Method, MuonError, Service, SILENT, system } from "../../mod.ts";
 import { exposureOf } from "../routing/exposure.ts";
@@ -29,19 +30,22 @@ class Say {
 
 describe("Go Micro's handlers", () => {
   const received: { name: string; data: string; header: Record<string, { values: string[] }> }[] = [];
-  const service = createService({ ...memory, name: "shop", web: defineWeb(), publicAddress: "127.0.0.1:0" })
-    .subscribe("user", (event) => void received.push(event as typeof received[number]), { everyNode: true })
-    .app((app) => {
-      app.all("*", async (c) => {
-        const { method, path } = c.req;
-        const account = c.req.header("muon-account") ?? "nobody";
-        const base = c.req.header("x-micro-web-base-path") ?? "";
-        return c.text([method, path, base, account, await c.req.text()].join("|"), 202, {
-          "x-own": "1",
-          "set-cookie": ["a=1", "b=2"],
-        });
-      });
+  const app = new Hono().all("*", async (c) => {
+    const { method, path } = c.req;
+    const account = c.req.header("muon-account") ?? "nobody";
+    const base = c.req.header("x-micro-web-base-path") ?? "";
+    return c.text([method, path, base, account, await c.req.text()].join("|"), 202, {
+      "x-own": "1",
+      "set-cookie": ["a=1", "b=2"],
     });
+  });
+  const service = createService({
+    ...memory,
+    name: "shop",
+    web: defineWeb({ app }),
+    publicAddress: "127.0.0.1:0",
+  })
+    .subscribe("user", (event) => void received.push(event as typeof received[number]), { everyNode: true });
   const greeter = createService(memory).handle(Say);
   let mesh: Mesh;
   before(async () => {
@@ -112,8 +116,8 @@ describe("Go Micro's handlers", () => {
     const expose = exposureOf("bank,!bank.refund");
     const handlers = [proxy({ exposure: expose, strip: true })];
     const { status, text } = await ask({ expose, handlers }, "/bank/refund", { method: "POST" });
-    assert.equal(status, 404);
-    assert.doesNotMatch(text, /muon\.api/, "the service responds, not the gateway");
+    assert.equal(status, 403);
+    assert.match(text, /served only at its own path/);
   });
 
   test("api: a method gets the whole request, and makes the whole response", async () => {

@@ -9,7 +9,6 @@ import { Orders } from "../../tests/fixtures/rest_orders.ts";
 import { ECHO, SAMPLES } from "../../tests/fixtures/schemas.ts";
 import { once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
-import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { openApiDocument, openApiHandler } from "./openapi.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
@@ -83,7 +82,7 @@ test("declared errors are responses, which the real ones fit, and once adds its 
   await using gateway = await testGateway({
     mesh,
     expose: "blog.*",
-    handlers: [openApiDocument, exposedMethods],
+    handlers: [openApiDocument],
   });
   const document = await (await gateway.fetch(new Request("http://127.0.0.1/openapi.json"))).json();
   const { valid, errors: issues } = await new Validator().validate(structuredClone(document));
@@ -153,7 +152,7 @@ async function serve(auth) {
   const options = { ...inMemory(), log: SILENT };
   await stack.use(createService(options).handle(...ECHO).handle(Orders)).start();
   const mesh = stack.use(await connect(options));
-  const handlers = [exposedMethods, openApiHandler({ auth })];
+  const handlers = [openApiHandler({ auth })];
   const gateway = stack.use(await testGateway({ mesh, expose: "*", handlers }));
   const fetch = (path, init) => gateway.fetch(new Request(`http://127.0.0.1${path}`, init));
   const document = await (await fetch("/openapi.json")).json();

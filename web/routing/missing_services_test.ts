@@ -7,7 +7,6 @@ import { BillingNodes, broken, working } from "../../tests/support/worlds/billin
 import { within } from "../../tests/support/worlds/service_world.ts";
 import { TAGGED_JSON } from "../client/tagged_json.ts";
 import { type GatewayOptions } from "../gateway/gateway.ts";
-import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { rpc } from "../handlers/rpc.ts";
 import { defineWeb } from "../site/mod.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
@@ -30,7 +29,7 @@ async function open(nodes: BillingNodes, options: Partial<GatewayOptions> = {}) 
   const gateway = await testGateway({
     mesh: await nodes.caller(),
     clock,
-    handlers: [rpc, exposedMethods],
+    handlers: [rpc],
     ...options,
   });
   const ask = async (path: string, init?: RequestInit): Promise<string> => {

@@ -1,18 +1,15 @@
-/** `--api_static`. */
+/** The handler `staticFiles`. */
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { seeded } from "../../runtime/system/random.ts";
-import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { inMemory } from "../../testing.ts";
-import { runMuon, startMuon } from "../../tests/support/command.ts";
 import type { Unrouted } from "../routing/handler.ts";
-import { defineWeb } from "../site/mod.ts";
+import { defineWeb, openApiDocument } from "../site/mod.ts";
 import { staticFiles } from "./static_files.ts";
 import { imitate, NEEDS_POSIX } from "../../tests/support/systems.ts";
-import { testGateway } from "../../tests/support/gateway.ts";
+import { apiDoor } from "../../tests/support/doors.ts";
 
 const parent = mkdtempSync(join(tmpdir(), "muon-static-"));
 after(() => rmSync(parent, { recursive: true }));
@@ -47,96 +44,10 @@ function answerTo(path: string, headers = {}) {
   );
 }
 
-test("only web serves a page without its extension, so that other doors pass no guard of its path", async () => {
-  await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
-  const handlers = [staticFiles(folder, { fallback: "index.html" })];
-  for (const [options, expected] of [[{ handlers }, "home"], [{ web: defineWeb({ handlers }) }, "about"]]) {
-    await using gateway = await testGateway({ mesh, ...options });
-    const request = new Request("http://localhost/about", { headers: { accept: "text/html" } });
-    assert.equal(await (await gateway.fetch(request)).text(), expected);
-  }
-});
-
-test("without web, a page's path without .html leads to the one path that its guard knows", async () => {
-  await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
-  const files = staticFiles(folder);
-  const guard = ({ path }) => path === "/about.html" ? { status: 403, headers: {}, body: null } : undefined;
-  const below = (asked) => files({ ...asked, path: asked.path.replace(/^\/site\//, "/") });
-  await using gateway = await testGateway({ mesh, handlers: [guard, below] });
-  const get = (path, init) => gateway.fetch(new Request(`http://localhost${path}`, init));
-  const targets = {
-    "/about": "/about.html",
-    "/about?a=1&to=//other.test/": "/about.html?a=1&to=//other.test/",
-    "/site/about?a=1": "/site/about.html?a=1",
-    "/site/help?a=1": "/site/help/?a=1",
-    "/help/index": "/help/index.html",
-    "//about": "//about.html",
-  };
-  for (const [path, target] of Object.entries(targets)) {
-    for (const init of [{}, { method: "HEAD" }, { headers: { "if-none-match": "*", range: "bytes=9-" } }]) {
-      const response = await get(path, init);
-      assert.deepEqual([response.status, await response.text()], [302, ""], path);
-      // A proxy in front has added a prefix.
-      const { href } = new URL(response.headers.get("location"), `http://localhost/shop${path}`);
-      assert.equal(href, `http://localhost/shop${target}`);
-    }
-  }
-  assert.equal((await get("/about")).headers.get("etag"), null);
-  assert.equal((await get("/about.html")).status, 403);
-  for (const path of ["/missing", "/about/", "/about%2F", "/.hidden", "/link/page"]) {
-    assert.equal((await get(path)).status, 404, path);
-  }
-  assert.equal((await get("/about", { method: "POST" })).status, 404);
-});
-
-test("a path for which a wrapper has chosen another name is not redirected to that name", async () => {
-  await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
-  const files = staticFiles(folder);
-  await using gateway = await testGateway({
-    mesh,
-    handlers: [(asked) => files({ ...asked, path: "/about" })],
-  });
-  assert.equal((await gateway.fetch(new Request("http://localhost/en/start"))).status, 404);
-});
-
-test("the redirect to a page replaces only a response that says that nothing is there", async () => {
-  const code = { ...inMemory({ isolated: true }), log: SILENT };
-  await using mesh = await connect(code);
-  const statusWith = async (later, options) => {
-    await using gateway = await testGateway({
-      mesh,
-      handlers: [staticFiles(folder), ...later],
-      ...options,
-    });
-    return (await gateway.fetch(new Request("http://localhost/about"))).status;
-  };
-  const responds = (status) => () => ({ status, headers: {}, body: "later" });
-  const fails = (status) => () => Promise.reject(new MuonError(status, "later"));
-  for (const status of [200, 401, 500]) assert.equal(await statusWith([responds(status)]), status);
-  assert.equal(await statusWith([fails("permission_denied")]), 403);
-  assert.equal(await statusWith([responds(404)]), 302);
-  assert.equal(await statusWith([fails("not_found")]), 302);
-  // The path may be a route of the service that is still missing.
-  assert.equal(await statusWith([], { expect: ["forms"] }), 503);
-
-  @Service("forms")
-  class Forms {
-    @Method({ http: "POST /about" })
-    send() {}
-  }
-  await using service = createService(code).handle(Forms);
-  await service.start();
-  assert.equal(await statusWith([]), 302);
-});
-
 test("muon api serves a folder, with 304, ranges and a fallback for pages", async () => {
-  await using api = startMuon(
-    `api --api_address 127.0.0.1:0 --api_static ${folder} --api_static_fallback index.html`,
-    {
-      code: inMemory({ isolated: true }),
-    },
-  );
-  const url = await api.printed(/muon api on (http:\S+)/);
+  const handlers = [openApiDocument, staticFiles(folder, { fallback: "index.html" })];
+  await using api = await apiDoor(defineWeb({ handlers }));
+  const url = `http://${api.address}`;
   const get = async (path: string, init: RequestInit = {}) => {
     const response = await fetch(url + path, { redirect: "manual", ...init });
     return {
@@ -162,11 +73,13 @@ test("muon api serves a folder, with 304, ranges and a fallback for pages", asyn
   assert.equal((await get("/grüß e.js", known)).text, "new script");
   assert.equal((await get("/large", { headers: { range: "bytes=300001-300003" } })).text, "123");
   assert.equal((await get("/large", { method: "HEAD" })).headers["content-length"], "600000");
-  assert.equal((await get("/about?a=1")).headers.location, "./about.html?a=1");
+  assert.equal((await get("/about?a=1")).text, "about");
   assert.equal((await get("/help?a=1")).headers.location, "./help/?a=1");
   assert.equal((await get("/")).headers["content-security-policy"], "frame-ancestors 'self'");
   assert.equal((await get("/", { method: "POST" })).status, 404);
-  for (const path of ["/cart/7", "/.env", "/link/key", "/.well-known/", "/large/a"]) {
+  for (
+    const path of ["/cart/7", "/.env", "/.hidden", "/link/page", "/link/key", "/.well-known/", "/large/a"]
+  ) {
     assert.equal((await get(path)).status, 404, path);
   }
   const asPage = { headers: { accept: "text/html" } };
@@ -200,12 +113,9 @@ test("a file that changes while it is sent fails the response", async () => {
   await assert.rejects(reader.read(), /was changed while it was sent/);
 });
 
-test("a missing folder or fallback is refused at the start", async () => {
-  const start = (flags: string) =>
-    runMuon(`api --api_address 127.0.0.1:0 ${flags}`, { code: inMemory({ isolated: true }) });
-  assert.match(await start(`--api_static ${folder}/none`), /no such folder[^]*exit 2/);
-  assert.match(await start(`--api_static ${folder} --api_static_fallback help`), /must be a file[^]*exit 2/);
-  assert.match(await start("--api_static_fallback index.html"), /needs the folder[^]*exit 2/);
+test("a missing folder or fallback is refused at the start", () => {
+  assert.throws(() => staticFiles(`${folder}/none`), /no such folder/);
+  assert.throws(() => staticFiles(folder, { fallback: "help" }), /must be a file/);
 });
 
 test("on Windows, the short name of a hidden file is hidden, too", { skip: NEEDS_POSIX }, async () => {

@@ -82,7 +82,7 @@ export class PlayedCloudflare implements Disposable {
   /** Replaces the isolate of the Worker, and keeps the objects in memory. */
   newIsolate(service: object): void {
     const endOfTurn: Platform["endOfTurn"] = (work, ...args) => queueMicrotask(() => work(...args));
-    const platform = { ...system().platform, bindings: this.environment, endOfTurn };
+    const platform = { ...system().platform, bindings: this.environment, endOfTurn, routesByHost: true };
     this.app = this.#wrap(cloudflare(service, {
       system: { ...system(), clock: this.clock, platform },
       log: this.#logged.log,
