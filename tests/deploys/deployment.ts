@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Mesh, type MeshOptions, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
+import { currentRuntime } from "../../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
 
 /** The program of the nodes. */
@@ -66,15 +66,14 @@ export class Deployment implements AsyncDisposable {
     };
   }
 
-  /** Starts a node of its own version. `root` is the folder with muon's code. */
-  spawn(id: string, database: string, { root = ROOT, env = {} } = {}): Spawned {
+  /** Starts a node of its own version. */
+  spawn(id: string, database: string, { env = {} } = {}): Spawned {
     const own = {
       MUON_SERVER_ID: id,
       MUON_SERVER_VERSION: `1.${this.#nodes.length}.0`,
       MUON_DATABASE: database,
     };
-    const node = spawnOn(currentRuntime(), join(root, BILLING), {
-      cwd: root,
+    const node = spawnOn(currentRuntime(), BILLING, {
       env: { ...this.#env, ...own, ...env },
     });
     this.#nodes.push(node);
@@ -82,16 +81,15 @@ export class Deployment implements AsyncDisposable {
   }
 
   /** The same, and waits until the node runs. */
-  async deploy(id: string, database: string, root = ROOT): Promise<Spawned> {
-    const node = this.spawn(id, database, { root });
+  async deploy(id: string, database: string): Promise<Spawned> {
+    const node = this.spawn(id, database);
     await node.ready(/is running/);
     return node;
   }
 
   /** Starts the command `muon`. */
-  muon(args: readonly string[], root = ROOT): Spawned {
-    const script = join(root, "toolkit/cli/muon.ts");
-    return this.#stack.use(spawnOn(currentRuntime(), script, { args, cwd: root, env: this.#env }));
+  muon(args: readonly string[]): Spawned {
+    return this.#stack.use(spawnOn(currentRuntime(), "toolkit/cli/muon.ts", { args, env: this.#env }));
   }
 
   /** Connects this process. */

@@ -1,0 +1,39 @@
+/** A name that the last release's manual shows as code is still in the source, or the changelog says what became of it. */
+// test: once
+// test: heavy
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { pathsIn } from "../../tools/files.ts";
+import { ROOT } from "../../tools/runtimes.ts";
+import { lastRelease } from "../support/releases.ts";
+import { manualIn } from "../support/suites/manual.ts";
+
+const NOT_SHIPPED = /^(?:bench|examples|tests|tools)\/|_test\.ts$|\/test_support\//;
+
+const { commit, folder, skip } = lastRelease();
+
+/** Returns the identifiers of a text. A flag, a variable and a metric are identifiers, too. */
+function namesIn(text) {
+  return new Set(text.match(/[A-Za-z_]\w+/g));
+}
+
+/** Returns the names in a checkout's source, without its comments. */
+async function namesInSource(root) {
+  const paths = (await pathsIn(root)).filter((path) => path.endsWith(".ts") && !NOT_SHIPPED.test(path));
+  const texts = await Array.fromAsync(paths, (path) => readFile(join(root, path), "utf8"));
+  return namesIn(texts.join("\n").replace(/^\s*(?:\/\/|\/?\*(?=[\s*/])).*/gm, ""));
+}
+
+function namesInCode(markdown) {
+  return namesIn(markdown.match(/^```[^]*?^```$|`[^`]+`/gm).join("\n"));
+}
+
+test(`the names in the manual of ${commit} are in the source or in the changelog`, { skip }, async () => {
+  const shown = namesInCode([...(await manualIn(folder)).values()].join("\n"));
+  const released = shown.intersection(await namesInSource(folder));
+  assert.ok(["createService", "stopTimeout", "server_address"].every((name) => released.has(name)));
+  const explained = namesInCode(await readFile(join(ROOT, "CHANGELOG.md"), "utf8"));
+  assert.deepEqual([...released.difference(await namesInSource(ROOT)).difference(explained)], []);
+});
