@@ -11,6 +11,7 @@ import { lastRelease } from "../support/releases.ts";
 import { manualIn } from "../support/suites/manual.ts";
 
 const NOT_SHIPPED = /^(?:bench|examples|tests|tools)\/|_test\.ts$|\/test_support\//;
+const COMMENT_OR_STRING = /^ *(?:\/\/|\/\*\*|\*) .*|(["'`])(?:\\.|(?!\1).)*\1/gm;
 
 const { commit, folder, skip } = lastRelease();
 
@@ -19,15 +20,16 @@ function namesIn(text) {
   return new Set(text.match(/[A-Za-z_]\w+/g));
 }
 
-/** Returns the names in a checkout's source, without its comments. */
+/** Returns the names in a checkout's source, without its comments and the sentences of its messages. */
 async function namesInSource(root) {
   const paths = (await pathsIn(root)).filter((path) => path.endsWith(".ts") && !NOT_SHIPPED.test(path));
   const texts = await Array.fromAsync(paths, (path) => readFile(join(root, path), "utf8"));
-  return namesIn(texts.join("\n").replace(/^\s*(?:\/\/|\/?\*(?=[\s*/])).*/gm, ""));
+  return namesIn(texts.join("\n").replace(COMMENT_OR_STRING, (text) => text.includes(" ") ? "" : text));
 }
 
+/** Returns the names in the code blocks and code spans of a page. Each ends with as many backticks as it begins. */
 function namesInCode(markdown) {
-  return namesIn(markdown.match(/^```[^]*?^```$|`[^`]+`/gm).join("\n"));
+  return namesIn(markdown.match(/(`+)[^]*?(?<!`)\1(?!`)/g).join("\n"));
 }
 
 test(`the names in the manual of ${commit} are in the source or in the changelog`, { skip }, async () => {
