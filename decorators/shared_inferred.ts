@@ -108,8 +108,6 @@ export type {
   DialWebSocketOptions,
   FileInfo,
   Files,
-  FlagSpec,
-  ParsedArgs,
   PeerTlsOptions,
   Platform,
   Processes,

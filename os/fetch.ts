@@ -11,7 +11,7 @@ import { fetchOf } from "../runtime/system/fetch.ts";
 import type { System } from "../runtime/system/platform.ts";
 import { untilAborted } from "../runtime/util/async.ts";
 import { readBody } from "../runtime/util/body.ts";
-import { text, withoutBom } from "../runtime/util/bytes.ts";
+import { documentText } from "../runtime/util/bytes.ts";
 
 /** Timeout of a request, in ms. */
 const REQUEST_TIMEOUT = 4_000;
@@ -84,7 +84,7 @@ export function fetcher(
         signal,
       );
       if (response.status >= 500 || response.status === 429) throw new Error(`HTTP ${response.status}`);
-      return { status: response.status, body: text(withoutBom(body)) };
+      return { status: response.status, body: documentText(body) };
     } catch (cause) {
       const reason = signal.aborted
         ? `no response within ${REQUEST_TIMEOUT} ms`

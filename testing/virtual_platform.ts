@@ -13,8 +13,6 @@ import type {
   DialWebSocketOptions,
   FileInfo,
   Files,
-  FlagSpec,
-  ParsedArgs,
   Platform,
   StopSignal,
   System,
@@ -164,11 +162,6 @@ export class VirtualPlatform implements Platform {
     return Object.keys(this.#env);
   }
 
-  /** Parses a command line, as strictly as the runtimes do. */
-  parseArgs(args: readonly string[], flags: Readonly<Record<string, FlagSpec>>): ParsedArgs {
-    return parseVirtualArgs(args, flags);
-  }
-
   /** Adds to {@link stdout}. */
   write(text: string): void {
     this.stdout += text;
@@ -222,43 +215,6 @@ export class VirtualPlatform implements Platform {
   fetchWith(): typeof globalThis.fetch {
     return (input, init) => this.network.fetch(input, init, this.#loop);
   }
-}
-
-/** Parses command lines by the GNU conventions that `node:util` supports, strictly. */
-function parseVirtualArgs(args: readonly string[], flags: Readonly<Record<string, FlagSpec>>): ParsedArgs {
-  const values: Record<string, string | boolean | (string | boolean)[]> = {};
-  const positionals: string[] = [];
-  const words = [...args];
-  for (let word = words.shift(); word !== undefined; word = words.shift()) {
-    if (word === "--") {
-      positionals.push(...words);
-      break;
-    }
-    if (!word.startsWith("-") || word === "-") {
-      positionals.push(word);
-      continue;
-    }
-    const equals = word.startsWith("--") ? word.indexOf("=") : -1;
-    const written = equals < 0 ? word : word.slice(0, equals);
-    const name = written.startsWith("--")
-      ? written.slice(2)
-      : Object.keys(flags).find((flag) => flags[flag]!.short === written.slice(1));
-    const flag = name !== undefined && Object.hasOwn(flags, name) ? flags[name] : undefined;
-    if (name === undefined || flag === undefined) throw new TypeError(`Unknown option '${written}'`);
-    let value: string | boolean = true;
-    if (flag.type === "string") {
-      const given = equals < 0 ? words.shift() : word.slice(equals + 1);
-      if (given === undefined || (equals < 0 && given.startsWith("-") && given !== "-")) {
-        throw new TypeError(`Option '${written} <value>' argument missing`);
-      }
-      value = given;
-    } else if (equals >= 0) {
-      throw new TypeError(`Option '${written}' does not take an argument`);
-    }
-    const before = values[name];
-    values[name] = flag.multiple === true ? [...(Array.isArray(before) ? before : []), value] : value;
-  }
-  return { values, positionals };
 }
 
 interface Entry {

@@ -26,7 +26,6 @@ import type {
 import type { Random } from "../../runtime/system/random.ts";
 import { useInstaller } from "../../runtime/system/installer.ts";
 import { machineInstallCommand } from "./installer.ts";
-import { parseArgs } from "./args.ts";
 import { machineEntropy, machineRandom } from "./random.ts";
 import { machineClock } from "./clock.ts";
 import { logFileWriter, standardOutputAt } from "./log_file.ts";
@@ -192,7 +191,6 @@ function machinePlatform(
     lookUpHost: async (name) => await (await import("../net/host_lookup.ts")).lookUpHost(name),
     env,
     envNames: own.envNames ?? (() => Object.keys(process.env)),
-    parseArgs,
     tlsFaults,
     ownAddress,
     write,

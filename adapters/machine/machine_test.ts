@@ -62,28 +62,6 @@ describe("machine", () => {
     assert.equal(process.stdout.listenerCount("error"), before + 1);
   });
 
-  test("reads command lines strictly", () => {
-    const flags = {
-      server_name: { type: "string", multiple: true },
-      help: { type: "boolean", short: "h" },
-    } as const;
-    const { values, positionals } = platform.parseArgs(
-      ["--server_name", "a", "x", "--server_name=b", "-h"],
-      flags,
-    );
-    assert.deepEqual(values.server_name, ["a", "b"]);
-    assert.equal(values.help, true);
-    assert.deepEqual(positionals, ["x"]);
-    assert.throws(
-      () => platform.parseArgs(["--nonsense"], flags),
-      (error: unknown) => error instanceof TypeError && error.message.includes("--nonsense"),
-    );
-    assert.throws(
-      () => platform.parseArgs(["--server_name"], flags),
-      (error: unknown) => error instanceof TypeError && error.message.includes("--server_name"),
-    );
-  });
-
   test("the platform has a monotonic clock, a wall clock and timers that can be canceled", async () => {
     assert.ok(Math.abs(clock.now() - clock.wall()) < 86_400_000, "both count from the epoch");
     const before = clock.now();

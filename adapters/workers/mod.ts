@@ -72,9 +72,6 @@ const platform: Omit<Platform, "env" | "dialWebSocket"> = {
   isTerminal: false,
   runtimeDirectory: "",
   files: undefined,
-  parseArgs() {
-    throw missing("a command line", "give options to edge() instead");
-  },
   write(text) {
     console.log(text.replace(/\n$/, ""));
   },

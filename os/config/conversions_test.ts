@@ -22,17 +22,18 @@ async function settings(schema, { name = "a.json", text = "{}", env = {} }) {
 
 const SOURCES = {
   JSON: {
-    text: `{"shop":{"version":1.10,"rate":1.10,"id":${ID},"key":${ID},"small":7,"open":1,"tags":[1.0,true]}}`,
+    text:
+      `{"shop":{"version":"1.10","rate":"1.10","id":${ID},"key":"${ID}","small":7,"open":1,"tags":["1.0","true"]}}`,
   },
   YAML: {
     name: "a.yaml",
     text:
-      `base: &base\n  version: 1.10\nshop:\n  <<: *base\n  rate: 1.10\n  id: ${ID}\n  key: ${ID}\n  small: 07\n  open: 1\n  tags: [1.0, true]`,
+      `base: &base\n  version: "1.10"\nshop:\n  <<: *base\n  rate: 1.10\n  id: ${ID}\n  key: "${ID}"\n  small: 07\n  open: 1\n  tags: ["1.0", "true"]`,
   },
   TOML: {
     name: "a.toml",
     text:
-      `[shop] # it's 1\nversion = 1.10 # "\nrate=1.10\nid = ${ID}\nkey = ${ID}\nsmall = 7\nopen = 1\ntags = [\n1.0,\ntrue\n]`,
+      `[shop] # it's 1\nversion = "1.10"\nrate=1.10\nid = ${ID}\nkey = "${ID}"\nsmall = 7\nopen = 1\ntags = [\n"1.0",\n"true"\n]`,
   },
   variables: {
     env: {
@@ -42,7 +43,7 @@ const SOURCES = {
       SHOP_KEY: ID,
       SHOP_SMALL: "07",
       SHOP_OPEN: "1",
-      SHOP_TAGS: "[1.0,true]",
+      SHOP_TAGS: '["1.0","true"]',
     },
   },
 };
@@ -81,33 +82,48 @@ test("a variable with JSON is text if the schema wants text", async () => {
   assert.deepEqual(await settings(schema, { env }), { key: '{"a":1}', n: 5n, rack: 7 });
 });
 
-test("flags get the digits that were typed", async () => {
+test("a number or a boolean is refused where the schema needs a string, also if it would convert", async () => {
+  for (const types of [z, z.coerce]) {
+    const schema = z.object({ versions: z.array(types.string()) });
+    for (
+      const source of [
+        { text: '{"shop":{"versions":[1.10]}}' },
+        { name: "a.yaml", text: "shop:\n  versions: [True]" },
+        { name: "a.toml", text: `[shop]\nversions = [${ID}]` },
+        { env: { SHOP_VERSIONS: "[1.10]" } },
+      ]
+    ) await assert.rejects(settings(schema, source), /versions.0 \((file|variable) .*\) must be a string/);
+  }
+});
+
+async function flagsIn(path, text) {
+  const platform = { files: { read: () => Promise.resolve(Buffer.from(`\ufeff${text}`)) } };
+  const flags = checkConfig(await readConfig({ values: [path], from: "" }, { platform }), {
+    flags: new Map(),
+  });
+  return [...flags.values()].flatMap(({ values }) => values);
+}
+
+test("a flag takes a number in each spelling of the format, and a key keeps its digits", async () => {
   for (
     const [path, text] of Object.entries({
-      "a.yaml":
-        "server_version: 1.10\rclient_retries: 0x10\renable_tls: False\rserver_metadata: { 1.0: 12e3 }",
-      "a.toml":
-        'server_version = 1.10\r\nclient_retries = 1_6\r\nenable_tls = false\r\nserver_metadata = { "1.0" = 12e3 }',
-      "a.json":
-        '{"server_version":1.10,"client_retries":16.0,"enable_tls":false,"server_metadata":{"1.0":12e3}}',
+      "a.yaml": 'client_retries: 0x10\renable_tls: False\rserver_metadata: { 1.0: "12e3" }',
+      "a.toml": 'client_retries = 1_6\r\nenable_tls = false\r\nserver_metadata = { "1.0" = "12e3" }',
+      "a.json": '{"client_retries":16.0,"enable_tls":false,"server_metadata":{"1.0":"12e3"}}',
     })
-  ) {
-    const platform = { files: { read: () => Promise.resolve(Buffer.from(`\ufeff${text}`, "utf16le")) } };
-    const flags = checkConfig(await readConfig({ values: [path], from: "" }, { platform }), {
-      flags: new Map(),
-    });
-    assert.deepEqual(
-      [...flags.values()].flatMap(({ values }) => values),
-      ["1.10", "16", "false", "1.0=12e3"],
-      path,
-    );
+  ) assert.deepEqual(await flagsIn(path, text), ["16", "false", "1.0=12e3"], path);
+});
+
+test("a flag that needs a string refuses a number", async () => {
+  for (const text of ["server_version: 1.10", "server_metadata: { release: 1.10 }"]) {
+    await assert.rejects(flagsIn("a.yaml", text), /in a.yaml must be a string: write it in quotes/);
   }
 });
 
 test("a file of comments is empty, and an error names the mistake without quoting the file", async () => {
   const parse = (path, text) => parseConfig(Buffer.from(text, "latin1"), { path, what: "it" });
   for (const path of ["a.yaml", "a.toml"]) {
-    assert.deepEqual({ ...(await parse(path, "# later\n")).values }, {});
+    assert.deepEqual({ ...await parse(path, "# later\n") }, {});
   }
   for (
     const [path, text, expected] of [
@@ -117,13 +133,10 @@ test("a file of comments is empty, and an error names the mistake without quotin
       ["a.yaml", "db:\n\tpassword: s3cret\n", /line 2 has a tab/],
       ["a.yaml", "a: s3cret\na: 2\n", /line 2 has a name that is there twice/],
       ["a.yaml", "a: s3cret\n---\na: 2\n", /line 2 has the start of a second document/],
-      ["a.yaml", "a: 1\nb: s3cret\xe9\n", /line 2 is not UTF-8/],
+      ["a.yaml", "a: 1\nb: s3cret\xe9\n", /it is not UTF-8/],
       ["a.toml", "[db]\npassword = s3cret\n", /it is not TOML: line 2 has a mistake: \w/],
-      ["a.yaml", "```yaml\na: s3cret\n```\n", /line 1 has the ``` of a Markdown block/],
-      ["a.json", "```\n{}\n```\n", /line 1, column 1 has the ``` of/],
-      ["a.toml", "a =\xc2\xa01\n", /line 1 has an invisible character/],
-      ["a.json", '{\n"password": s3cret }', /it is not JSON: line 2, column 13 has a word without quotes/],
-      ["a.json", "", /it is empty/],
+      ["a.json", '{\n"password": s3cret }', /it is not JSON/],
+      ["a.json", "", /it is not JSON/],
     ]
   ) {
     const { message } = await parse(path, text).catch((error) => error);

@@ -61,14 +61,16 @@ export async function resolveSettings(
       ...layers,
       ...variables.map(({ source, keys, text }) => {
         const isText = pathsAsText.some((path) => isWithin(path, keys.join(".")));
-        const [value, texts] = isText ? [text, text] : jsonOrText(text);
-        return { source, values: treeOf(keys, value), texts: treeOf(keys, texts) };
+        const value = isText ? text : jsonOrText(text);
+        const written = typeof value === "string" || typeof value === "object" ? value : text.trim();
+        return { source, values: treeOf(keys, value), written: treeOf(keys, written) };
       }),
     ];
     const convertedLayers = rawLayers.map((layer) => ({
       ...layer,
       values: convertSettings(layer.values, {
-        texts: layer.texts,
+        written: layer.written,
+        source: layer.source,
         shape,
         chosen: conversionsByPath,
         isMessage,

@@ -23,8 +23,11 @@ export interface Layer {
   readonly source: string;
   /** The settings. */
   readonly values: Tree;
-  /** The same settings, with numbers and booleans as their original text. @default {not known} */
-  readonly texts?: unknown;
+  /**
+   * The same settings as a person has written them, in a file or a variable. Only these may be converted to another
+   * type. @default {none}
+   */
+  readonly written?: unknown;
   /** Who set each path. @default {not known} */
   readonly authors?: Readonly<Record<string, string>> | undefined;
   /** How to repair a wrong setting, for error messages. @default {no advice} */
@@ -95,14 +98,14 @@ function fileSource(file: ConfigFile, context: ResourceContext, { name, signal }
       if (cachedFile !== undefined && bytes.length === 0) {
         throw new Error(`Cannot read ${sourceName}: it is empty`);
       }
-      const { values: content, texts } = await parseConfig(bytes, { path, what: sourceName });
+      const content = await parseConfig(bytes, { path, what: sourceName });
       const flag = url && Object.keys(content).find(isFlag);
       if (flag !== undefined) {
         throw new Error(`${sourceName} sets the flag "${flag}", which only a local file can`);
       }
       const values = Object.hasOwn(content, name) && !isFlag(name) ? content[name] ?? {} : {};
       if (!isPlainObject(values)) throw new Error(`"${name}" in ${sourceName} must be an object of settings`);
-      return (cachedFile = { bytes, layer: { source: sourceName, values, texts: texts[name] } }).layer;
+      return (cachedFile = { bytes, layer: { source: sourceName, values, written: values } }).layer;
     },
     async watch(check) {
       const waitForNextPoll = () =>

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { parseJsonValuesAndTexts } from "../../runtime/config/config_formats.ts";
+import { readJson } from "../../runtime/util/json.ts";
 import { isPlainObject } from "../freeze.ts";
 
 /** Settings by name. A value that is a plain object holds further settings. */
@@ -67,14 +67,11 @@ export function isWithin(path: string, outer: string): boolean {
   return path === outer || path.startsWith(`${outer}.`);
 }
 
-/**
- * Parses a text as JSON, or keeps it as a string if it is not JSON. Returns the value, and a second version in which
- * numbers keep their original text.
- */
-export function jsonOrText(text: string): readonly [value: unknown, texts: unknown] {
+/** Parses a text as JSON, or keeps it as a string if it is not JSON. */
+export function jsonOrText(text: string): unknown {
   try {
-    return parseJsonValuesAndTexts(text);
+    return readJson(text);
   } catch {
-    return [text, text];
+    return text;
   }
 }

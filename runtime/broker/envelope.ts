@@ -6,7 +6,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import { fromBase64, text, toBase64, utf8, withoutBom } from "../util/bytes.ts";
+import { documentText, fromBase64, toBase64, utf8 } from "../util/bytes.ts";
 import type { Message } from "./broker.ts";
 import { type History, NEW } from "./inbox.ts";
 
@@ -67,7 +67,7 @@ export interface DecodedDelivery {
 export function decodeMessage(body: Uint8Array): DecodedDelivery {
   let parsed: unknown;
   try {
-    parsed = JSON.parse(text(withoutBom(body)));
+    parsed = JSON.parse(documentText(body));
   } catch {
     // Do not pass on the parser's error: it quotes the text, which may contain secrets.
     throw unreadableError("it is not valid JSON");

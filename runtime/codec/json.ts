@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EMPTY, text, withoutBom } from "../util/bytes.ts";
+import { documentText, EMPTY } from "../util/bytes.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { readJson, writeJson } from "../util/json.ts";
 import { LIMITS } from "../model/policy.ts";
@@ -85,12 +85,11 @@ function bytesOf(written: string): Uint8Array {
   return pool.subarray(start, used);
 }
 
-function decode(given: Uint8Array, maxDepth: number): unknown {
-  const bytes = withoutBom(given);
+function decode(bytes: Uint8Array, maxDepth: number): unknown {
   // Each level takes two bytes, so a short message cannot be too deep.
   if (bytes.length > 2 * maxDepth) checkDepth(bytes, maxDepth);
   try {
-    return readJson(text(bytes));
+    return readJson(documentText(bytes));
   } catch (error) {
     throw new InvalidJson(bytes, error);
   }

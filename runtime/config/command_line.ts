@@ -43,19 +43,57 @@ export function asksForProto(args: readonly string[]): boolean {
   return argsBeforeDoubleDash(args).includes("--describe=proto");
 }
 
-function argsBeforeDoubleDash(args: readonly string[]): readonly string[] {
+/** Returns the arguments among which flags can be: those before `--`. */
+export function argsBeforeDoubleDash(args: readonly string[]): readonly string[] {
   const doubleDashIndex = args.indexOf("--");
   return doubleDashIndex < 0 ? args : args.slice(0, doubleDashIndex);
 }
 
+/** A flag or another argument on a command line. */
+export interface Token {
+  /** Its position among the arguments. */
+  readonly index: number;
+  /** The flag as it was typed, without its value: `--registry-address`. `undefined`: this argument is no flag. */
+  readonly flag?: string;
+  /** The flag's name, with underscores: `registry_address`. It is empty for a flag with only one dash. */
+  readonly name?: string;
+  /** The flag's value, or the argument. */
+  readonly value: string | undefined;
+}
+
 /**
- * Returns whether one of muon's flags takes a value, or `undefined` if muon has no such flag.
+ * Splits the arguments before `--` into flags with their values, and other arguments.
  *
- * @param flag As written on the command line: `--registry-address`.
+ * @param isFollowedByValue Whether a flag without `=` takes the next argument, unless that is a flag, too.
  */
-export function takesValue(flag: string): boolean | undefined {
-  const flagName = flag.replace(/^--/, "").replaceAll("-", "_");
-  return Object.hasOwn(FLAGS, flagName) ? FLAGS[flagName]!.kind !== "boolean" : undefined;
+export function tokensOf(
+  args: readonly string[],
+  isFollowedByValue: (name: string, index: number) => boolean,
+): Token[] {
+  const isFlag = (word: string): boolean => word.startsWith("-") && word !== "-";
+  const words = argsBeforeDoubleDash(args);
+  const tokens: Token[] = [];
+  for (let next = 0; next < words.length;) {
+    const index = next++;
+    const word = words[index]!;
+    if (!isFlag(word)) {
+      tokens.push({ index, value: word });
+      continue;
+    }
+    const flag = word.split("=", 1)[0]!;
+    const name = flag.startsWith("--") ? flag.slice(2).replaceAll("-", "_") : "";
+    if (flag !== word) tokens.push({ index, flag, name, value: word.slice(flag.length + 1) });
+    else {
+      const takesNext = next < words.length && !isFlag(words[next]!) && isFollowedByValue(name, index);
+      tokens.push({ index, flag, name, value: takesNext ? words[next++] : undefined });
+    }
+  }
+  return tokens;
+}
+
+/** Returns whether one of muon's flags takes a value, or `undefined` if muon has no such flag. */
+export function takesValue(name: string): boolean | undefined {
+  return Object.hasOwn(FLAGS, name) ? FLAGS[name]!.kind !== "boolean" : undefined;
 }
 
 /** Finds the first value of a flag, on a command line that has not been validated yet. */
@@ -66,33 +104,16 @@ export function findFlag(args: readonly string[], name: string): Written | undef
 
 /** Like {@link findFlag}, for a flag that may be repeated. */
 export function findFlags(args: readonly string[], name: string): Given | undefined {
-  const words = argsBeforeDoubleDash(args);
-  const values: string[] = [];
-  for (const [index, word] of words.entries()) {
-    const [flag, ...valueParts] = word.split("=");
-    if (flag!.slice(0, 2) !== "--" || flag!.slice(2).replaceAll("-", "_") !== name) continue;
-    const value = valueParts.length > 0 ? valueParts.join("=") : words[index + 1];
-    if (value === undefined || (valueParts.length === 0 && value.startsWith("-"))) break;
-    values.push(value);
-  }
+  const values = tokensOf(args, () => true).flatMap((token) => token.name === name ? token.value ?? [] : []);
   return values.length === 0 ? undefined : { values, from: `--${name}` };
 }
 
 /** Converts muon's flags on a validated command line into the equivalent `MUON_*` environment variables. */
 export function flagsAsVariables(args: readonly string[]): Readonly<Record<string, string>> {
   const variables: Record<string, string> = {};
-  const doubleDashIndex = args.indexOf("--");
-  const words = doubleDashIndex < 0 ? args : args.slice(0, doubleDashIndex);
-  for (const [index, word] of words.entries()) {
-    const [flag, ...valueParts] = word.split("=");
-    const flagName = flag!.slice(2).replaceAll("-", "_");
-    if (!flag!.startsWith("--") || !Object.hasOwn(FLAGS, flagName)) continue;
-    const value = valueParts.length > 0
-      ? valueParts.join("=")
-      : FLAGS[flagName]!.kind === "boolean"
-      ? "true"
-      : words[index + 1] ?? "";
-    const variableName = `MUON_${flagName.toUpperCase()}`;
+  for (const { name = "", value = "true" } of tokensOf(args, (name) => takesValue(name) === true)) {
+    if (!Object.hasOwn(FLAGS, name)) continue;
+    const variableName = `MUON_${name.toUpperCase()}`;
     variables[variableName] = variables[variableName] === undefined
       ? value
       : `${variables[variableName]},${value}`;
@@ -120,21 +141,21 @@ export function parseLine(
   const flagArguments = argsBeforeDoubleDash(args);
   const valuesByFlag = new Map<string, string[]>();
   const words: string[] = [];
-  for (let index = 0; index < flagArguments.length; index++) {
-    const word = flagArguments[index]!;
-    if (!word.startsWith("-") || word === "-") {
-      words.push(word);
+  const tokens = tokensOf(args, (name) => kindsByFlag.get(name) !== "boolean");
+  for (const { index, flag: flagAsTyped, name = "", value } of tokens) {
+    if (flagAsTyped === undefined) {
+      words.push(value!);
       continue;
     }
-    const equalsIndex = word.indexOf("=");
-    const flagAsTyped = equalsIndex < 0 ? word : word.slice(0, equalsIndex);
-    const name = flagAsTyped.slice(2).replaceAll("-", "_");
     const flagKind = kindsByFlag.get(name);
-    if (!word.startsWith("--") || flagKind === undefined) {
+    if (flagKind === undefined) {
       if (name.startsWith("no_") && kindsByFlag.get(name.slice(3)) === "boolean") {
         throw unknownFlagError(`${flagAsTyped}: write --${name.slice(3)}=false`);
       }
-      const suggestion = didYouMean(`--${name}`, [...kindsByFlag.keys()].map((one) => `--${one}`));
+      const suggestion = didYouMean(
+        flagAsTyped.replace(/^-+/, "--"),
+        [...kindsByFlag.keys()].map((one) => `--${one}`),
+      );
       const [choiceKind] = name.split("_");
       const pluginHint =
         suggestion === "" && kindsByFlag.has(choiceKind!) && CHOICE_KINDS.includes(choiceKind as ChoiceKind)
@@ -145,15 +166,11 @@ export function parseLine(
     const values = valuesByFlag.get(name) ?? [];
     valuesByFlag.set(name, values);
     const nextWord = flagArguments[index + 1];
-    if (equalsIndex >= 0) values.push(word.slice(equalsIndex + 1));
+    if (value !== undefined) values.push(value);
     else if (flagKind !== "boolean") {
-      if (nextWord === undefined || (nextWord.startsWith("-") && nextWord !== "-")) {
-        const { names } = FLAGS[name] ?? {};
-        const choices = names === undefined ? flagKind : options.catalog.names[names];
-        throw new UsageError(missingValueMessage(flagAsTyped, { choices, next: nextWord }));
-      }
-      values.push(nextWord);
-      index++;
+      const { names } = FLAGS[name] ?? {};
+      const choices = names === undefined ? flagKind : options.catalog.names[names];
+      throw new UsageError(missingValueMessage(flagAsTyped, { choices, next: nextWord }));
     } else if (nextWord === "true" || nextWord === "false") {
       // Reject `--flag false`: the flag would be set to true, and `false` would be a separate argument.
       throw new UsageError(`The value of ${flagAsTyped} comes after "=": write --${name}=${nextWord}`);

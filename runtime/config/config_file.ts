@@ -21,8 +21,6 @@ export type Config = ReadonlyMap<string, ConfigEntry>;
 
 interface ConfigEntry {
   readonly value: unknown;
-  /** The same value, but with numbers and booleans as the text that is in the file. */
-  readonly valueAsWritten: unknown;
   readonly from: string;
 }
 
@@ -49,7 +47,7 @@ export async function readConfig(
   return new Map(configs.flatMap((entries) => [...entries]));
 }
 
-function entriesOf({ values, texts }: ConfigContent, path: string): Config {
+function entriesOf(values: ConfigContent, path: string): Config {
   const entries = new Map<string, ConfigEntry>();
   for (const [key, value] of Object.entries(values)) {
     const flagName = key.replaceAll("-", "_");
@@ -58,7 +56,7 @@ function entriesOf({ values, texts }: ConfigContent, path: string): Config {
     if (flagName === "config_file") {
       throw new UsageError(`${sourceText} cannot be: a file names no other; leave it out`);
     }
-    if (value !== null) entries.set(flagName, { value, valueAsWritten: texts[key], from: sourceText });
+    if (value !== null) entries.set(flagName, { value, from: sourceText });
   }
   return entries;
 }
@@ -104,11 +102,10 @@ function isSection(name: string, value: unknown): boolean {
   return typeof value === "object" && !Array.isArray(value) && !isTypo;
 }
 
-/**
- * The kinds of flag that use a number as the file format parses it, not its text. So `1_000` works in TOML, and `0x10`
- * in YAML.
- */
-const NUMERIC_KINDS: readonly FlagKind[] = [
+/** The kinds of flag that take a number or a boolean. All others need a string. */
+const SCALAR_KINDS: readonly FlagKind[] = [
+  "boolean",
+  "ejection",
   "number",
   "count",
   "positive",
@@ -118,19 +115,18 @@ const NUMERIC_KINDS: readonly FlagKind[] = [
   "subset",
 ];
 
-function configValues(
-  flag: { readonly kind: FlagKind },
-  { value, valueAsWritten, from }: ConfigEntry,
-): readonly string[] {
-  if ((flag.kind === "pairs" || flag.kind === "routes") && isObject(valueAsWritten)) {
-    return Object.entries(valueAsWritten).map(([key, inner]) => {
-      if (!isObject(inner)) return `${key}=${inner ?? ""}`;
-      throw new UsageError(`${from} must be an object of strings, and "${key}" has none`);
+function configValues(flag: { readonly kind: FlagKind }, { value, from }: ConfigEntry): readonly string[] {
+  if ((flag.kind === "pairs" || flag.kind === "routes") && isObject(value)) {
+    return Object.entries(value).map(([key, inner]) => {
+      if (inner === null || typeof inner === "string") return `${key}=${inner ?? ""}`;
+      throw new UsageError(`"${key}" of ${from} must be a string: write it in quotes`);
     });
   }
-  if (typeof valueAsWritten === "string") {
-    const isParsed = typeof value === "boolean" ? flag.kind !== "text" : NUMERIC_KINDS.includes(flag.kind);
-    return given(flag, isParsed ? String(value) : valueAsWritten, from).values;
+  if (typeof value === "string") return given(flag, value, from).values;
+  if (typeof value !== "object") {
+    if (SCALAR_KINDS.includes(flag.kind)) return [String(value)];
+    // Do not convert the value: the parser has made 1.1 of the version 1.10.
+    throw new UsageError(`${from} must be a string: write it in quotes`);
   }
   const acceptsArray = isList(flag.kind) && flag.kind !== "pairs";
   if (acceptsArray && Array.isArray(value) && value.every((each) => typeof each === "string")) return value;
@@ -152,15 +148,11 @@ export async function readPem(
   { platform, from }: { readonly platform: Platform; readonly from: string },
 ): Promise<string> {
   const bytes = await readFile(path, { platform, what: `the file ${path} (${from})` });
-  const { looseFileText } = await import("../util/text_file.ts");
-  try {
-    const pem = looseFileText(bytes);
-    if (pem.includes("-----BEGIN ")) return pem;
-  } catch {
-    // Ignore the decoding error: a binary file, such as DER, gets the same "not PEM" error as a text file that is not
-    // PEM.
-  }
-  throw new StartError(`The file ${path} (${from}) is not PEM: it has no line -----BEGIN …-----`);
+  const { fileText } = await import("../util/text_file.ts");
+  const notPemError = (reason: string) => new StartError(`The file ${path} (${from}) is not PEM: ${reason}`);
+  const pem = fileText(bytes, () => notPemError("it is not UTF-8"));
+  if (pem.includes("-----BEGIN ")) return pem;
+  throw notPemError("it has no line -----BEGIN …-----");
 }
 
 async function readFile(

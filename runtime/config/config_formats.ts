@@ -4,11 +4,10 @@
  * @module
  */
 
-import type { Scalar } from "yaml";
 import { messageOf } from "../model/errors.ts";
 import { isObject } from "../model/record/record.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
-import { describePasteArtifact, fileJson, settingsText } from "../util/text_file.ts";
+import { fileJson, fileText } from "../util/text_file.ts";
 import { UsageError } from "./usage_error.ts";
 
 /** A config file. */
@@ -39,19 +38,8 @@ export function configFiles(list: string, environment: string | undefined): read
   );
 }
 
-/**
- * The content of a config file, parsed in two ways, because the parser chooses types before muon knows which types it
- * needs. For example, `1.10` is a number in `values`, and a string in `texts`.
- */
-export interface ConfigContent {
-  /** The values, with the types of the format. An integer beyond 2⁵³ is a `bigint`. */
-  readonly values: Readonly<Record<string, unknown>>;
-  /** The same values, but with numbers and booleans as the text that is in the file. */
-  readonly texts: Readonly<Record<string, unknown>>;
-}
-
-/** A value parsed in two ways: with the types of its format, and with numbers and booleans as text. */
-type ValuesAndTexts = readonly [values: unknown, texts: unknown];
+/** The content of a config file, with the types of its format. An integer beyond 2⁵³ is a `bigint`. */
+export type ConfigContent = Readonly<Record<string, unknown>>;
 
 /**
  * Parses a config file. Its extension chooses the format; the default is JSON.
@@ -66,26 +54,24 @@ export async function parseConfig(
 ): Promise<ConfigContent> {
   const unreadableError = (reason: string) => new UsageError(`Cannot read ${what}: ${reason}`);
   const format = /\.ya?ml$/i.test(path) ? "YAML" : /\.toml$/i.test(path) ? "TOML" : "JSON";
-  const parseText = await parserOf(format, `Reading ${what}`);
-  const text = settingsText(bytes, unreadableError);
-  let valuesAndTexts: ValuesAndTexts;
-  try {
-    valuesAndTexts = parseText(text);
-  } catch (error) {
-    throw unreadableError(`it is not ${format}: ${messageOf(error)}`);
+  let content: unknown;
+  if (format === "JSON") content = fileJson(bytes, unreadableError);
+  else {
+    const parse = await parserOf(format, `Reading ${what}`);
+    const text = fileText(bytes, unreadableError);
+    try {
+      content = parse(text);
+    } catch (error) {
+      throw unreadableError(`it is not ${format}: ${messageOf(error)}`);
+    }
   }
-  const [values, texts] = valuesAndTexts;
-  if (isObject(values) && isObject(texts)) return { values, texts };
+  if (isObject(content)) return content;
   throw unreadableError(
     `it must be an object of flags, as { "registry": "memory" }, and sections of settings`,
   );
 }
 
-async function parserOf(
-  format: "JSON" | "YAML" | "TOML",
-  neededBy: string,
-): Promise<(text: string) => ValuesAndTexts> {
-  if (format === "JSON") return parseJsonValuesAndTexts;
+async function parserOf(format: "YAML" | "TOML", neededBy: string): Promise<(text: string) => unknown> {
   if (format === "YAML") {
     const yamlPackage: typeof import("yaml") = await loadPackage("yaml", {
       neededBy,
@@ -97,7 +83,7 @@ async function parserOf(
         }
       },
     });
-    return (text) => parseYamlValuesAndTexts(text, yamlPackage);
+    return (text) => parseYaml(text, yamlPackage);
   }
   const tomlPackage: typeof import("smol-toml") = await loadPackage("smol-toml", {
     neededBy,
@@ -109,18 +95,7 @@ async function parserOf(
       }
     },
   });
-  return (text) => parseTomlValuesAndTexts(text, tomlPackage);
-}
-
-/**
- * Parses JSON in two ways: with its normal types, and with numbers and booleans as text.
- *
- * @throws {SyntaxError} If it is not JSON.
- */
-export function parseJsonValuesAndTexts(text: string): ValuesAndTexts {
-  const keepSourceText = (_: string, value: unknown, context?: { readonly source?: string }) =>
-    typeof value === "number" || typeof value === "boolean" ? context?.source ?? String(value) : value;
-  return [fileJson(text), JSON.parse(text, keepSourceText)];
+  return (text) => parseToml(text, tomlPackage);
 }
 
 const YAML_ERROR_DESCRIPTIONS: Readonly<Record<string, string>> = {
@@ -135,13 +110,10 @@ const YAML_ERROR_DESCRIPTIONS: Readonly<Record<string, string>> = {
   TAG_RESOLVE_FAILED: "a value that begins with ! and needs quotes",
 };
 
-function parseYamlValuesAndTexts(
-  text: string,
-  { LineCounter, parseDocument, visit }: typeof import("yaml"),
-): ValuesAndTexts {
+function parseYaml(text: string, { LineCounter, parseDocument, visit }: typeof import("yaml")): unknown {
   const lineCounter = new LineCounter();
   const syntaxErrorAt = (offset: number, what: string) =>
-    syntaxErrorIn(text, { line: lineCounter.linePos(offset).line, what });
+    new SyntaxError(`line ${lineCounter.linePos(offset).line} has ${what}`);
   // Keep `logLevel` at "error": at other levels, the `yaml` package prints warnings that quote lines of the file.
   const document = parseDocument(text, { merge: true, intAsBigInt: true, logLevel: "error", lineCounter });
   const [firstYamlError] = [
@@ -151,7 +123,6 @@ function parseYamlValuesAndTexts(
   if (firstYamlError !== undefined) {
     throw syntaxErrorAt(firstYamlError.pos[0], YAML_ERROR_DESCRIPTIONS[firstYamlError.code] ?? "a mistake");
   }
-  const nonStringScalars: Scalar[] = [];
   visit(document, {
     Alias(_, alias) {
       if (alias.resolve(document) !== undefined) return;
@@ -159,50 +130,19 @@ function parseYamlValuesAndTexts(
     },
     Scalar(role, scalar) {
       const { value, source } = scalar;
-      if (typeof value !== "number" && typeof value !== "bigint" && typeof value !== "boolean") return;
-      if (role === "key") scalar.value = source;
-      else nonStringScalars.push(scalar);
-      if (typeof scalar.value === "bigint" && Number.isSafeInteger(Number(value))) {
-        scalar.value = Number(value);
-      }
+      if (role === "key" && ["number", "bigint", "boolean"].includes(typeof value)) scalar.value = source;
+      else if (typeof value === "bigint" && Number.isSafeInteger(Number(value))) scalar.value = Number(value);
     },
   });
-  const values = document.toJS() ?? {};
-  for (const scalar of nonStringScalars) scalar.value = scalar.source;
-  return [values, document.toJS() ?? {}];
+  return document.toJS() ?? {};
 }
 
-/**
- * Matches a TOML comment, string or table header, or a number or boolean that is a value and not part of a key. Only
- * such a value is captured.
- */
-const TOML_TOKEN =
-  /#.*|"""(?:\\[^]|[^\\])*?"{3,5}|'''[^]*?'{3,5}|"(?:\\.|[^"\\\n])*"|'[^'\n]*'|^[ \t]*\[\[?[\w. -]+\]\]?[ \t]*$|(?<=[=[,\s])([+-]?\d[\w.+-]*|true|false)(?=[ \t]*(?:[,\]}#]|$))/gm;
-
-function parseTomlValuesAndTexts(text: string, { parse }: typeof import("smol-toml")): ValuesAndTexts {
+function parseToml(text: string, { parse }: typeof import("smol-toml")): unknown {
   try {
-    // Parse the text a second time with numbers and booleans in quotes, because `smol-toml` does not keep their
-    // original text.
-    const textWithQuotedLiterals = text.replace(
-      TOML_TOKEN,
-      (token, literal) => literal === undefined ? token : `"${literal}"`,
-    );
-    return [
-      parse(text, { integersAsBigInt: "asNeeded" }),
-      parse(textWithQuotedLiterals, { integersAsBigInt: "asNeeded" }),
-    ];
+    return parse(text, { integersAsBigInt: "asNeeded" });
   } catch (error) {
     // Use only the first line of the error message: the other lines quote the file, which may contain secrets.
     const [reason] = messageOf(error).replace("Invalid TOML document: ", "").split("\n");
-    throw syntaxErrorIn(text, { line: Object(error).line, what: `a mistake: ${reason}` });
+    throw new SyntaxError(`line ${Object(error).line} has a mistake: ${reason}`);
   }
-}
-
-function syntaxErrorIn(
-  text: string,
-  { line, what }: { readonly line: number; readonly what: string },
-): SyntaxError {
-  return new SyntaxError(
-    `line ${line} has ${describePasteArtifact(text.split("\n")[line - 1] ?? "") ?? what}`,
-  );
 }

@@ -7,7 +7,7 @@
 import { messageOf } from "../model/errors.ts";
 import type { Platform } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
-import { settingsText } from "../util/text_file.ts";
+import { fileText } from "../util/text_file.ts";
 
 /** The part of the platform from which an engine reads environment variables and files. */
 export type Environment = Pick<Platform, "env" | "files" | "tlsFaults">;
@@ -30,7 +30,7 @@ export async function readNamedFile(
     throw createError(messageOf(error).replaceAll(path, "…"));
   });
   if (bytes === undefined) throw createError("it does not exist");
-  return settingsText(bytes, createError);
+  return fileText(bytes, createError);
 }
 
 /** Returns the text of the file whose path is in an environment variable, or `undefined` if the variable is not set. */

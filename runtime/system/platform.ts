@@ -184,24 +184,6 @@ export interface TlsFault {
   readonly fatal: boolean;
 }
 
-/** A command-line flag that {@link Platform.parseArgs} accepts. */
-export interface FlagSpec {
-  /** `string`: the flag takes a value. `boolean`: it takes none. */
-  readonly type: "string" | "boolean";
-  /** Whether the flag can be repeated. @default {false} */
-  readonly multiple?: boolean;
-  /** Short form: one letter. */
-  readonly short?: string;
-}
-
-/** A parsed command line. */
-export interface ParsedArgs {
-  /** The value of each flag; a list of values if the flag can be repeated. */
-  readonly values: Readonly<Record<string, string | boolean | readonly (string | boolean)[] | undefined>>;
-  /** Arguments that are not flags. */
-  readonly positionals: readonly string[];
-}
-
 /**
  * Runs a function in an async context that was captured before. Changes that the function makes to the context end with
  * it.
@@ -273,11 +255,6 @@ export interface Platform {
   envNames?(): readonly string[];
   /** The variables and bindings of an edge platform, such as workerd's `env`. @default {there are none} */
   readonly bindings?: Readonly<Record<string, unknown>>;
-  /**
-   * Parses a command line, for programs and plugins. If a flag is unknown or its value is missing, throws a TypeError that
-   * names the flag.
-   */
-  parseArgs(args: readonly string[], flags: Readonly<Record<string, FlagSpec>>): ParsedArgs;
   /**
    * Writes requested output to stdout, such as that of `--help`. Like {@link writeError}, it never throws or blocks.
    */

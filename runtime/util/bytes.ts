@@ -1,11 +1,15 @@
 /**
- * Helpers for bytes and text: UTF-8, hex and base64. They use the runtime's native functions where available.
+ * Helpers for bytes and text: UTF-8, hex and base64.
  *
  * @module
  */
 
+import * as base64 from "@exodus/bytes/base64.js";
+import { toHex as encodeHex } from "@exodus/bytes/hex.js";
+
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const documentDecoder = new TextDecoder("utf-8", { fatal: true });
 const lenient = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** An empty array. */
@@ -16,11 +20,6 @@ export function isBytes(value: unknown): value is Uint8Array {
   return value instanceof Uint8Array ||
     (ArrayBuffer.isView(value) &&
       Object.prototype.toString.call(value) === "[object Uint8Array]");
-}
-
-/** Removes the UTF-8 byte order mark that Windows editors and PowerShell write at the beginning of a text. */
-export function withoutBom(bytes: Uint8Array): Uint8Array {
-  return bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes;
 }
 
 /** Whether `bytes` has the first `length` bytes of `these` at position `at`. */
@@ -68,9 +67,12 @@ export function utf8Length(text: string): number {
  * @throws {TypeError} If the bytes are not valid UTF-8.
  */
 export function text(bytes: Uint8Array): string {
-  // A strict TextDecoder is slow on Deno. It is needed only if the lenient one may have replaced invalid bytes.
-  const loose = lenient.decode(bytes);
-  return loose.includes("\ufffd") ? decoder.decode(bytes) : loose;
+  return decoder.decode(bytes);
+}
+
+/** As {@link text}, but without the byte order mark that Windows editors and PowerShell write before a document. */
+export function documentText(bytes: Uint8Array): string {
+  return documentDecoder.decode(bytes);
 }
 
 /** Decodes UTF-8, with U+FFFD for invalid bytes. Use it for messages to people. */
@@ -78,17 +80,9 @@ export function looseText(bytes: Uint8Array): string {
   return lenient.decode(bytes);
 }
 
-/** Two hex digits for each byte. A table is faster than converting each byte again. */
-let hexOf: readonly string[] | undefined;
-
 /** Returns the bytes in lower-case hex. */
 export function toHex(bytes: Uint8Array): string {
-  const native = bytes as { readonly toHex?: () => string };
-  if (native.toHex !== undefined) return native.toHex();
-  const table = hexOf ??= Array.from({ length: 256 }, (_, byte) => (byte + 0x100).toString(16).slice(1));
-  let text = "";
-  for (let i = 0; i < bytes.length; i++) text += table[bytes[i]!]!;
-  return text;
+  return encodeHex(plainBytes(bytes));
 }
 
 /** Returns the bytes of a text that has only pairs of hex digits. */
@@ -124,17 +118,6 @@ export function concat(parts: readonly Uint8Array[]): Uint8Array {
   return whole;
 }
 
-interface NativeBase64 {
-  toBase64?(): string;
-}
-const nativeFrom = (Uint8Array as unknown as { fromBase64?(text: string): Uint8Array }).fromBase64;
-
-/**
- * Number of bytes to encode at a time: few enough to be arguments, and divisible by three, so that only the last piece
- * is padded.
- */
-const PIECE = 6_144;
-
 /**
  * Encodes bytes as standard base64 with padding
  * ({@link https://www.rfc-editor.org/rfc/rfc4648#section-4 | RFC 4648 §4}).
@@ -145,14 +128,7 @@ const PIECE = 6_144;
  * ```
  */
 export function toBase64(bytes: Uint8Array): string {
-  const native = bytes as NativeBase64;
-  if (native.toBase64 !== undefined) return native.toBase64();
-  let encoded = "";
-  for (let i = 0; i < bytes.length; i += PIECE) {
-    // `apply` is faster than spread syntax on Node.
-    encoded += btoa(String.fromCharCode.apply(null, bytes.subarray(i, i + PIECE) as unknown as number[]));
-  }
-  return encoded;
+  return base64.toBase64(plainBytes(bytes));
 }
 
 /** Encodes bytes as standard base64 without padding, as Connect and gRPC send it. */
@@ -171,11 +147,7 @@ export function toUnpaddedBase64(bytes: Uint8Array): string {
  * ```
  */
 export function fromBase64(encoded: string): Uint8Array {
-  if (nativeFrom !== undefined) return nativeFrom.call(Uint8Array, encoded);
-  const binary = decodeBinary(encoded);
-  const bytes = new Uint8Array(binary.length);
-  for (let i = 0; i < binary.length; i++) bytes[i] = binary.charCodeAt(i);
-  return bytes;
+  return base64.fromBase64(encoded.replaceAll(/[\t\n\f\r ]/g, ""));
 }
 
 /** Encodes bytes as base64 for URLs, without padding ({@link https://www.rfc-editor.org/rfc/rfc4648#section-5 | RFC 4648 §5}). */
@@ -186,16 +158,6 @@ export function toBase64Url(bytes: Uint8Array): string {
 /** As {@link fromBase64}, but also reads the alphabet for URLs. */
 export function fromBase64Url(encoded: string): Uint8Array {
   return fromBase64(encoded.replaceAll("-", "+").replaceAll("_", "/"));
-}
-
-function decodeBinary(encoded: string): string {
-  try {
-    return atob(encoded);
-  } catch (error) {
-    throw new SyntaxError("Cannot decode base64: the text holds other characters, or is cut", {
-      cause: error,
-    });
-  }
 }
 
 /** Returns the same bytes as a plain `Uint8Array`. A `Buffer` has other methods. */

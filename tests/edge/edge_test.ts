@@ -340,11 +340,10 @@ describe("edge", () => {
     });
   }
 
-  test("has no port, no process and no command line, and says what to do instead", async () => {
+  test("has no port and no process, and says what to do instead", async () => {
     const { createSystem } = await import("../../adapters/workers/mod.ts");
     const { platform, clock, random, entropy } = createSystem();
     await assert.rejects(platform.serve({}), /export what edge\(\) returns/);
-    assert.throws(() => platform.parseArgs([], {}), /give options to edge/);
     assert.throws(() => platform.exit(1), /process that could be ended/);
     assert.throws(() => clock.after(-1, () => {}), RangeError);
     assert.ok(clock.now() > 1.6e12 && clock.wall() > 1.6e12);

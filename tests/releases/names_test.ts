@@ -11,7 +11,7 @@ import { lastRelease } from "../support/releases.ts";
 import { manualIn } from "../support/suites/manual.ts";
 
 const NOT_SHIPPED = /^(?:bench|examples|tests|tools)\/|_test\.ts$|\/test_support\//;
-const COMMENT_OR_STRING = /^ *(?:\/\/|\/\*\*|\*) .*|(["'`])(?:\\.|(?!\1).)*\1/gm;
+const COMMENT_OR_STRING = /^ *(?:\/\/|\/\*\*|\*) .*|"(?:\\.|[^"\n])*"|'(?:\\.|[^'\n])*'|`.*`/gm;
 
 const { commit, folder, skip } = lastRelease();
 

@@ -16,4 +16,11 @@ export interface UpgradeEdit {
 }
 
 /** The edits, which are applied in this order. */
-export const UPGRADE_EDITS: readonly UpgradeEdit[] = [];
+export const UPGRADE_EDITS: readonly UpgradeEdit[] = [
+  {
+    step: "Say who gets an event",
+    file: "docs/guides/external_topics.md",
+    from: "${JSON.stringify(event)}`),\n  );",
+    to: "${JSON.stringify(event)}`),\n    { everyNode: true },\n  );",
+  },
+];

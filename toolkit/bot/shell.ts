@@ -10,7 +10,7 @@ import { iterateUntil } from "../../runtime/util/async.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { type Io, wrongUse } from "../cli/command.ts";
 import { completionCandidates } from "../cli/commands/completion.ts";
-import { linesOf } from "../cli/input.ts";
+import { linesOf } from "../lines.ts";
 import type { Bot } from "./bot.ts";
 
 /**

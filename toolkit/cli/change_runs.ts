@@ -11,7 +11,7 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import type { BulkChange } from "../inspect/bulk_change.ts";
 import { CommandError, type Io, untilInterrupted, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
-import { linesOf } from "./input.ts";
+import { linesOf } from "../lines.ts";
 import { jsonLine } from "./view/json.ts";
 import { sanitize } from "./view/style.ts";
 

@@ -11,6 +11,7 @@ import type { ReadOptions } from "../../runtime/model/event.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { BrokerHistory } from "../../os/event/broker_history.ts";
 import { eventHistory } from "../../os/event/history.ts";
+import { dateOf } from "../../runtime/model/schema/json_input.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";
 import { sanitize, styleOf } from "./view/style.ts";
@@ -95,7 +96,7 @@ export async function printEvents(
 /** Returns the time that `--since` means, in ms since the epoch. */
 function parseSinceTime(sinceText: string, now: number): number {
   if (!/^\d{4}-/.test(sinceText)) return now - (parseValue("period", [sinceText], "--since") as number);
-  const timestamp = /^\d{4}-\d\d-\d\d(T|$)/.test(sinceText) ? Date.parse(sinceText) : NaN;
-  if (!Number.isNaN(timestamp)) return timestamp;
+  const date = dateOf(sinceText);
+  if (date !== undefined) return date.getTime();
   throw wrongUse(`--since has no valid date: current value is ${sinceText}`, "--since 2026-01-31T12:00Z");
 }

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { tokensOf } from "../../runtime/config/command_line.ts";
 import type { Platform } from "../../plugin.ts";
 import { wrongUse } from "./command.ts";
 
@@ -47,8 +48,7 @@ const UNUSED_FLAG_REASONS: ReadonlyMap<string, string> = new Map(Object.entries(
  * Returns whether one of Go Micro's global flags, such as `--api_handler`, takes a value. Returns `undefined` for any
  * other flag.
  */
-export function globalFlagTakesValue(flag: string): boolean | undefined {
-  const flagName = flagNameOf(flag);
+export function globalFlagTakesValue(flagName: string): boolean | undefined {
   return UNUSED_FLAG_REASONS.has(flagName) ? !flagName.startsWith("enable_") : undefined;
 }
 
@@ -62,21 +62,19 @@ export function withoutUnusedFlags(
   args: readonly string[],
   command: CommandFlags,
 ): { readonly rest: readonly string[]; readonly notes: readonly string[] } {
-  const remainingArgs = [...args];
+  const removedIndexes = new Set<number>();
   const notices = new Set<string>();
-  for (let index = 0; index < remainingArgs.length && remainingArgs[index] !== "--"; index++) {
-    const argument = remainingArgs[index]!;
-    const flagName = flagNameOf(argument);
+  const tokens = tokensOf(args, (name) => globalFlagTakesValue(name) === true);
+  for (const { index, flag, name: flagName = "", value } of tokens) {
     if (!UNUSED_FLAG_REASONS.has(flagName) || command.flags.includes(flagName)) continue;
     if (flagName === "proxy_address") {
       throw wrongUse(`muon ${command.name} cannot run at a sidecar`, "leave out --proxy_address");
     }
     notices.add(noEffectNotice(`--${flagName}`, { name: flagName, command }));
-    const hasSeparateValue = globalFlagTakesValue(argument) && !argument.includes("=") &&
-      !remainingArgs[index + 1]?.startsWith("--");
-    remainingArgs.splice(index--, hasSeparateValue ? 2 : 1);
+    removedIndexes.add(index);
+    if (flag === args[index] && value !== undefined) removedIndexes.add(index + 1);
   }
-  return { rest: remainingArgs, notes: [...notices] };
+  return { rest: args.filter((_, index) => !removedIndexes.has(index)), notes: [...notices] };
 }
 
 /**
@@ -98,8 +96,4 @@ function noEffectNotice(
   { name: flagName, command }: { readonly name: string; readonly command: CommandFlags },
 ): string {
   return `${flagAsWritten} has no effect on muon ${command.name}: ${UNUSED_FLAG_REASONS.get(flagName)}`;
-}
-
-function flagNameOf(argument: string): string {
-  return /^--([\w-]+)/.exec(argument)?.[1]?.replaceAll("-", "_") ?? "";
 }

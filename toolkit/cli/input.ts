@@ -8,12 +8,16 @@ import { Buffer } from "node:buffer";
 import { createReadStream } from "node:fs";
 import { readJson } from "../../runtime/util/json.ts";
 import type { ValueRecord } from "../../plugin.ts";
-import { encodingOf, fileJson, fileText } from "../../runtime/util/text_file.ts";
+import { fileText, NOT_JSON } from "../../runtime/util/text_file.ts";
 import { describeFileError } from "../../runtime/system/file_error.ts";
+import { linesOf } from "../lines.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 
 /** The advice in an error message, which lists the accepted input formats. */
 const INPUT_FORMATS_ADVICE = `write name=John count:=3, or '{"name":"John"}', @FILE, or - for stdin`;
+
+const ONE_VALUE = `write one JSON value, such as {"name":"John"}`;
+const ONE_VALUE_PER_LINE = "write one JSON value on each line";
 
 /** The maximum size of one input, in bytes. It is four times the largest message, because JSON may be indented. */
 const MAX_INPUT_BYTES = 16_777_216;
@@ -45,11 +49,11 @@ export async function readInput(
   const [firstArgument = ""] = inputArgs;
   if (inputArgs.length === 1 && firstArgument === "-") {
     const inputText = await readAllText(io.input());
-    return inputText.trim() === "" ? undefined : parseJsonInput(inputText, "stdin");
+    return inputText.trim() === "" ? undefined : parseFileInput(inputText, "stdin");
   }
   if (inputArgs.length === 1 && firstArgument.startsWith("@")) {
     if (io.guest !== undefined) throw wrongUse("Files cannot be read here", "write the input as JSON");
-    return parseJsonInput(await readInputFile(firstArgument.slice(1)), firstArgument.slice(1));
+    return parseFileInput(await readInputFile(firstArgument.slice(1)), firstArgument.slice(1));
   }
   const assignmentMatches = inputArgs.map((argument) => ASSIGNMENT_PATTERN.exec(argument));
   if (assignmentMatches.every((assignmentMatch) => assignmentMatch !== null)) {
@@ -88,53 +92,12 @@ export async function readInputFile(path: string): Promise<string> {
   });
 }
 
-/** Splits UTF-8 into lines. */
-export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
-  const decoder = new TextDecoder();
-  let partialLine = "";
-  for await (const chunk of chunks) {
-    const lines = (partialLine + decoder.decode(chunk, { stream: true })).split("\n");
-    partialLine = lines.pop()!;
-    yield* lines;
-  }
-  if (partialLine !== "") yield partialLine;
-}
-
-/** Splits stdin into lines. The encoding rules and the size limit of an input file apply to each line. */
-async function* inputLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
-  let decoder: TextDecoder | undefined;
-  const decodeChunk = (chunk?: Uint8Array) => {
-    try {
-      decoder ??= new TextDecoder(encodingOf(chunk ?? new Uint8Array()), { fatal: true });
-      return decoder.decode(chunk, { stream: chunk !== undefined });
-    } catch {
-      throw unreadableError("stdin", "it is not UTF-8");
-    }
-  };
-  let partialLine = "";
-  for await (const chunk of chunks) {
-    const inputText = decodeChunk(chunk);
-    partialLine += inputText;
-    if (/[\r\n]/.test(inputText)) {
-      const lines = partialLine.split(/\r?\n|\r(?!$)/);
-      partialLine = lines.pop()!;
-      yield* lines;
-    }
-    if (partialLine.length > MAX_INPUT_BYTES) throw tooLargeError("A line of stdin");
-  }
-  yield partialLine + decodeChunk();
-}
-
 async function* readJsonLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
   let lineNumber = 0;
-  for await (const line of inputLines(io.input())) {
+  const createError = (reason: string) => unreadableError("stdin", reason, ONE_VALUE_PER_LINE);
+  for await (const line of linesOf(io.input(), { createError, maxLength: MAX_INPUT_BYTES })) {
     lineNumber++;
-    if (line.trim() !== "") {
-      yield parseJsonInput(line, "stdin", {
-        firstLine: lineNumber,
-        next: "write one JSON value on each line",
-      });
-    }
+    if (line.trim() !== "") yield parseFileInput(line, `line ${lineNumber} of stdin`, ONE_VALUE_PER_LINE);
   }
 }
 
@@ -151,7 +114,7 @@ function objectFromPairs(
     valueByField.set(
       fieldName,
       colonBeforeEquals === ":"
-        ? parseJsonInput(valueText, argument, { typed: true })
+        ? parseJsonInput(valueText, argument)
         : convertToFieldType(valueText, { key: fieldName, type: field?.type }),
     );
   }
@@ -178,38 +141,31 @@ function convertToFieldType(
   }
   const isCollectionType = fieldTypeName.startsWith("[]") || fieldTypeName.startsWith("map[") ||
     fieldTypeName === "object";
-  return isCollectionType && /^\s*[[{]/.test(valueText)
-    ? parseJsonInput(valueText, fieldName, { typed: true })
-    : valueText;
+  return isCollectionType && /^\s*[[{]/.test(valueText) ? parseJsonInput(valueText, fieldName) : valueText;
 }
 
-function parseJsonInput(
-  inputText: string,
-  sourceLabel = "The input",
-  {
-    firstLine: firstLineNumber = 1,
-    typed: isFromArguments = sourceLabel === "The input",
-    next: advice = isFromArguments ? INPUT_FORMATS_ADVICE : `write one JSON value, such as {"name":"John"}`,
-  }: {
-    readonly firstLine?: number;
-    readonly typed?: boolean;
-    readonly next?: string;
-  } = {},
-): unknown {
+/** Parses JSON from the command line. */
+function parseJsonInput(inputText: string, sourceLabel = "The input"): unknown {
   try {
-    return fileJson(inputText, firstLineNumber);
-  } catch (cause) {
-    // Add the parser's message, which has the position, only for a file or stdin. The user can see what was typed on
-    // the command line.
-    const parserMessageSuffix = isFromArguments ? "" : `: ${(cause as Error).message}`;
-    throw wrongUse(`${sourceLabel} is not JSON${parserMessageSuffix}`, advice);
+    return readJson(inputText);
+  } catch {
+    throw wrongUse(`${sourceLabel} is not JSON`, INPUT_FORMATS_ADVICE);
+  }
+}
+
+/** Parses JSON from a file or from stdin. */
+function parseFileInput(inputText: string, sourceLabel: string, advice = ONE_VALUE): unknown {
+  try {
+    return readJson(inputText);
+  } catch {
+    throw unreadableError(sourceLabel, NOT_JSON, advice);
   }
 }
 
 /**
  * Reads stdin or a file to its end.
  *
- * @throws {CommandError} If the input is too large for a message, or is neither UTF-8 nor UTF-16.
+ * @throws {CommandError} If the input is too large for a message, or is not UTF-8.
  */
 export async function readAllText(chunks: AsyncIterable<Uint8Array>, sourceLabel = "stdin"): Promise<string> {
   const byteChunks: Uint8Array[] = [];
@@ -218,15 +174,11 @@ export async function readAllText(chunks: AsyncIterable<Uint8Array>, sourceLabel
     if ((totalByteCount += chunk.length) > MAX_INPUT_BYTES) throw tooLargeError(sourceLabel);
     byteChunks.push(chunk);
   }
-  try {
-    return fileText(Buffer.concat(byteChunks));
-  } catch (cause) {
-    throw unreadableError(sourceLabel, (cause as Error).message);
-  }
+  return fileText(Buffer.concat(byteChunks), (reason) => unreadableError(sourceLabel, reason, ONE_VALUE));
 }
 
-function unreadableError(sourceLabel: string, reason: string): CommandError {
-  return wrongUse(`Cannot read ${sourceLabel}: ${reason}`, "save it as UTF-8");
+function unreadableError(sourceLabel: string, reason: string, advice: string): CommandError {
+  return wrongUse(`Cannot read ${sourceLabel}: ${reason}`, advice);
 }
 
 function tooLargeError(sourceLabel: string): CommandError {

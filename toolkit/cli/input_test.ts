@@ -14,14 +14,9 @@ const stdin = (chunks) => ({
   },
 });
 
-test("lines of stdin may have any line ends and be UTF-16, however they are split", async () => {
-  const text = '\ufeff"Café"\r\n2\r3\n\n4';
-  for (const bytes of [Buffer.from(text), Buffer.from(text, "utf16le")]) {
-    for (let at = 2; at < bytes.length; at++) {
-      const items = readStreamInputItems(["-"], stdin([bytes.subarray(0, at), bytes.subarray(at)]));
-      assert.deepEqual(await Array.fromAsync(items), ["Café", 2, 3, 4]);
-    }
-  }
+test("lines of stdin may have a byte order mark, CRLF and empty lines", async () => {
+  const items = readStreamInputItems(["-"], stdin([Buffer.from('\ufeff"Café"\r\n2\n\n3\r\n\r\n')]));
+  assert.deepEqual(await Array.fromAsync(items), ["Café", 2, 3]);
 });
 
 test("stdin in another encoding, or without an end, is an error", async () => {
@@ -33,7 +28,7 @@ test("stdin in another encoding, or without an end, is an error", async () => {
     const read of [(how) => readInput(["-"], how), (how) => Array.fromAsync(readStreamInputItems(["-"], how))]
   ) {
     await assert.rejects(read(stdin([Buffer.from('"Café"', "latin1")])), /Cannot read stdin: .* not UTF-8/);
-    await assert.rejects(read(stdin(endless())), /stdin is larger than 16 MiB/);
+    await assert.rejects(read(stdin(endless())), /stdin is larger than 16 MiB|stdin: a line has more than/);
   }
 });
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { asksForHelp, takesValue } from "../../runtime/config/command_line.ts";
+import { asksForHelp, takesValue, tokensOf } from "../../runtime/config/command_line.ts";
 import { nearest } from "../../runtime/util/suggest.ts";
 import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
@@ -67,37 +67,27 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
 function splitCommand(
   args: readonly string[],
 ): { readonly entry?: CommandEntry; readonly word?: string; readonly rest: readonly string[] } {
-  for (let index = 0; index < args.length; index++) {
-    const argument = args[index]!;
-    if (argument === "--") break;
-    if (argument.startsWith("-")) {
-      if (isFollowedByValue(argument, args.slice(index + 1))) index++;
-      continue;
-    }
-    const remainingArgs = args.toSpliced(index, 1);
-    // Accept `registry list` for `list`, and likewise for other commands, because Go Micro writes them that way.
-    if (argument === "registry" && findCommand(remainingArgs[index] ?? "") !== undefined) {
-      return { entry: findCommand(remainingArgs[index]!)!, rest: remainingArgs.toSpliced(index, 1) };
-    }
-    const commandEntry = findCommand(argument);
-    return commandEntry === undefined
-      ? { word: argument, rest: remainingArgs }
-      : { entry: commandEntry, rest: remainingArgs };
-  }
-  return { rest: args };
+  const tokens = tokensOf(args, (name, index) => isFollowedByValue(name, args.slice(index + 1)));
+  const { index, value: word = "" } = tokens.find(({ flag }) => flag === undefined) ?? {};
+  if (index === undefined) return { rest: args };
+  const rest = args.toSpliced(index, 1);
+  // Accept `registry list` for `list`, and likewise for other commands, because Go Micro writes them that way.
+  const nestedEntry = word === "registry" ? findCommand(rest[index] ?? "") : undefined;
+  if (nestedEntry !== undefined) return { entry: nestedEntry, rest: rest.toSpliced(index, 1) };
+  const entry = findCommand(word);
+  return entry === undefined ? { word, rest } : { entry, rest };
 }
 
 /** Whether the word after a flag is its value. */
-function isFollowedByValue(flag: string, followingArgs: readonly string[]): boolean {
-  if (flag.includes("=")) return false;
-  const commonFlag = COMMON_FLAGS[flag.slice(2) as keyof typeof COMMON_FLAGS];
-  if (commonFlag !== undefined) return commonFlag.type !== "boolean";
+function isFollowedByValue(name: string, followingArgs: readonly string[]): boolean {
+  if (Object.hasOwn(COMMON_FLAGS, name)) {
+    return COMMON_FLAGS[name as keyof typeof COMMON_FLAGS].type !== "boolean";
+  }
   const isCommand = (argument = "") => argument === "registry" || findCommand(argument) !== undefined;
   // The type of a command's own flag is not known yet. Assume that the next word is its value if that word is not a
-  // command or a flag, and a command follows later.
-  return takesValue(flag) ?? globalFlagTakesValue(flag) ??
-    (!isCommand(followingArgs[0]) && !followingArgs[0]?.startsWith("-") &&
-      followingArgs.some((argument) => isCommand(argument)));
+  // command, and a command follows later.
+  return takesValue(name) ?? globalFlagTakesValue(name) ??
+    (!isCommand(followingArgs[0]) && followingArgs.some((argument) => isCommand(argument)));
 }
 
 function unknownCommandError(commandName: string): Error {

@@ -7,7 +7,6 @@
 import { readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
-import { looseText } from "../../runtime/util/bytes.ts";
 import { parseValue } from "../../runtime/config/flag_values.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
 import { describeFileError } from "../../runtime/system/file_error.ts";
@@ -49,7 +48,7 @@ export async function projectNamespace(folder: string): Promise<string | undefin
  * Returns the value of a key in a `muon.json`, which is parsed as a config file. Returns `undefined` if there is no
  * such file or key.
  *
- * @throws {UsageError} If the file cannot be read, or has a syntax error that may affect this key.
+ * @throws {UsageError} If the file cannot be read, or has a syntax error.
  */
 export async function readProjectFileValue(path: string, key: string): Promise<unknown> {
   if (!await isFile(path)) return undefined;
@@ -57,25 +56,7 @@ export async function readProjectFileValue(path: string, key: string): Promise<u
     throw new UsageError(`Cannot read ${path}: ${describeFileError(error)}`);
   });
   const { parseConfig } = await import("../../runtime/config/config_formats.ts");
-  return await parseConfig(bytes, { path, what: path }).then(({ values }) => values[key], (parseError) => {
-    // Tolerate an error that does not affect this key. Every command in or below the folder reads the file, and such an
-    // error must not stop them all.
-    const fileText = looseText(bytes);
-    if (!new RegExp(`\\b${key}\\W?\\s*:|"${key}"`).test(fileText.replaceAll("\0", ""))) return undefined;
-    const recoveredEntry = readEntryFromDamagedJson(fileText, key);
-    if (recoveredEntry === undefined) throw parseError;
-    return recoveredEntry.value;
-  });
-}
-
-/** Reads one key from a JSON text that has invalid bytes in other entries, or invisible characters at its start or end. */
-function readEntryFromDamagedJson(fileText: string, key: string): { readonly value: unknown } | undefined {
-  try {
-    const value: unknown = JSON.parse(fileText.trim())[key];
-    return JSON.stringify([value]).includes("\ufffd") ? undefined : { value };
-  } catch {
-    return undefined;
-  }
+  return (await parseConfig(bytes, { path, what: path }))[key];
 }
 
 /**

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { tokensOf } from "../../runtime/config/command_line.ts";
 import process from "node:process";
 import type { OwnFlags } from "../../plugin.ts";
 import { variableOf } from "../../runtime/config/unknown_variables.ts";
@@ -39,8 +40,7 @@ export async function withProjectFlags(
     ...command.serviceFlags,
     ...Object.keys(FLAGS).filter((flagName) => FLAGS[flagName]!.mesh),
   ];
-  const givenFlagNames = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
-    .map((argument) => /^--([\w-]+)/.exec(argument)?.[1]?.replaceAll("-", "_"));
+  const givenFlagNames = tokensOf(args, () => false).map(({ name }) => name);
   const addedArgs: string[] = [];
   const notices: string[] = [];
   for (const [key, value] of Object.entries(await projectSectionOf(command.name))) {

@@ -15,7 +15,7 @@ async function project(content) {
   return { folder, path, [Symbol.asyncDispose]: () => rm(folder, { recursive: true }) };
 }
 
-test("muon.json may have each encoding of a config file", async () => {
+test("muon.json may have a byte order mark and any line endings", async () => {
   for (const [form, bytes] of savedForms('{\n"namespace": "shop",\n"dev": { "files": ["café.ts"] }\n}\n')) {
     await using saved = await project(bytes);
     assert.equal(await projectNamespace(saved.folder), "shop", form);
@@ -31,27 +31,12 @@ test("a malformed muon.json gives the error of a config file", async () => {
       Buffer.from("{ namespace: 'shop' }"),
       Buffer.from("{ “namespace”: “shop” }"),
       Buffer.from('{ "namespace": "café" }', "latin1"),
-      Buffer.from([...'{ "namespace": "shop" }'].join("\0\0\0") + "\0\0\0"),
+      Buffer.from('{ "registry": "memory", }'),
     ]
   ) {
     await using saved = await project(bytes);
     const { path } = saved;
     const { name, message } = await parseConfig(bytes, { path, what: path }).catch((error) => error);
     await assert.rejects(projectNamespace(saved.folder), { name, message }, String(bytes));
-  }
-});
-
-test("a fault in muon.json that does not concern an entry is no error", async () => {
-  for (
-    const [content, namespace] of [
-      [Buffer.from('{ "namespace": "shop", "owner": "René" }', "latin1"), "shop"],
-      ['{ "namespace": "shop" }\u00a0', "shop"],
-      ['// no namespace here\n{ "registry": "memory" }', undefined],
-      ["", undefined],
-      ["[]", undefined],
-    ]
-  ) {
-    await using saved = await project(content);
-    assert.equal(await projectNamespace(saved.folder), namespace);
   }
 });

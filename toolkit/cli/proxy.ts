@@ -10,7 +10,8 @@ import type { OwnFlags } from "../../plugin.ts";
 import { networkReason } from "../process/network_error.ts";
 import { CommandError, type Io, type PROXY_FLAGS, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
-import { linesOf, readAllText, readInputFile } from "./input.ts";
+import { linesOf } from "../lines.ts";
+import { readAllText, readInputFile } from "./input.ts";
 import { writeOutput } from "./output_file.ts";
 
 /** The URL path at which a sidecar runs commands. */

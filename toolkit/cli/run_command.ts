@@ -8,6 +8,7 @@
 import { UsageError } from "../../runtime/config/usage_error.ts";
 import { noteInLogFile } from "../../runtime/system/log.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
+import { argsBeforeDoubleDash } from "../../runtime/config/command_line.ts";
 import { type CommandLine, readCommandLine } from "../process/command_line.ts";
 import type { MeshOptions } from "../../mod.ts";
 import type { OwnFlags, System } from "../../plugin.ts";
@@ -172,6 +173,5 @@ export async function withCommandLine<F extends OwnFlags>(
 
 /** Returns whether the arguments contain a flag before `--`. */
 export function hasFlag(args: readonly string[], flag: string): boolean {
-  const doubleDashIndex = args.indexOf("--");
-  return (doubleDashIndex < 0 ? args : args.slice(0, doubleDashIndex)).includes(flag);
+  return argsBeforeDoubleDash(args).includes(flag);
 }

@@ -86,7 +86,8 @@ export async function readServices(file: string, advice: string): Promise<readon
   const bytes = await readFile(file).catch((error) => {
     throw wrongUse(`Cannot read ${file}: ${describeFileError(error)}`, advice);
   });
-  const { format: formatVersion, services } = Object(parseOrUndefined(bytes));
+  const text = fileText(bytes, (reason) => wrongUse(`Cannot read ${file}: ${reason}`, advice));
+  const { format: formatVersion, services } = Object(parseOrUndefined(text));
   if (typeof formatVersion === "number") checkFormat(file, formatVersion);
   if (
     formatVersion === 1 && Array.isArray(services) && services.length > 0 && services.every(isSavedService)
@@ -96,9 +97,9 @@ export async function readServices(file: string, advice: string): Promise<readon
   throw wrongUse(`${file} is not a file of muon check --save`, advice);
 }
 
-function parseOrUndefined(bytes: Uint8Array): unknown {
+function parseOrUndefined(text: string): unknown {
   try {
-    return JSON.parse(fileText(bytes));
+    return JSON.parse(text);
   } catch {
     return undefined;
   }

@@ -11,7 +11,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import { SILENT } from "../../mod.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
-import { fileJson, settingsText } from "../../runtime/util/text_file.ts";
+import { fileJson } from "../../runtime/util/text_file.ts";
 import { describeFileError } from "../../runtime/system/file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
 import { endpointsFromOpenApi } from "./openapi.ts";
@@ -127,10 +127,5 @@ async function readDocument(file: string): Promise<unknown> {
   const bytes = await readFile(file).catch((error) => {
     throw unreadableError(describeFileError(error));
   });
-  const text = settingsText(bytes, unreadableError);
-  try {
-    return fileJson(text);
-  } catch (error) {
-    throw unreadableError(`it is not JSON: ${(error as Error).message}`);
-  }
+  return fileJson(bytes, unreadableError);
 }

@@ -6,17 +6,21 @@
  */
 
 import { createHash } from "node:crypto";
-import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises";
+import { createReadStream } from "node:fs";
+import { open, realpath, rename, rm, stat } from "node:fs/promises";
 import type { DbField } from "../../os/store/db.ts";
 import { isFieldName, isName } from "../../os/store/names.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
-import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
+import { fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { describeFileError } from "../../runtime/system/file_error.ts";
+import { linesOf } from "../lines.ts";
 import { removeOnInterruption } from "./interruption.ts";
 import { ALL_BUCKETS, type BucketSelection, isKeySelected, isPartial } from "./selection.ts";
 import { namespaceIn, preconditionError, type TransferEntry, type TransferSource } from "./transfer.ts";
 
 const BACKUP_FILE_PREFIX = '{"muon_backup":';
+/** The bytes of that prefix, after a byte order mark. */
+const PREFIX_BYTES = 3 + BACKUP_FILE_PREFIX.length;
 /** The format version of a backup that has only some of the buckets. */
 const PARTIAL_BACKUP_FORMAT = 2;
 /** Number of bytes or characters that are read or written at a time. */
@@ -44,8 +48,8 @@ export async function streamBackup(
 ): Promise<number> {
   const hash = createHash("sha256");
   const { store, time, selection = ALL_BUCKETS } = options;
-  // Give a partial backup a higher format version. An earlier release would otherwise treat it as complete, and
-  // `--replace` would delete the other buckets.
+  // Give a partial backup a higher format version. A reader that knows only format 1 would otherwise treat it as
+  // complete, and `--replace` would delete the other buckets.
   const formatFields = isPartial(selection)
     ? { muon_backup: PARTIAL_BACKUP_FORMAT, selection }
     : { muon_backup: 1 };
@@ -62,7 +66,6 @@ export async function streamBackup(
     if (bufferedLines.length >= CHUNK_SIZE) await flushLines();
   }
   const uniqueFields = await source.unique?.() ?? [];
-  // Write the unique fields on a line of their own. An earlier release skips that line, and still restores the rows.
   if (uniqueFields.length > 0) bufferedLines += `${JSON.stringify({ unique: uniqueFields })}\n`;
   bufferedLines += `${JSON.stringify({ entries: entryCount, revision: await source.revision() })}\n`;
   await flushLines();
@@ -89,7 +92,7 @@ export async function writeBackup(
   const start = await readFilePrefix(path).catch((error) =>
     error.code === "ENOENT" ? "" : throwWriteError(error)
   );
-  if (start !== "" && start !== BACKUP_FILE_PREFIX) {
+  if (start !== "" && !start.startsWith(BACKUP_FILE_PREFIX)) {
     throw preconditionError(`${path} exists, and is no backup: choose another file`);
   }
   // If the path is a symbolic link, write to its target, so that the link is preserved.
@@ -139,32 +142,31 @@ export function backupSource(path: string, name: string = path): TransferSource 
       isStore: false,
     }),
     async *entries() {
-      if (await readFilePrefix(path).catch(throwReadError) !== BACKUP_FILE_PREFIX) {
-        throw preconditionError(`${name} is no backup of muon store`);
+      const start = await readFilePrefix(path).catch(throwReadError);
+      if (!start.startsWith(BACKUP_FILE_PREFIX)) {
+        const cause = /[\ufffd\0]/.test(start) ? ": it is not UTF-8" : "";
+        throw preconditionError(`${name} is no backup of muon store${cause}`);
       }
-      const file = await open(path).catch(throwReadError);
-      try {
-        const hash = createHash("sha256");
-        let isChecksumValid = false;
-        let cause = "";
-        for await (const bytes of linesOf(file)) {
-          cause ||= editorChangeOf(bytes);
-          const line: BackupLine | undefined = isChecksumValid ? undefined : parseLine(bytes);
-          isChecksumValid = line?.sha256 !== undefined && line.sha256 === toHex(hash.digest());
-          if (line === undefined || line.sha256 !== undefined && !isChecksumValid) break;
-          if (isChecksumValid) continue;
-          hash.update(bytes);
-          checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL_BACKUP_FORMAT);
-          store = String(line.store ?? store);
-          selection = line.selection ?? selection;
-          uniqueFields = line.unique ?? uniqueFields;
-          if (line.entry !== undefined) yield line.entry;
-          else revision = line.revision ?? revision;
-        }
-        if (!isChecksumValid) throw preconditionError(`The backup ${name} is damaged or incomplete${cause}`);
-      } finally {
-        await file.close();
+      const hash = createHash("sha256");
+      let isChecksumValid = false;
+      const createError = (reason: string) => preconditionError(`Cannot read ${name}: ${reason}`);
+      const chunks = createReadStream(path, { highWaterMark: CHUNK_SIZE });
+      for await (const lineText of linesOf(chunks, { createError })) {
+        if (lineText === "") continue;
+        const line: BackupLine | undefined = isChecksumValid ? undefined : parseLine(lineText);
+        isChecksumValid = line?.sha256 !== undefined && line.sha256 === toHex(hash.digest());
+        if (line === undefined || line.sha256 !== undefined && !isChecksumValid) break;
+        if (isChecksumValid) continue;
+        // Hash the line as it was written, whichever line ending an editor or git has given it since.
+        hash.update(`${lineText}\n`);
+        checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL_BACKUP_FORMAT);
+        store = String(line.store ?? store);
+        selection = line.selection ?? selection;
+        uniqueFields = line.unique ?? uniqueFields;
+        if (line.entry !== undefined) yield line.entry;
+        else revision = line.revision ?? revision;
       }
+      if (!isChecksumValid) throw preconditionError(`The backup ${name} is damaged or incomplete`);
     },
   };
 }
@@ -197,9 +199,9 @@ interface BackupLine {
   readonly sha256?: string;
 }
 
-function parseLine(bytes: Uint8Array): BackupLine | undefined {
+function parseLine(lineText: string): BackupLine | undefined {
   try {
-    const line = JSON.parse(text(bytes));
+    const line = JSON.parse(lineText);
     if (line.unique?.some(({ table, field }: DbField) => !isName(table) || !isFieldName(field))) {
       return undefined;
     }
@@ -218,42 +220,9 @@ async function readFilePrefix(path: string): Promise<string> {
   if (!(await stat(path)).isFile()) throw new Error("a backup must be a file or a pipe");
   const file = await open(path);
   try {
-    const { buffer, bytesRead } = await file.read(
-      new Uint8Array(BACKUP_FILE_PREFIX.length),
-      0,
-      BACKUP_FILE_PREFIX.length,
-      0,
-    );
-    return String.fromCharCode(...buffer.subarray(0, bytesRead));
+    const { buffer, bytesRead } = await file.read(new Uint8Array(PREFIX_BYTES), 0, PREFIX_BYTES, 0);
+    return new TextDecoder().decode(buffer.subarray(0, bytesRead));
   } finally {
     await file.close();
   }
-}
-
-/** Yields each line including its line ending, and then any bytes after the last line ending. */
-async function* linesOf(file: FileHandle): AsyncGenerator<Uint8Array, void> {
-  const lineChunks: Uint8Array[] = [];
-  for (;;) {
-    const { buffer, bytesRead } = await file.read(new Uint8Array(CHUNK_SIZE), 0, CHUNK_SIZE, null);
-    if (bytesRead === 0) break;
-    let remainingBytes = buffer.subarray(0, bytesRead);
-    for (
-      let lineEnd;
-      (lineEnd = remainingBytes.indexOf(0x0a) + 1) > 0;
-      remainingBytes = remainingBytes.subarray(lineEnd)
-    ) {
-      yield concat([...lineChunks.splice(0), remainingBytes.subarray(0, lineEnd)]);
-    }
-    if (remainingBytes.length > 0) lineChunks.push(remainingBytes);
-  }
-  if (lineChunks.length > 0) yield concat(lineChunks);
-}
-
-/**
- * Returns a hint if a line shows a change that editors or git typically make, and that breaks the checksum. Otherwise
- * returns an empty string.
- */
-function editorChangeOf(line: Uint8Array): string {
-  if (line.at(-2) === 0x0d) return ": its lines end with CRLF. Convert them to LF";
-  return line.length === 1 && line[0] === 0x0a ? ": it has an empty line. Remove that line" : "";
 }

@@ -98,7 +98,7 @@ const BESIDE = new Set(["examples", "tests", "bench", "docs", "tools"]);
 const TOP = 8;
 
 /** Packages that the floors may import without `import()`. */
-const CORE_PACKAGES = /^(hono(\/.*)?|cbor-x\/encode)$/;
+const CORE_PACKAGES = /^(hono(\/.*)?|@exodus\/bytes\/.*|cbor-x\/encode)$/;
 
 /**
  * Returns the place of a file.

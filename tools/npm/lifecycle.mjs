@@ -70,14 +70,14 @@ function prepare() {
 }
 
 /**
- * Builds the package, and removes cbor-x from its dependencies: the build contains it. Installing it brings a native
- * addon that muon never loads, and whose install script makes pnpm fail.
+ * Builds the package, and removes the dependencies that the build contains. Installing cbor-x brings a native addon that
+ * muon never loads, and whose install script makes pnpm fail.
  */
 function prepack() {
   postpack(); // The last pack may have been interrupted.
   build();
   const packed = readManifest();
-  delete packed.dependencies["cbor-x"];
+  for (const name of ["@exodus/bytes", "cbor-x"]) delete packed.dependencies[name];
   renameSync(MANIFEST, SET_ASIDE);
   writeFileSync(MANIFEST, `${JSON.stringify(packed, null, 2)}\n`);
 }

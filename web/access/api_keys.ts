@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { Logger } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { looseFileText } from "../../runtime/util/text_file.ts";
+import { fileText } from "../../runtime/util/text_file.ts";
 import { listOf } from "../../runtime/config/flag_list.ts";
 import { OptionError } from "../../runtime/config/option_error.ts";
 import { methodPatterns } from "../routing/exposure.ts";
@@ -57,8 +57,9 @@ export async function openApiKeyFile(
   // On a reload, skip invalid lines, and refuse all keys if the file is unreadable. Keeping the old keys would let a
   // mistake in the file keep a revoked key valid.
   const reload = async () => {
-    const latestText = await readText(path).catch(({ code }: NodeJS.ErrnoException): undefined => {
-      if (text !== undefined) log.error("cannot read the API keys; all keys are refused", { path, code });
+    const latestText = await readText(path).catch((error: NodeJS.ErrnoException): undefined => {
+      if (text === undefined) return;
+      log.error("cannot read the API keys; all keys are refused", { path, reason: describeFileError(error) });
     });
     if (latestText === text) return;
     text = latestText;
@@ -85,12 +86,8 @@ export async function openApiKeyFile(
   };
 }
 
-/**
- * Reads the file and tolerates invalid bytes, so that a comment in an unknown encoding does not cause all keys to be
- * refused.
- */
 async function readText(path: string): Promise<string> {
-  return looseFileText(await readFile(path));
+  return fileText(await readFile(path), (reason) => new Error(reason));
 }
 
 /** Returns the keys by their hash. An invalid line is skipped, after its error has been passed to `onInvalidLine`. */

@@ -110,15 +110,16 @@ describe("keys", () => {
     }
   });
 
-  test("the file may have quotes, comments, and the encodings and line ends of Windows", async () => {
+  test("the file may have quotes, comments, and the byte order mark and line ends of Windows", async () => {
     const folder = await mkdtemp(join(tmpdir(), "muon-keys-"));
     const path = join(folder, "keys.txt");
     const text = lineOf("a", "k1", "'shop.orders, shop.x'") + lineOf("b", "k2", '"shop.x" # later') +
       lineOf("c", "k3", "# all") + lineOf("d", "k4", "''");
     const windows = `\ufeff${text.replaceAll("\n", "\r\n")}`;
     try {
-      const utf16 = () => Buffer.from(windows, "utf16le");
-      for (const saved of [text, text.replaceAll("\n", "\r"), windows, utf16(), utf16().swap16()]) {
+      await writeFile(path, Buffer.from(windows, "utf16le"));
+      await assert.rejects(authorizeBy(`keys:${path}`, options), /it is not UTF-8/);
+      for (const saved of [text, text.replaceAll("\n", "\r"), windows]) {
         await writeFile(path, saved);
         const authorize = await authorizeBy(`keys:${path}`, options);
         const results = ["k1", "k2", "k3", "k4"].map((key) => resultOf(authorize, { "x-api-key": key }));

@@ -6,7 +6,7 @@
  */
 
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
-import { settingsText } from "../../../runtime/util/text_file.ts";
+import { fileText } from "../../../runtime/util/text_file.ts";
 import { type AddressFormat, hostAndPort, parseAddress } from "../../../runtime/engine_support/address.ts";
 import { type Environment, readNamedFile } from "../../../runtime/engine_support/files.ts";
 import {
@@ -399,7 +399,7 @@ async function readSettingFile(
       throw new StartError(`Cannot read PostgreSQL's file ${path}: ${reason}`, { cause });
     });
     if (bytes === undefined) continue;
-    return settingsText(
+    return fileText(
       bytes,
       (reason) => new StartError(`Cannot read PostgreSQL's file ${path}: ${reason}`),
     );

@@ -109,7 +109,7 @@ test("on Windows, the files of libpq are below APPDATA", async () => {
   assert.match(JSON.stringify(await first("u@h/db", { APPDATA: "C:" })), /"windows"/);
 });
 
-test("the password file may have each encoding of a config file", async () => {
+test("the password file may have a byte order mark and any line endings", async () => {
   const withFile = (bytes) => {
     const files = { read: (path) => Promise.resolve(path === "/home/.pgpass" ? bytes : undefined) };
     return readPostgresAddress("u@h/db", { platform: { env: (name) => ({ HOME: "/home" })[name], files } });
@@ -119,7 +119,7 @@ test("the password file may have each encoding of a config file", async () => {
   }
   await assert.rejects(
     withFile(Uint8Array.of(0x23, 0xe9)),
-    /\.pgpass: line 1 is not UTF-8\. Save it as UTF-8/,
+    /\.pgpass: it is not UTF-8\. Save it as UTF-8/,
   );
 });
 

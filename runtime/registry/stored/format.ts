@@ -8,7 +8,7 @@
  * @module
  */
 
-import { looseText, utf8, withoutBom } from "../../util/bytes.ts";
+import { documentText, looseText, utf8 } from "../../util/bytes.ts";
 import { fnv1a64 } from "../../util/fnv.ts";
 import {
   type EndpointRecord,
@@ -136,7 +136,7 @@ export function encodeRecord(
  */
 export function decodeRecord(name: string, bytes: Uint8Array): StoredRecord {
   if (bytes.length > MAX_RECORD) throw new TypeError(`it has more than ${MAX_RECORD} bytes`);
-  const value = JSON.parse(looseText(withoutBom(bytes))) as Readonly<Record<string, unknown>> | null;
+  const value = JSON.parse(documentText(bytes)) as Readonly<Record<string, unknown>> | null;
   if (typeof value !== "object" || value === null) throw new TypeError("it holds no JSON object");
   const format = value["muon.registry"];
   if (typeof format === "number" && format > CURRENT_FORMAT) throw new NewerFormatError(format);

@@ -7,15 +7,7 @@
 
 import { shortDetails } from "../../model/declared_without_data.ts";
 import type { Reading } from "../../util/body.ts";
-import {
-  fromBase64,
-  isBytes,
-  looseText,
-  text,
-  toUnpaddedBase64,
-  utf8,
-  withoutBom,
-} from "../../util/bytes.ts";
+import { documentText, fromBase64, isBytes, looseText, toUnpaddedBase64, utf8 } from "../../util/bytes.ts";
 import type { ErrorReason } from "../../model/error_reason.ts";
 import {
   codeOf,
@@ -210,7 +202,7 @@ export function errorOfBody(
   },
   where: Where,
 ): MuonError {
-  const parsed = jsonIn(withoutBom(body));
+  const parsed = jsonIn(body);
   const options = { id: "muon.http", ...errorFieldsOf(headers.get(MUON_ERROR), parsed), where };
   const own = headers.has(MUON_ERROR) ? PLAIN_TEXT_ERRORS.get(http) : undefined;
   if (own !== undefined) return new MuonError(own, looseText(body).trim(), { ...options, answered: true });
@@ -277,7 +269,7 @@ function detailOf(detail: unknown): ErrorDetail | undefined {
 /** Returns `undefined` if the bytes are not JSON. */
 function jsonIn(bytes: Uint8Array): unknown {
   try {
-    return readJson(text(bytes));
+    return readJson(documentText(bytes));
   } catch {
     return undefined;
   }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { EMPTY, looseText, text, utf8, withoutBom } from "../../util/bytes.ts";
+import { documentText, EMPTY, looseText, utf8 } from "../../util/bytes.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
 import { readRawJson } from "../../util/json.ts";
 import { JSON_RPC_TYPE, JSON_TYPE } from "./content_types.ts";
@@ -24,7 +24,7 @@ export const JSON_RPC: RpcEnvelope = {
     let parsed: { method?: unknown; params?: unknown; id?: unknown } | null;
     let input: string | undefined;
     try {
-      parsed = readRawJson(text(withoutBom(body))) as typeof parsed;
+      parsed = readRawJson(documentText(body)) as typeof parsed;
       const params = parsed?.params;
       // Some callers of this version have named parameters, too.
       input = JSON.stringify(Array.isArray(params) ? params[0] : params ?? undefined);
@@ -59,7 +59,7 @@ export const JSON_RPC: RpcEnvelope = {
     let parsed: { result?: unknown; error?: unknown } | null;
     let output: string;
     try {
-      parsed = readRawJson(text(withoutBom(body))) as typeof parsed;
+      parsed = readRawJson(documentText(body)) as typeof parsed;
       output = JSON.stringify(parsed?.result ?? null);
     } catch (cause) {
       throw unreadableAnswer(cause);

@@ -6,7 +6,7 @@
  */
 
 import { messageOf, MuonError } from "../../model/errors.ts";
-import { EMPTY, looseText, text, utf8, withoutBom } from "../../util/bytes.ts";
+import { documentText, EMPTY, looseText, utf8 } from "../../util/bytes.ts";
 import { readRawJson } from "../../util/json.ts";
 import { MAX_DETAILS } from "../http/errors.ts";
 import { LONGEST, writeError } from "./errors.ts";
@@ -55,7 +55,7 @@ export function serveJsonRpc2(body: Uint8Array, host: JsonRpcHost): Promise<Uint
   let json: string;
   let parsedBody: unknown;
   try {
-    json = text(withoutBom(body));
+    json = documentText(body);
     parsedBody = readRawJson(json);
   } catch (error) {
     return refuse(PARSE_ERROR, `cannot read JSON: ${messageOf(error)}`);

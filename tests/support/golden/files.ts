@@ -50,7 +50,7 @@ import { writeFileSync } from "node:fs";
   }),
   "dash.txt": `me ${"0".repeat(64)}  -`,
   "text.txt": "text",
-  "windows.json": Buffer.from('\ufeff{\r\n"id": "Café"\r\n}\r\n', "utf16le"),
+  "windows.json": Buffer.from('\ufeff{\r\n"id": "Café"\r\n}\r\n'),
   "latin1.json": Buffer.from('{\n"id": "Café"\n}\n', "latin1"),
   "large.json": Buffer.alloc(16_777_217, " "),
   "empty.json": "{}",

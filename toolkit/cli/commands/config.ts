@@ -164,7 +164,7 @@ async function parseSettingValues(actionArgs: readonly string[], io: Io): Promis
     return toStorable(await readInput(actionArgs, { io })) as Tree;
   }
   return assignmentMatches.reduce<Tree>((mergedPatch, [assignmentText, path, valueText]) => {
-    const [value] = jsonOrText(valueText!);
+    const value = jsonOrText(valueText!);
     if (typeof value === "number" && String(value) !== valueText && assignmentText.startsWith(`${path}=`)) {
       writeNote(io, `${path} is stored as the number ${value}`, `for a text, write ${path}='"${valueText}"'`);
     }

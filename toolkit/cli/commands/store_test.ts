@@ -1,7 +1,8 @@
 /** `muon store` with some buckets, with pipes, and with stores that do not exist. `golden/store.txt` has its texts. */
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -134,12 +135,28 @@ test("a backup goes through the standard streams, and is refused if it is cut", 
   const { out, err } = await world.store("backup - FROM");
   assert.match(err, /^6 entries/);
   assert.match((await world.store("restore - TO", out.slice(0, -30))).err, /The backup - is damaged/);
-  assert.match((await world.store("restore - TO", out.replaceAll("\n", "\r\n"))).err, /damaged.*CRLF/);
-  assert.match((await world.store("restore - TO", `${out}\n`)).err, /damaged.*an empty line/);
   assert.match((await world.store("restore - TO")).err, /- is no backup/);
   assert.equal(await world.keys(), "");
   await world.store("restore - TO", out);
   assert.equal(await world.keys(), KEYS.join(" "));
+});
+
+test("a byte order mark, CRLF and an empty last line change no backup, and another encoding is named", async () => {
+  await using world = await setUp();
+  const { out } = await world.store("backup - FROM");
+  const text = `\ufeff${out.replaceAll("\n", "\r\n")}\r\n`;
+  const path = join(world.folder, "saved");
+  for (const bytes of [Buffer.from(text, "utf16le"), Buffer.from(`${out}é`, "latin1")]) {
+    writeFileSync(path, bytes);
+    assert.match((await world.store("restore ~/saved TO")).err, /it is not UTF-8/);
+  }
+  writeFileSync(path, `${text}{}`);
+  assert.match((await world.store("restore ~/saved TO")).err, /is damaged/);
+  assert.equal(await world.keys(), "");
+  writeFileSync(path, text);
+  await world.store("restore ~/saved TO");
+  assert.equal(await world.keys(), KEYS.join(" "));
+  assert.equal((await world.store("backup ~/saved FROM")).code, 0);
 });
 
 test("a backup goes through a named pipe", { skip: NEEDS_POSIX }, async () => {

@@ -21,10 +21,10 @@ await start();
 rmSync(".env");
 await start();`;
 
-async function printed(t, flags, env) {
+async function printed(t, flags, env, text = "PLAN=old\nOWN=old\nGONE=old") {
   const cwd = await mkdtemp(join(tmpdir(), "muon-env-"));
   t.after(() => rm(cwd, { recursive: true, force: true }));
-  await writeFile(join(cwd, ".env"), "PLAN=old\nOWN=old\nGONE=old");
+  await writeFile(join(cwd, ".env"), text);
   await writeFile(join(cwd, "main.mjs"), PROGRAM);
   const { file, args, env: own } = runCommand(currentRuntime(), join(cwd, "main.mjs"));
   await using program = spawnProgram(file, {
@@ -45,7 +45,11 @@ test("a new process gets the new values of a loaded .env, and the shell wins", a
 });
 
 // Bun always loads the file.
-if (currentRuntime() !== "bun") {
+if (currentRuntime() === "bun") {
+  test("a value that Bun has expanded follows the file, too", async (t) => {
+    assert.deepEqual(await printed(t, [], {}, "OWN=old\nPLAN=$OWN"), ["old,old,,", "new,new,,new", ",,,"]);
+  });
+} else {
   test("a .env that was not loaded changes nothing, even if the shell has one of its values", async (t) => {
     assert.deepEqual(await printed(t, [], { PLAN: "old" }), Array(3).fill("old,,,"));
   });
