@@ -179,7 +179,7 @@ async function placesFor(desc: DescMessage) {
       ),
     },
     "a call without the definition": { send: arrival(service.client<Places>(name).take) },
-    "a browser": { send: arrival(createClient<Places>(name, { url }).take) },
+    "a browser": { send: arrival(createClient<Places>(name, { url, routes: true }).take) },
     "an envelope": { send: arrival((value) => typed.takeNested({ items: [value] })) },
     "a route": { forms: ["json"], send: post(() => "/take") },
     "a declared error": {

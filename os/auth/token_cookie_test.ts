@@ -57,14 +57,16 @@ async function assertCookieCounts(get: Get): Promise<void> {
   const login = await get("/login", { cookie: "__Host-muon-token=stale" });
   assert.equal(await login.json(), "undefined stale");
   const cookie = `a=1; ${login.headers.get("set-cookie")!.split(";")[0]}; b=2`;
+  const LINK = { "sec-fetch-mode": "navigate", "sec-fetch-dest": "document" };
   const table: [Record<string, string>, string | number][] = [
     [{}, "ada"],
     [{ "sec-fetch-site": "same-origin" }, "ada"],
     [{ "sec-fetch-site": "none" }, "ada"],
     [{ "sec-fetch-site": "same-site", origin: APP }, "ada"],
     [{ "sec-fetch-site": "same-site", referer: `${APP}/cart` }, "ada"],
-    [{ "sec-fetch-site": "same-site", referer: `${BLOG}/` }, "nobody"],
-    [{ "sec-fetch-site": "same-site" }, "nobody"],
+    [{ "sec-fetch-site": "same-site", referer: `${BLOG}/` }, 403],
+    [{ "sec-fetch-site": "same-site" }, 403],
+    [{ "sec-fetch-site": "same-site", ...LINK }, "nobody"],
     [{ "sec-fetch-site": "cross-site", referer: `${APP}/` }, "nobody"],
     [{ origin: BLOG }, 403],
     [{ origin: "null" }, 403],

@@ -350,7 +350,7 @@ test("a request needs no ctx, and is checked against the operator's token of its
     });
     return (await shop.app.fetch(request, environment)).status;
   };
-  assert.equal(await statusOf("", shop.environment, "/readyz"), 200);
+  assert.equal(await statusOf("", shop.environment, "/healthz"), 200);
   assert.equal(await statusOf(OPERATOR_TOKEN, shop.environment), 200);
   assert.equal(await statusOf(OPERATOR_TOKEN, rotated), 403);
   assert.equal(await statusOf(rotated.MUON_OPERATOR_TOKEN, rotated), 200);

@@ -196,7 +196,7 @@ test("a middleware hands a call on: as a copy, or by name or over a WebSocket at
   await assert.rejects(typed.get({ id: "lost" }), { detail: "no such order" });
   const moved = createClient(ROUTES, { url: "http://localhost/old", fetch });
   assert.equal(await moved.unrouted(), "ran");
-  await assert.rejects(moved.note({ text: "" }), { detail: /^this method is served only at its own path/ });
+  assert.equal(await moved.note({ text: "moved" }), "moved");
   await using door = await publicDoor([Shop], { web: defineWeb({ app }) });
   assert.equal(await echoOver(`ws://${door.address}/old/chat`), '"HI"');
 });
@@ -369,7 +369,7 @@ test("an edge that gets the c.env of a site still has its bindings", async () =>
 test("prefix moves methods, typed calls and WebSockets, but no file", async () => {
   const routes = [];
   const app = new Hono().basePath("/api").use(async (c, next) => {
-    routes.push(routePath(c, -1));
+    if (!c.req.path.includes("/.well-known/")) routes.push(routePath(c, -1));
     return c.req.header("refuse") ? c.text("no", 403) : await next();
   });
   const handlers = [typedCalls, openApiDocument, staticFiles(folder)];

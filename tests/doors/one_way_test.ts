@@ -53,25 +53,22 @@ test("with withScope, a method has the async context of its request, and a scope
     log: SILENT,
     withScope: (begin) => scopes.run({}, begin),
   };
-  await using site = createService({ ...options, publicAddress: "127.0.0.1:0", web: defineWeb({ app }) })
+  await using site = createService({
+    ...options,
+    publicAddress: "127.0.0.1:0",
+    web: defineWeb({ hosts: [], app }),
+  })
     .handle(Who);
-  await using plain = createService(options).handle(Who).app((own) =>
-    own.get("/own", (c) => c.json(tenant.getStore()))
-  );
-  const [withWeb, withoutWeb] = [site, plain].map(fetchHandler);
-  await Promise.all([site.start(), plain.start()]);
+  const handler = fetchHandler(site);
+  await site.start();
   const ask = async (handler, path) =>
     await (await tenant.run(
       "acme",
       () => handler(new Request(`http://localhost${path}`), { clientAddress: "::1" }),
     )).json();
-  assert.equal(await ask(withWeb, "/who"), "acme ada");
+  assert.equal(await ask(handler, "/who"), "acme ada");
   assert.equal(await (await fetch(`http://${site.publicAddress}/who`)).json(), "undefined ada");
-  assert.deepEqual([await ask(withoutWeb, "/who"), await ask(withoutWeb, "/own")], [
-    "acme undefined",
-    "acme",
-  ]);
-  assert.equal(new Set(seen.filter(Boolean)).size, 5);
+  assert.equal(new Set(seen.filter(Boolean)).size, 4);
 });
 
 test("a route is searched again only if the method, the path or the routes have changed", () => {

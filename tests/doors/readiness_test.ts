@@ -10,7 +10,7 @@ import { createService, fetchHandler, Method, MuonError, Service, system } from 
 import { VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { defineWeb, staticFiles } from "../../web/site/mod.ts";
-import { commandDoor, doorAt, IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
+import { commandDoor, IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
 const READY = [200, '{"status":"ready"}'];
 const NOT_READY = [503, '{"status":"not ready"}'];
@@ -43,7 +43,7 @@ async function probe(door, request?, method = "GET") {
 
 /** Returns what a site responds at the doors that have a port of their own, and checks that these agree. */
 async function atPorts(web, request?) {
-  await using site = await siteDoors([Shop], defineWeb(web));
+  await using site = await siteDoors([Shop], defineWeb({ hosts: [], ...web }));
   const { edge: _, gateway: __, ...ports } = site.doors;
   const expected = await probe(ports.public, request);
   for (const [name, door] of Object.entries(ports)) {
@@ -53,12 +53,11 @@ async function atPorts(web, request?) {
 }
 
 test("a public port responds with the last result of the checks, and starts none", async () => {
-  for (const web of [undefined, defineWeb({}), defineWeb({ app: new Hono() })]) {
+  for (const web of [defineWeb({}), defineWeb({ app: new Hono() })]) {
     const clock = new VirtualClock();
     let [runs, isUp] = [0, true];
     const checks = { "secret database": () => (runs++, isUp) };
     await using door = await publicDoor([Shop], { web, checks, system: { ...await system(), clock } });
-    // Without a site, the node is now idle, and a probe at its own port would start the checks.
     await clock.advance(300_000);
     isUp = false;
     const before = runs;

@@ -1,7 +1,6 @@
 /** Methods at routes of their own, over plain HTTP. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { Hono } from "hono";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
@@ -61,7 +60,9 @@ describe("routes of methods", () => {
     registry: "memory",
     broker: "memory",
     log: SILENT,
-    web: defineWeb({ app: new Hono().get("/page", (c) => c.text("a page")) }),
+    web: defineWeb({
+      handlers: [({ path }) => path === "/page" ? { status: 200, headers: {}, body: "a page" } : undefined],
+    }),
     publicAddress: "127.0.0.1:0",
     cors: ["https://shop.example"],
   }).handle(Orders);

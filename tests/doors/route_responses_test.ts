@@ -286,7 +286,10 @@ test("Connect's errors have WWW-Authenticate and Retry-After, too", async () => 
 test("typed clients and /rpc get the output whatever the status is", async () => {
   const address = addresses["muon api over ws"];
   assert.equal(await service.call("media", "Media.Put", { status: 304 }), "item");
-  assert.equal(await createClient<Media>("media", { url: `http://${address}` }).put({ status: 304 }), "item");
+  assert.equal(
+    await createClient<Media>("media", { url: `http://${address}`, routes: true }).put({ status: 304 }),
+    "item",
+  );
   const body = JSON.stringify({ service: "media", method: "put", request: { status: 304 } });
   assert.equal((await rawRequest(address, "POST /rpc", { body })).status, 200);
 });
@@ -295,10 +298,10 @@ test("OpenAPI has the declared statuses", async () => {
   const { paths } = JSON.parse(
     (await rawRequest(addresses["muon api over ws"], "GET /openapi.json")).bytes.toString(),
   );
-  assert.deepEqual(Object.keys(paths["/item"].put.responses), ["200", "201", "default"]);
+  assert.deepEqual(Object.keys(paths["/item"].put.responses), ["200", "201", "400", "default"]);
   assert.equal(paths["/item"].put.responses[201].content["application/json"].schema.type, "string");
   assert.deepEqual(Object.keys(paths["/login"].post.responses[303].headers), ["Location"]);
-  assert.deepEqual(Object.keys(paths["/file"].get.responses), ["200", "206", "default"]);
+  assert.deepEqual(Object.keys(paths["/file"].get.responses), ["200", "206", "400", "default"]);
 });
 
 test("a status that is not one of success or a redirect fails the start", () => {

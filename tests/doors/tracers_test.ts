@@ -8,11 +8,11 @@ import { connect, constants } from "node:http2";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { Hono } from "hono";
-import { createService, Method, Service } from "../../mod.ts";
+import { Method, Service } from "../../mod.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { defineWeb } from "../../web/site/mod.ts";
-import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
+import { publicDoor, siteDoors } from "../support/doors.ts";
 
 const spans = new AsyncLocalStorage<string>();
 

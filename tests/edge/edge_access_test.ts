@@ -8,6 +8,7 @@ import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { defineWeb } from "../../web/site/mod.ts";
+import { hosted } from "../support/edge.ts";
 
 const SECRET = "0123456789abcdef";
 const clock = new VirtualClock();
@@ -31,11 +32,9 @@ class Mailer {
   mail() {}
 }
 
-const virtual = createVirtualSystem({ clock });
-/** A platform such as workerd, which has the default site. */
-const hosted = { ...virtual, platform: { ...virtual.platform, routesByHost: true } };
 const web = defineWeb({ hosts: ["shop.example"] });
-const serve = (options) => edge(Shop, { system: hosted, log: SILENT, ...options });
+const serve = (options) =>
+  edge(Shop, { system: hosted(createVirtualSystem({ clock })), log: SILENT, ...options });
 const send = (app, path, init, variables = { MUON_EDGE_SECRET: SECRET }) =>
   app.fetch(new Request(`https://shop.example${path}`, init), variables);
 const post = (app, path, headers) =>
@@ -89,7 +88,7 @@ test("a route whose path looks like a call of another service is served", async 
     save() {}
   }
   for (const options of [{}, { public: "all" }]) {
-    const app = edge(Files, { system: hosted, log: SILENT, ...options });
+    const app = edge(Files, { system: hosted(createVirtualSystem({ clock })), log: SILENT, ...options });
     assert.equal((await post(app, "/v1.Docs/Plan")).status, 204);
   }
 });

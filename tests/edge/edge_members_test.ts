@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { leanEdge, Method, Service, Subscribe, withCalls, withRoutes } from "../../edge.ts";
+import { edge, leanEdge, Method, Service, Subscribe, withCalls, withRoutes } from "../../edge.ts";
 import { createService } from "../../mod.ts";
 import { limit } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
@@ -10,7 +10,7 @@ import { MAX_LOOKUP_AGE } from "../../runtime/edge/lookups.ts";
 import { EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../../runtime/system/edge_key.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
-import { openEdge } from "../support/edge.ts";
+import { hosted } from "../support/edge.ts";
 
 const SECRET = "0123456789abcdef";
 const setting = { name: "setting", open: ({ setting }) => setting("color", "none") };
@@ -75,12 +75,12 @@ class Stock {
   }
 }
 
-function world(options = {}, env = {}, serve = (shop, options) => openEdge([shop, Stock], options)) {
+function world(options = {}, env = {}, serve = (shop, options) => edge([shop, Stock], options)) {
   const clock = new VirtualClock();
   const lines = [];
   const log = lineLogger((line) => lines.push(line), { time: false });
   const shop = new Shop();
-  const app = serve(shop, { system: createVirtualSystem({ clock }), log, ...options });
+  const app = serve(shop, { system: hosted(createVirtualSystem({ clock })), log, public: "all", ...options });
   const waited = [];
   const send = (path, init, entry = app) =>
     entry.fetch(new Request(`https://shop.example${path}`, init), env, {

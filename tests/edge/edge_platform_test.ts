@@ -172,7 +172,7 @@ test("there is no warm-up on a workerd that refuses an AbortController in global
 
 test("the warm-up gets through its request without timers or random values", async () => {
   const forbidden = () => assert.fail("workerd forbids this in global scope");
-  const real = createSystem();
+  const real = createSystem(DEPLOY);
   const system = () => ({
     ...real,
     clock: { ...real.clock, after: forbidden },

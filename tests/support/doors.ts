@@ -43,7 +43,7 @@ export function doorAt(address: string, server?: AsyncDisposable): Door {
   };
 }
 
-/** Starts a service with a public port. */
+/** Starts a service with a public port, by default with an empty site. */
 export async function publicDoor(
   classes: readonly object[],
   options: ServiceOptions = {},

@@ -7,6 +7,7 @@
 import { type Edge, edge, type EdgeOptions, type EdgeSettings, system } from "../../edge.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import { defineWeb } from "../../web/site/mod.ts";
+import type { System } from "../../plugin.ts";
 
 /** Options with which strangers reach all methods, and the routes under any host name. */
 export const OPEN_EDGE: EdgeOptions = { public: "all", web: defineWeb({ hosts: ["*"] }) };
@@ -29,4 +30,10 @@ export function subscriberOptions(settings: EdgeOptions["settings"] = {}): EdgeO
     advertise: "https://edge.example",
     settings: { edge_secret: "0123456789abcdef", ...settings },
   };
+}
+
+/** Lets the platform of a system route by host name, as workerd does, so that it has the default site. */
+export function hosted(edgeSystem: System): System {
+  Object.assign(edgeSystem.platform, { routesByHost: true });
+  return edgeSystem;
 }

@@ -137,7 +137,7 @@ test("a page of another origin opens no WebSocket", async () => {
       });
       asked.on("error", reject).end();
     });
-  assert.equal(await statusFor("https://evil.example"), 404);
+  assert.equal(await statusFor("https://evil.example"), 403);
   assert.equal(await statusFor(server.url), 101);
 });
 

@@ -123,7 +123,7 @@ test("random values come back as they were sent", async () => {
   }
   assert.equal(await lab().echo(), undefined);
   const data = new Uint8Array(100_000).fill(200);
-  assert.deepEqual(await lab().file({ data }), data);
+  assert.deepEqual(await lab({ routes: true }).file({ data }), data);
 });
 
 test("a stream is read in any pieces, and one that is cut anywhere is an error", async () => {
@@ -248,7 +248,7 @@ test("responses of others, and failures of the network, have a status", async ()
 test("a file counts against maxMessage with its own size, not with that of its base64", async () => {
   await using mesh = await connect({ registry: "memory", broker: "memory", log: SILENT });
   await using small = await testGateway({ mesh, expose: "lab", limits: { maxMessage: 4_000 } });
-  const client = lab({ fetch: (request) => small.fetch(request) });
+  const client = lab({ fetch: (request) => small.fetch(request), routes: true });
   assert.equal((await client.file({ data: new Uint8Array(3_950) })).length, 3_950);
   await assert.rejects(client.echo("a".repeat(4_000)), {
     status: "resource_exhausted",

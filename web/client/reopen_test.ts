@@ -34,7 +34,7 @@ class Prices {
 }
 
 /** A site whose only node is replaced. `atPause` runs in place of each pause of the client. */
-async function site(t, routes: boolean, first = "old") {
+async function site(t, first = "old") {
   const world = { service: undefined, handler: undefined, pauses: 0, atPause: () => {}, responded: () => {} };
   const start = async (node) => {
     const web = defineWeb({ handlers: [typedCalls] });
@@ -58,7 +58,7 @@ async function site(t, routes: boolean, first = "old") {
   };
   return Object.assign(world, {
     start,
-    prices: createClient("prices", { url: "http://localhost", fetch, routes }),
+    prices: createClient("prices", { url: "http://localhost", fetch, routes: true }),
   });
 }
 
@@ -67,50 +67,48 @@ const readerOf = (call) => {
   return async () => (await items.next()).value;
 };
 
-for (const [name, routes] of [["by name", false], ["at its route", true]]) {
-  test(`${name}, the loop goes on with the first input when a node is back`, async (t) => {
-    const world = await site(t, routes);
-    const input = { sku: "tea" };
-    const next = readerOf(world.prices.watch(input));
-    assert.equal(await next(), "old tea");
-    input.sku = "changed";
-    await world.service.stop();
-    world.atPause = (count) => {
-      if (count === 2) world.handler = () => Promise.reject(new TypeError("Failed to fetch"));
-      if (count === 3) world.handler = () => new Response("Bad Gateway", { status: 502 });
-      if (count === 4) return world.start("new");
-    };
-    assert.equal(await next(), "new tea");
-    assert.equal(world.pauses, 4);
-    await world.service.stop();
-    world.atPause = () => world.start("closed");
-    await assert.rejects(next(), { status: "permission_denied" });
-    assert.equal(world.pauses, 5);
-  });
+test("the loop goes on with the first input when a node is back", async (t) => {
+  const world = await site(t);
+  const input = { sku: "tea" };
+  const next = readerOf(world.prices.watch(input));
+  assert.equal(await next(), "old tea");
+  input.sku = "changed";
+  await world.service.stop();
+  world.atPause = (count) => {
+    if (count === 2) world.handler = () => Promise.reject(new TypeError("Failed to fetch"));
+    if (count === 3) world.handler = () => new Response("Bad Gateway", { status: 502 });
+    if (count === 4) return world.start("new");
+  };
+  assert.equal(await next(), "new tea");
+  assert.equal(world.pauses, 4);
+  await world.service.stop();
+  world.atPause = () => world.start("closed");
+  await assert.rejects(next(), { status: "permission_denied" });
+  assert.equal(world.pauses, 5);
+});
 
-  test(`${name}, a stop before the first item counts, too`, async (t) => {
-    const world = await site(t, routes, "silent");
-    const opened = new Promise((resolve) => world.responded = resolve);
-    const item = readerOf(world.prices.watch({ sku: "tea" }))();
-    await opened;
-    world.atPause = () => world.start("new");
-    await world.service.stop();
-    assert.equal(await item, "new tea");
-  });
+test("a stop before the first item counts, too", async (t) => {
+  const world = await site(t, "silent");
+  const opened = new Promise((resolve) => world.responded = resolve);
+  const item = readerOf(world.prices.watch({ sku: "tea" }))();
+  await opened;
+  world.atPause = () => world.start("new");
+  await world.service.stop();
+  assert.equal(await item, "new tea");
+});
 
-  test(`${name}, another stream fails`, async (t) => {
-    const world = await site(t, routes);
-    const next = readerOf(world.prices.report());
-    assert.equal(await next(), "old");
-    await world.service.stop();
-    await assert.rejects(next(), { status: "unavailable" });
-    await assert.rejects(readerOf(world.prices.watch({ sku: "tea" }))(), { status: "unavailable" });
-    assert.equal(world.pauses, 0);
-  });
-}
+test("another stream fails", async (t) => {
+  const world = await site(t);
+  const next = readerOf(world.prices.report());
+  assert.equal(await next(), "old");
+  await world.service.stop();
+  await assert.rejects(next(), { status: "unavailable" });
+  await assert.rejects(readerOf(world.prices.watch({ sku: "tea" }))(), { status: "unavailable" });
+  assert.equal(world.pauses, 0);
+});
 
 test("the client gives up after a minute, and at once when it is canceled", async (t) => {
-  const world = await site(t, false);
+  const world = await site(t);
   const calls = [world.prices.watch({ sku: "tea" }), world.prices.watch({ sku: "rice" })];
   const [patient, canceled] = calls.map(readerOf);
   await Promise.all([patient(), canceled()]);

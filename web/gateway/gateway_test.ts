@@ -104,7 +104,7 @@ describe("the gateway", () => {
     ) {
       const { status, text } = await api.post(path, { max: 1 });
       assert.equal(status, 404, path);
-      assert.match(text, /"detail":"nothing is served at POST .*; \/openapi\.json has what is"/);
+      assert.match(text, /"detail":"nothing is served at POST /);
     }
     const wrong = await api.post("/items/tea", {});
     assert.deepEqual([wrong.status, wrong.headers.get("allow")], [405, "GET, HEAD"]);

@@ -106,7 +106,8 @@ export class PlayedCloudflare implements Disposable {
 
   fetch(path: string, { token, ...init }: RequestInit & { token?: string } = {}): Promise<Response> {
     const headers = { "content-type": "application/json", ...token && { authorization: `Bearer ${token}` } };
-    return this.app.fetch(
+    // Call as another Worker does, unless the path is a route or belongs to `withAdmin`.
+    return (/^\/(?:shop\.|readyz)/.test(path) ? this.app.internal! : this.app).fetch(
       new Request(`https://shop.example${path}`, { headers, ...init }),
       this.environment,
       CONTEXT,
