@@ -52,13 +52,7 @@ export type {
 export { type Backend, type Swap, type Versioned, VersionedKv } from "./store/versioned.ts";
 export { event, type EventToPublish } from "./outbox/waiting_event.ts";
 export type { FirstOptions } from "./outbox/first.ts";
-export {
-  type DatabaseOutbox,
-  type Outbox,
-  outbox,
-  type OutboxOptions,
-  type OutboxPublishOptions,
-} from "./outbox/outbox.ts";
+export { type Outbox, outbox, type OutboxOptions, type OutboxPublishOptions } from "./outbox/outbox.ts";
 export type {
   EmbeddedDatabase,
   MysqlPool,
@@ -136,14 +130,7 @@ export { router } from "./router/service.ts";
 export { routeChanged } from "./router/store.ts";
 export { traces } from "./trace/service.ts";
 export type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace/trace.ts";
-export {
-  type FullWorkflowRun,
-  type FullWorkflows,
-  type RunOptions,
-  type WorkflowRun,
-  type Workflows,
-  workflows,
-} from "./workflow/client.ts";
+export { type RunOptions, type WorkflowRun, type Workflows, workflows } from "./workflow/client.ts";
 export { starterOf, type WorkflowCall, workflowCallOf } from "./workflow/endpoints.ts";
 export type {
   ChildOptions,

@@ -40,11 +40,7 @@ export interface FakeOutbox<Sync extends boolean = false> {
    */
   first(
     transaction: unknown,
-    id?: string | {
-      readonly key: string;
-      readonly scope?: string | undefined;
-      readonly adopt?: boolean | undefined;
-    },
+    options?: { readonly key: string; readonly scope: string; readonly adopt?: boolean | undefined },
   ): SyncOrAsyncResult<boolean, Sync>;
 }
 
@@ -93,8 +89,12 @@ export function fakeOutbox(options: { readonly sync?: boolean } = {}): FakeOutbo
  * Returns the string under which a key and its scope are recorded. It rejects an invalid key, because otherwise all
  * keys that are `undefined` by mistake would count as repeats of each other.
  */
-function recordKeyOf(id: Parameters<FakeOutbox["first"]>[1]): string {
-  const [scope, key] = typeof id === "object" ? [id?.scope, id?.key] : [undefined, id];
-  if (typeof key === "string" && key !== "") return JSON.stringify([scope, key]);
-  throw new TypeError(`first: key must be a text that is not empty: current value is ${valueText(key)}`);
+function recordKeyOf(options: Parameters<FakeOutbox["first"]>[1]): string {
+  return JSON.stringify((["key", "scope"] as const).map((name) => {
+    const value = options?.[name];
+    if (typeof value === "string" && value !== "") return value;
+    throw new TypeError(
+      `first: ${name} must be a text that is not empty: current value is ${valueText(value)}`,
+    );
+  }));
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { type Context, type Throws, topic } from "../mod.ts";
-import { type DatabaseOutbox, event, type Outbox } from "../os/mod.ts";
+import { event, type Outbox } from "../os/mod.ts";
 import { fakeContext, fakeOutbox } from "../testing.ts";
 
 const placed = topic("placed", z.number());
@@ -53,7 +53,7 @@ test("the fakes complete those that were written before an interface grew", asyn
 });
 
 test("a fake outbox replaces and cancels only events for later", () => {
-  const events = fakeOutbox({ sync: true }) satisfies DatabaseOutbox<object, string, boolean>;
+  const events = fakeOutbox({ sync: true }) satisfies Outbox<object, string, boolean>;
   const timers = [1, 2].map((cents) => event(placed, cents, { id: "timer", delay: 5 }));
   assert.deepEqual(events.publishAll(tx, [...timers, event(placed, 3)]), ["timer", "timer", "event-1"]);
   assert.deepEqual(events.published.map(({ event }) => event), [2, 3]);
@@ -64,10 +64,10 @@ test("a fake outbox replaces and cancels only events for later", () => {
 });
 
 test("first of a fake outbox is true once for the event, and once for each key of a scope", async () => {
-  const events: DatabaseOutbox<object> = fakeOutbox();
+  const events: Outbox<object> = fakeOutbox();
   for (const expected of [true, false]) {
     assert.equal(await events.first(tx), expected);
-    for (const id of ["6", { key: "7" }, { key: "7", scope: "credits" }]) {
+    for (const id of [{ key: "7", scope: "mails" }, { key: "7", scope: "credits" }]) {
       assert.equal(await events.first(tx, id), expected);
     }
   }
@@ -76,7 +76,7 @@ test("first of a fake outbox is true once for the event, and once for each key o
 test("a fake outbox returns promises, unless it has the option sync", () => {
   // @ts-expect-error The outbox of SQLite needs `sync`.
   const events: Outbox<object, string, boolean> = fakeOutbox();
-  assert.ok(events.first(tx, "7") as unknown instanceof Promise);
+  assert.ok(events.first(tx) as unknown instanceof Promise);
   // @ts-expect-error The option is unknown.
   assert.throws(() => fakeOutbox({ synchronous: true }), /synchronous/);
 });

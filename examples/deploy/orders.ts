@@ -15,7 +15,7 @@ import {
   allow,
   allowPublic,
   event,
-  type FullFlow,
+  type Flow,
   sessions,
   table,
   Workflow,
@@ -90,7 +90,7 @@ export class Orders {
   }
 
   @Workflow({ input: z.string(), signals, interceptors: [allowPublic] })
-  async fulfil(book: string, flow: FullFlow<typeof signals>): Promise<void> {
+  async fulfil(book: string, flow: Flow<typeof signals>): Promise<void> {
     const reservation = { book, order: flow.id };
     await flow.step("reserve", async (ctx) => {
       await ctx.client<Catalog>("catalog").reserve(reservation);

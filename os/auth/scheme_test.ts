@@ -8,11 +8,10 @@ import { redact } from "../../runtime/system/redact.ts";
 import { createVirtualSystem, fakeContext, inMemory } from "../../testing.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { Issuers } from "../../tests/support/fakes/issuers.ts";
-import { mounted } from "../../tests/support/mounted.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { authorizeBy } from "../../web/access/authorize.ts";
-import { accountOf, allow, allowAnyone, allowPublic, auth, cached, once, tokenOf } from "../mod.ts";
+import { accountOf, allow, allowAnyone, allowPublic, auth, tokenOf } from "../mod.ts";
 
 const process = { settings: { auth_scheme: "Token" } };
 const sent = (token, scheme = "Token") => ({ metadata: { authorization: `${scheme} ${token}` } });
@@ -61,31 +60,6 @@ test("with keep, a stream outlasts its token, and ends when that is revoked", as
   await w.mesh.use(auth).revoke(token);
   await elapse(w.clock, 10_000);
   assert.match(await ended, /it was revoked/);
-});
-
-test("once knows a caller with a renewed token, with a guard, without a guard, and behind a middleware", async () => {
-  for (const guards of [[allow("*")], []]) {
-    await using w = await twoNodes({ interceptors: [...guards, once()] }, (_, __, run) => run, { process });
-    const send = async (id) =>
-      w.shop.run(1, { idempotencyKey: "k", ...sent(await w.mesh.use(auth).issue({ id })) });
-    assert.deepEqual([await send("ada"), await send("ada")], [1, 1]);
-    assert.notEqual(await send("eve").catch(() => "refused"), 1);
-  }
-  const site = mounted(() => [once()], process);
-  for (const exp of [10, 20]) {
-    const token = `e30.${btoa(JSON.stringify({ sub: "ad", exp }))}.c2ln`;
-    assert.equal((await site.send(1, sent(token).metadata)).run, 1);
-  }
-});
-
-test("cached keeps the callers apart", async () => {
-  const method = { readOnly: true, idempotent: true, interceptors: [allow("*"), cached({ ttl: 60_000 })] };
-  await using w = await twoNodes(method, whoCalls, { process, nodes: 1 });
-  for (const id of ["ada", "eve"]) {
-    const options = sent(await w.mesh.use(auth).issue({ id }));
-    assert.deepEqual([await w.shop.run(1, options), await w.shop.run(1, options)], [id, id]);
-  }
-  assert.equal(w.runs.length, 2);
 });
 
 test("the gateway reads the scheme for muon's tokens, for an issuer's, and for a service that decides", async () => {

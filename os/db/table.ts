@@ -40,7 +40,6 @@ import {
   compileQuery,
   cursorOf,
   cursorPositionOf,
-  type DateField,
   type Field,
   isSearchableText,
   type ListField,
@@ -68,9 +67,12 @@ export interface TableOptions<T> {
    * The fields that each get an index. A string in such a field may have up to 1,024 bytes. For a list, write `tags[]`:
    * that index serves `has`.
    *
+   * A list of two or three fields is a compound index. It serves queries for given values of its first fields, with an
+   * order or a range on the next field. The strings in its fields may have any length.
+   *
    * @default {none: a query reads all rows}
    */
-  readonly index?: readonly (Field<T> | DateField<T> | `${ListField<T>}[]`)[];
+  readonly index?: readonly (Field<T> | `${ListField<T>}[]` | readonly [Field<T>, Field<T>, Field<T>?])[];
   /**
    * The fields in which no two rows may have the same value, except `null`. Each field is unique by itself, and also
    * gets an index. Writing a duplicate fails with `already_exists`, and `duplicateField` returns the field of that
@@ -78,16 +80,13 @@ export interface TableOptions<T> {
    *
    * @default {none}
    */
-  readonly unique?: readonly (Field<T> | DateField<T>)[];
+  readonly unique?: readonly Field<T>[];
 }
 
 /**
  * Declares a table. It is in the store that `--db` chooses, or by default in the store of `--kv`.
  *
  * @param schema Schema of the rows. They are objects, and are stored as JSON.
- * @param options Besides single fields, `index` takes lists of two or three fields. Such a compound index serves
- *   queries for given values of its first fields, with an order or a range on the next field. The strings in its fields
- *   may have any length.
  * @throws {TypeError} If the name, the schema, an index or a unique field is invalid.
  *
  * @example
@@ -100,16 +99,7 @@ export interface TableOptions<T> {
 export function table<T extends object>(
   name: string,
   schema: StandardSchemaV1<unknown, T>,
-  options: Omit<TableOptions<NoInfer<T>>, "index"> & {
-    readonly index?: readonly (
-      | NonNullable<TableOptions<NoInfer<T>>["index"]>[number]
-      | readonly [
-        Field<NoInfer<T>> | DateField<NoInfer<T>>,
-        Field<NoInfer<T>> | DateField<NoInfer<T>>,
-        (Field<NoInfer<T>> | DateField<NoInfer<T>>)?,
-      ]
-    )[];
-  } = {},
+  options: TableOptions<NoInfer<T>> = {},
 ): Resource<Table<T>> {
   warnOfNames(options, { names: ["index", "unique"], of: "table" });
   const { index = [], unique = [] } = options;

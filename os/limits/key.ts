@@ -10,7 +10,6 @@ import type { Invocation } from "../../runtime/model/interceptor.ts";
 import { validateDelivered } from "../../runtime/model/schema/converted_json.ts";
 import { validate } from "../../runtime/model/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
-import { ORIGINAL_PEER, type WatchedPeer } from "../../runtime/server/shortcuts.ts";
 import { ipOf } from "../../runtime/system/peer_address.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 
@@ -42,10 +41,8 @@ export function limitKeyOf(call: Invocation, by: LimitKeyFunction | undefined): 
  * Replaces the peer's address in a key with its IP address. A client gets a new port with each connection, so a limit
  * by `ctx.peer.address` would otherwise admit every request.
  */
-function withoutPort(key: string, context: Context): string {
+function withoutPort(key: string, { peer }: Context): string {
   if (!/:\d/.test(key)) return key;
-  // Read the original peer, so that `cached` does not record this as a read of the address by the handler.
-  const peer = (context.peer as WatchedPeer)[ORIGINAL_PEER] ?? context.peer;
   return key.replaceAll(peer.address, () => ipOf(peer));
 }
 

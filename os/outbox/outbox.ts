@@ -9,10 +9,9 @@
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
-import { findServiceInContext, meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
-import { applies, type HasEditionRows } from "../../runtime/model/edition.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
@@ -106,26 +105,13 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
    */
   cancelEvent(transaction: Transaction, topic: Pick<Topic, "name"> | string, id: string): First;
   /**
-   * Records an id as handled, and returns `false` if it was handled before. Prefer the overloads of
-   * {@link DatabaseOutbox.first}, which make explicit whether the id is an event or a key.
-   *
-   * @param eventId A string that equals `ctx.eventId` stands for the current event only, even if other events have the
-   *   same id. Any other string counts once for the handler, whatever the topic.
-   */
-  first(transaction: Transaction, eventId: string | undefined): First;
-}
-
-/** The object that the resource from {@link outbox} opens: an {@link Outbox} with all overloads of `first`. */
-export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promise<boolean>>
-  extends Outbox<Transaction, Id, First> {
-  /**
    * Records the current event as handled, or with `options`, the given key. Returns `false` if this method has handled
    * that event or key before. The record is part of the transaction, so a rollback removes it. It is retained for 30
    * days.
    *
-   * @param options The key and its scope. A string has the same meaning as in {@link Outbox.first}.
-   * @throws {TypeError} If the database has no open transaction, or there is neither a key nor an event. If the service
-   *   declares an `edition`, also for a call whose records would depend on the name or the position of a method.
+   * @param options The key and its scope.
+   * @throws {TypeError} If the database has no open transaction. Without `options`, also unless the method is the only
+   *   one for its topic in a queue.
    *
    * @example
    * ```ts
@@ -133,18 +119,7 @@ export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promi
    * if (await ctx.use(events).first(tx, { key: payment.id, scope: "credits" })) await credit(tx, payment);
    * ```
    */
-  first(transaction: Transaction, options?: FirstOptions | string): First;
-  /**
-   * This overload cannot be called, and exists for test fakes. The compiler infers the type of a fake's parameter `id`
-   * from all overloads, and this overload lets the fake use `id` as a string.
-   */
-  // deno-lint-ignore no-explicit-any
-  first(transaction: never, id: any): First;
-  /**
-   * The same as {@link Outbox.first}. This overload comes last, because `Parameters` and mocking libraries see only the
-   * last overload.
-   */
-  first(transaction: Transaction, eventId: string | undefined): First;
+  first(transaction: Transaction, options?: FirstOptions): First;
 }
 
 /** Options of {@link outbox}. */
@@ -155,7 +130,7 @@ export interface OutboxOptions {
    * own lane, which no other service's backlog delays, and only events with the same key keep their order across
    * services. A mesh from `connect` and the outbox of a key-value store always use the common lane.
    *
-   * @default {"service" for a service that declares an `edition`, else "common"}
+   * @default {"service"}
    */
   readonly lane?: "common" | "service" | undefined;
   /**
@@ -177,7 +152,7 @@ export interface OutboxOptions {
  *
  * @example
  * ```ts
- * const events = outbox(sql); // For the `uses` of a class with `edition: 2027`.
+ * const events = outbox(sql); // For the `uses` of a class.
  *
  * await ctx.use(sql).begin(async (tx) => {
  *   await tx`INSERT INTO orders VALUES (${order.id})`;
@@ -188,12 +163,12 @@ export interface OutboxOptions {
 export function outbox(
   database: Resource<EmbeddedDatabase>,
   options?: OutboxOptions,
-): Resource<DatabaseOutbox<EmbeddedDatabase | OrmTransaction, string, boolean>>;
+): Resource<Outbox<EmbeddedDatabase | OrmTransaction, string, boolean>>;
 /** Creates an outbox in PostgreSQL, MySQL or MariaDB. See the first overload for details. */
 export function outbox(
   database: Resource<ServerDatabase | Promise<ServerDatabase>>,
   options?: OutboxOptions & { readonly run?: undefined },
-): Resource<DatabaseOutbox<ServerTransaction>>;
+): Resource<Outbox<ServerTransaction>>;
 /**
  * Creates an outbox in PostgreSQL through any other client library or ORM. The second argument runs the outbox's
  * statements.
@@ -208,17 +183,16 @@ export function outbox(
 export function outbox<On>(
   database: Resource<NoInfer<On | Promise<On>>>,
   layer: PostgresLayer<On> & OutboxOptions,
-): Resource<DatabaseOutbox<On>>;
+): Resource<Outbox<On>>;
 export function outbox(
   database: Resource<unknown>,
   options?: Partial<PostgresLayer<never>> & OutboxOptions,
 ): Resource<unknown> {
   warnOfNames(options, { names: ["lane", "run", "orm"], of: "outbox" });
   const settings = settingsOf(options);
-  const resource: Resource<DatabaseOutboxImpl> & HasEditionRows & BuiltInResource = {
+  const resource: Resource<DatabaseOutboxImpl> & BuiltInResource = {
     name: "outbox",
     isBuiltIn: true,
-    editionRows: settings.lane === undefined ? ["ownLane", "scopedFirst"] : ["scopedFirst"],
     open: (context) =>
       openDatabaseOutbox(database, { ...settings, isOpenedLate: isOpenedLate(resource, context) }, context),
     ready: (events) => events.store.ready(),
@@ -276,9 +250,7 @@ function openDatabaseOutbox(
   const { system: { clock, entropy, platform }, log, namespace, brokerName } = context;
   const codecs = createCodecs([], LIMITS);
   const relays = new Relays({ codecs, context });
-  const servicesWithOwnLane = serviceNamesOf(context).filter((name) =>
-    lane === undefined ? applies("ownLane", findServiceInContext(context, name)) : lane === "service"
-  );
+  const servicesWithOwnLane = lane === "common" ? [] : serviceNamesOf(context);
   if (orm !== undefined) trackOrm(context.use(orm));
   const isOnD1 = isD1(resource, context);
   // On D1, log a warning instead of testing the client. A failed test would also stop the Worker's other methods.
@@ -348,7 +320,7 @@ interface OutboxDependencies {
   readonly context: ResourceContext;
 }
 
-/** Implements the public {@link DatabaseOutbox} for all kinds of database. */
+/** Implements the public {@link Outbox} for all kinds of database. */
 class DatabaseOutboxImpl {
   readonly store: TransactionalOutbox;
   readonly #dependencies: OutboxDependencies;

@@ -33,7 +33,7 @@ const CLIENTS = {
 function assertNoTransaction(events, given, advice) {
   assert.throws(() => events.publish(given, "a", "x"), misuse(advice));
   assert.throws(() => events.cancelEvent(given, "a", "1"), misuse(advice));
-  assert.throws(() => events.first(given, "1"), misuse(advice));
+  assert.throws(() => events.first(given, { key: "1", scope: "tests" }), misuse(advice));
 }
 
 test("a service does not start with an outbox in something that is no known database", async () => {
@@ -81,7 +81,7 @@ test("wrong topics and ids, and in SQLite an asynchronous schema, are refused", 
       assert.throws(() => events.cancelEvent(sql, wrong, "1"), misuse(/Topic name must be/));
       assert.throws(() => events.cancelEvent(sql, "a", wrong), misuse(/The id of an event/));
     }
-    for (const wrong of ["", 1]) assert.throws(() => events.first(sql, wrong), misuse(/pass ctx.eventId/));
+    for (const wrong of ["", 1]) assert.throws(() => events.first(sql, wrong), misuse(/cannot record/));
     const slow = topic("a", z.string().refine(() => Promise.resolve(false)));
     assert.throws(() => events.publish(sql, slow, "x"), misuse(/is asynchronous/));
   });
@@ -128,9 +128,13 @@ test("a closed outbox is no longer reported", async () => {
   assert.deepEqual(await open.states(), []);
 });
 
-test("first records an id for each handler, under the names that other releases use", async () => {
+test("with adopt, first records a key for each handler, under the stored names", async () => {
   await using world = await start(inSqlite);
-  const note = async (ctx) => void await world.first(ctx, "order 1");
+  let scopes = 0;
+  const note = (ctx) =>
+    world.transact((open) =>
+      void ctx.use(world.events).first(open, { key: "order 1", scope: `${scopes++}`, adopt: true })
+    );
   @Service("shop")
   class Shop {
     @Method()

@@ -38,7 +38,7 @@ describe("an outbox in node:sqlite", () => {
       () => outbox.publish(database, orderPlaced, { id: 1 as never }),
       /does not fit its schema: id/,
     );
-    assert.throws(() => outbox.first(database, undefined), /pass ctx.eventId in a handler of events/);
+    assert.throws(() => outbox.first(database, undefined), /cannot record undefined/);
     database.exec("ROLLBACK");
   });
 });

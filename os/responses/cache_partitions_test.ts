@@ -58,7 +58,7 @@ describe("in a store", () => {
   /** `faults.get` and `faults.commit` run in place of those operations. */
   async function start({ nodes = 1, faults = {}, ...options } = {}) {
     const process = storeWith({ conditional: true }, (name, work) => (faults[name] ?? work)(work));
-    const interceptors = [cached({ ttl: 60_000, in: "store", ...options })];
+    const interceptors = [cached({ ttl: 60_000, by: () => "everyone", in: "store", ...options })];
     return { ...await twoNodes({ interceptors }, count, { nodes, process }), faults };
   }
 
@@ -72,7 +72,9 @@ describe("in a store", () => {
   test("versions of a service share nothing", async () => {
     await using world = new AuthWorld();
     for (const version of ["1.0.0", "2.0.0"]) {
-      const shop = shopWith({ interceptors: [cached({ ttl: 60_000, in: "store" })] }, { version });
+      const shop = shopWith({ interceptors: [cached({ ttl: 60_000, by: () => "everyone", in: "store" })] }, {
+        version,
+      });
       const node = await world.serve((service) => service.handle(shop, { run: () => version }));
       assert.equal(await node.call("shop", "Shop.Run", 1, { address: node.address }), version);
     }
@@ -141,7 +143,7 @@ describe("in a store", () => {
   test("a service is ready while the store is away, and does not start with an unknown store", async () => {
     await using w = await start({ faults: { get: away } });
     assert.deepEqual(await w.mesh.call("shop", "Debug.Ready"), { failing: {} });
-    const shop = shopWith({ interceptors: [cached({ ttl: 1, in: "store" })] });
+    const shop = shopWith({ interceptors: [cached({ ttl: 1, by: () => "everyone", in: "store" })] });
     await assert.rejects(
       w.world.serve((service) => service.handle(shop, { run() {} }), { settings: { kv: "memroy:" } }),
       /"cache of Shop.Run" cannot be used/,

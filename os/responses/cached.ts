@@ -15,11 +15,8 @@ import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts"
 import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";
-import { CACHE_COMPARISON_RULES, CallerFields } from "./caller.ts";
-import { digest, exactDigest } from "./digest.ts";
+import { exactDigest } from "./digest.ts";
 import { isAbortedOrOutOfTime, type SharedLoadResult, SharedLoads } from "./loads.ts";
-import { CacheMissTracker } from "./misses.ts";
-import { type CallerFieldName, CallerReads } from "./reads.ts";
 import {
   decodeStoredValue,
   encodeStoredValue,
@@ -62,16 +59,20 @@ export interface CacheOptions {
    */
   readonly in?: "memory" | "store";
   /**
-   * Returns a string that identifies the caller. Calls with the same result share cached responses, so `() =>
-   * "everyone"` shares them among all callers.
-   *
-   * @default {calls share a response if they have the same account and token, and agree in everything that the guards and the handler read; this also applies if `by` returns `undefined`}
+   * Returns a string with all that the response depends on besides the input. Calls with the same result share cached
+   * responses, so `() => "everyone"` shares them among all callers. If the result is `undefined`, the call runs the
+   * handler, and its response is not cached.
    */
-  readonly by?: By;
+  readonly by: By;
 }
 
 /** The defaults of {@link cached}. */
 export const CACHE_DEFAULTS = { maxBytes: 16_777_216 } as const;
+
+const UNKNOWN_CALLERS_PROBLEM =
+  "cached() must say who shares a response. Add by, and return all that the response depends on besides the input, " +
+  "such as the user, the tenant and the language. This covers the account: " +
+  "by: (ctx) => JSON.stringify(accountOf(ctx)). Only for public data, return a fixed text";
 
 /**
  * Caches the responses of a method for each input and caller. Concurrent calls on a node share one run of the handler.
@@ -101,6 +102,7 @@ export function cached(options: CacheOptions): Interceptor {
   const topics = [...new Set<string>(invalidatedBy.map((topic) => topic?.name ?? topic))];
   topics.forEach(checkTopicName);
   return createShortcutInterceptor("cached", (site) => {
+    if (by === undefined) throw unsuitableMethodError(site, UNKNOWN_CALLERS_PROBLEM);
     const needsStore = site.edge && topics.length > 0;
     if (needsStore && location === "memory") {
       throw unsuitableMethodError(
@@ -115,7 +117,6 @@ export function cached(options: CacheOptions): Interceptor {
     const cache = new Cache(site, {
       partition,
       by,
-      ttl,
       missesEvents: topics.length > 0 && !site.edge,
     });
     return {
@@ -123,7 +124,7 @@ export function cached(options: CacheOptions): Interceptor {
       uses: partition,
       events: { topics, handle: (_, context) => context.use(partition).clear(context) },
     };
-  }, { editionRows: by === undefined ? ["sharedBy"] : [] });
+  });
 }
 
 function partitionInMemory(
@@ -157,7 +158,6 @@ function partitionInStore(
 /** The state of a method's cache on one node, apart from the cached responses. */
 interface CacheState {
   readonly loads: SharedLoads;
-  readonly misses: CacheMissTracker;
   /** The problems that have been logged and have not cleared since. */
   readonly logged: Set<string>;
   /** Whether the node has subscribed to the topics that invalidate the cache. */
@@ -174,26 +174,9 @@ interface CacheState {
  * entries.
  */
 const ENTRY_FORMAT_VERSION = 2;
-/** The maximum number of cache entries that a call reads before it runs the handler without the cache. */
-const MAX_LOOKUPS = 8;
-
-/** A call whose response is being looked up in the cache. */
-interface CacheLookup {
-  readonly call: Invocation;
-  readonly handler: Handler;
-  /** Digest of the account and the input. */
-  readonly request: string;
-  /** The fields that describe the caller, or `undefined` if the option `by` has identified the caller. */
-  readonly caller: CallerFields | undefined;
-  /** The caller's identifying fields, which are part of the first cache key that is looked up. */
-  readonly identity: ReadonlyMap<CallerFieldName, unknown> | undefined;
-}
 
 const READ_FAILED_WARNING = "the cache cannot be read, so calls run the handler";
 const WRITE_FAILED_WARNING = "a response cannot be cached";
-const REPEATED_MISSES_WARNING =
-  "the cache keeps missing, because calls with the same input differ in these fields. " +
-  "If they do not change the response, say whose call it is with the option by of cached()";
 
 /**
  * Whether a response must not be shared, whatever `by` returns: it sets a cookie, or its status is 206 (a range) or 304
@@ -209,9 +192,8 @@ function isForOneRequest({ header = [] }: StoredResponse): boolean {
 class Cache {
   readonly #version: string;
   readonly #partition: Resource<CachePartition>;
-  readonly #callerKeyOf: By | undefined;
+  readonly #callerKeyOf: By;
   readonly #mayMissInvalidations: boolean;
-  readonly #mayHaveMiddleware: boolean;
   readonly #state: Resource<CacheState>;
 
   /**
@@ -219,16 +201,14 @@ class Cache {
    *   are not lost, because they wait in a queue.
    */
   constructor(
-    { definition, endpoint, edge, web = false }: ShortcutTarget,
-    { partition, by, ttl, missesEvents }: {
+    { definition, endpoint, edge }: ShortcutTarget,
+    { partition, by, missesEvents }: {
       partition: Resource<CachePartition>;
-      by: By | undefined;
-      ttl: number;
+      by: By;
       missesEvents: boolean;
     },
   ) {
     this.#mayMissInvalidations = missesEvents;
-    this.#mayHaveMiddleware = edge || web;
     this.#version = definition.version;
     this.#partition = partition;
     this.#callerKeyOf = by;
@@ -237,7 +217,6 @@ class Cache {
       lasting: true,
       open: ({ system, address }) => ({
         loads: new SharedLoads(system.clock, { polls: edge }),
-        misses: new CacheMissTracker(system.clock, ttl),
         logged: new Set(),
         // A node subscribes before it registers its address, so a known address proves that it has subscribed.
         isSubscribed: () => address() !== undefined,
@@ -245,39 +224,18 @@ class Cache {
     };
   }
 
-  /**
-   * Responds from the cache, or runs the handler. The first cache key covers only the caller's identity and the input.
-   * If the response under that key depends on fields in which this call differs, the next key is derived from this
-   * call's values of those fields.
-   */
+  /** Responds from the cache, or runs the handler. */
   async respond(call: Invocation, handler: Handler): Promise<unknown> {
     const context = call.context!;
-    const callerKey = await awaitOptionResult("by", this.#callerKeyOf?.(context));
-    const callerFields = callerKey === undefined
-      ? new CallerFields(context, CACHE_COMPARISON_RULES)
-      : undefined;
-    const request = exactDigest(
-      ENTRY_FORMAT_VERSION,
-      this.#version,
-      callerKey,
-      callerFields?.accountId,
-      call.input,
-    );
-    const identity = callerFields?.identity({ mounted: this.#mayHaveMiddleware });
-    let key = identity === undefined ? request : exactDigest(request, identity);
-    for (let lookupCount = 0; lookupCount < MAX_LOOKUPS; lookupCount++) {
-      const result = await this.#findOrLoad(key, { call, handler, request, caller: callerFields, identity });
-      if ("output" in result) return result.output;
-      if (result.varies !== undefined && callerFields?.differenceFrom(result.varies) !== undefined) {
-        key = digest(key, callerFields.digestFor(result.varies));
-        continue;
-      }
-      if ("error" in result) throw result.error;
-      if (result.response === undefined) break;
-      context.use(this.#state).misses.recordHit(request);
-      return replayResponse(decodeStoredValue<StoredResponse>(result.response), context);
-    }
-    return await handler(call);
+    const callerKey = await awaitOptionResult("by", this.#callerKeyOf(context));
+    if (callerKey === undefined) return await handler(call);
+    // The fourth value is part of each stored key.
+    const key = exactDigest(ENTRY_FORMAT_VERSION, this.#version, callerKey, undefined, call.input);
+    const result = await this.#findOrLoad(key, call, handler);
+    if ("output" in result) return result.output;
+    if ("error" in result) throw result.error;
+    if (result.response === undefined) return await handler(call);
+    return replayResponse(decodeStoredValue<StoredResponse>(result.response), context);
   }
 
   /**
@@ -286,9 +244,9 @@ class Cache {
    */
   async #findOrLoad(
     key: string,
-    lookup: CacheLookup,
+    call: Invocation,
+    handler: Handler,
   ): Promise<SharedLoadResult | { readonly output: unknown }> {
-    const { call, handler, caller } = lookup;
     const context = call.context!;
     const lookupResult = await this.#tryCacheOperation(
       READ_FAILED_WARNING,
@@ -305,21 +263,19 @@ class Cache {
     const load = async (): Promise<SharedLoadResult> => {
       try {
         const getAddedMetadata = watchMetadata(context);
-        CallerReads.of(context).beginHandler(context);
         handlerResult = Promise.resolve(handler(call));
         return await this.#cacheResponse({ output: await handlerResult, ...getAddedMetadata() }, {
           ...lookupResult,
           key,
-        }, lookup);
+        }, context);
       } catch (error) {
-        return { error, varies: caller?.varies() };
+        return { error };
       }
     };
     const sharedResult = await context.use(this.#state).loads.share(
       `${lookupResult.generation} ${key}`,
       context,
       load,
-      caller,
     );
     return handlerResult === undefined ? sharedResult : { output: await handlerResult };
   }
@@ -346,26 +302,18 @@ class Cache {
   async #cacheResponse(
     loaded: StoredResponse,
     { key, generation }: CacheLookupResult & { key: string },
-    { call, request, caller, identity }: CacheLookup,
+    context: Context,
   ): Promise<SharedLoadResult> {
-    const context = call.context!;
     if (isAbortedOrOutOfTime(context) || isForOneRequest(loaded)) return {};
     let sharedResult: SharedLoadResult = {};
     await this.#tryCacheOperation(WRITE_FAILED_WARNING, context, () => {
-      // Encode before calling `varies()`. If the output contains the account or the metadata, their fields are first
-      // read, and so recorded, during encoding.
-      sharedResult = { response: encodeStoredValue(loaded), ...caller && { varies: caller.varies() } };
+      sharedResult = { response: encodeStoredValue(loaded) };
       return context.use(this.#partition).set(
         key,
         { generation, response: encodeStoredValue(sharedResult) },
         context,
       );
     });
-    const fields = caller && identity &&
-      context.use(this.#state).misses.recordMiss(request, { caller, identity, generation });
-    if (fields !== undefined) {
-      context.log.warn(REPEATED_MISSES_WARNING, { method: context.endpoint, fields: fields.join(", ") });
-    }
     return sharedResult;
   }
 

@@ -6,9 +6,8 @@ import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
-import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { allow, auth, cached } from "../mod.ts";
-import { testGateway } from "../../tests/support/gateway.ts";
+import { shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
+import { accountOf, allow, auth, cached } from "../mod.ts";
 
 const changed = topic("price.changed", z.string());
 const count = (_input, _ctx, run) => run;
@@ -23,7 +22,13 @@ for (
 ) {
   describe(`in ${name}`, () => {
     const start = (handler, { options = {}, before = [], nodes = 1 } = {}) => {
-      const cache = cached({ ttl: 60_000, in: place, invalidatedBy: [changed], ...options });
+      const cache = cached({
+        ttl: 60_000,
+        by: () => "everyone",
+        in: place,
+        invalidatedBy: [changed],
+        ...options,
+      });
       return twoNodes({ interceptors: [...before, cache] }, handler, { nodes, process });
     };
 
@@ -126,47 +131,29 @@ for (
 }
 
 test("no caller gets another's response, unless by says so, and a hit passes the guard", async () => {
-  for (const by of [undefined, () => "everyone"]) {
+  for (const [by, expected] of [[(ctx) => accountOf(ctx).id, [1, 2, 1]], [() => "everyone", [1, 1, 1]]]) {
     await using w = await twoNodes({ interceptors: [allow("read"), cached({ ttl: 60_000, by })] }, count, {
       nodes: 1,
     });
     const as = async (id, scopes = ["read"]) => bearer(await w.mesh.use(auth).issue({ id, scopes }));
     const [ada, bob] = [await as("ada"), await as("bob")];
     const seen = [await w.shop.run(1, ada), await w.shop.run(1, bob), await w.shop.run(1, ada)];
-    assert.deepEqual(seen, by === undefined ? [1, 2, 1] : [1, 1, 1]);
+    assert.deepEqual(seen, expected);
     assert.equal(await statusOf(w.shop.run(1, await as("ada", []))), "permission_denied");
     assert.equal(await statusOf(w.shop.run(1)), "unauthenticated");
   }
 });
 
-test("the metadata for a program's own guard keeps callers apart", async () => {
-  const names = ["authorization", "cookie", "x-api-key", "muon-account", "x-user", "x-forwarded-user"];
-  const interceptors = [guardReading(...names), cached({ ttl: 60_000 })];
-  await using w = await twoNodes({ interceptors }, count, { nodes: 1 });
-  for (const name of names) {
-    const run = (value) =>
-      w.shop.run(1, { metadata: { [name]: value, "x-request-id": String(w.runs.length) } });
-    const first = await run("a");
-    assert.deepEqual([await run("b"), await run("a")], [first + 1, first], name);
-  }
-});
-
-test("through the gateway, headers of one request or of a proxy do not prevent a hit", async () => {
-  const options = { http: "GET /prices", interceptors: [guardReading("x-user"), cached({ ttl: 60_000 })] };
-  await using w = await twoNodes(options, count, { nodes: 1, members: ["run"] });
-  await using gateway = await testGateway({ mesh: w.mesh, clock: w.clock, trustedProxies: 1 });
-  const get = async (user, n) => {
-    const changing = ["x-request-id", "x-amzn-trace-id", "cf-ray", "priority", "idempotency-key", "referer"];
-    const headers = {
-      ...Object.fromEntries(changing.map((name) => [name, `${n}`])),
-      traceparent: `00-${`${n}`.repeat(32)}-${`${n}`.repeat(16)}-01`,
-      "x-forwarded-for": `192.0.2.${n}`,
-      "x-user": user,
-    };
-    const request = new Request("http://127.0.0.1/prices", { headers });
-    return await (await gateway.fetch(request, { peer: { address: `127.0.0.1:${n}` } })).json();
-  };
-  assert.deepEqual([await get("ada", 1), await get("ada", 2), await get("bob", 2)], [1, 1, 2]);
+test("if by returns undefined, each call runs the handler, and nothing is stored", async () => {
+  const operations = [];
+  const process = storeWith({}, (name, work) => (operations.push(name), work()));
+  const interceptors = [cached({ ttl: 60_000, in: "store", by: (ctx) => ctx.metadata.get("user") })];
+  await using w = await twoNodes({ interceptors }, count, { nodes: 1, process });
+  operations.length = 0;
+  assert.deepEqual([await Promise.all([w.shop.run(1), w.shop.run(1)]), await w.shop.run(1)], [[1, 2], 3]);
+  assert.deepEqual(operations, []);
+  const asAda = () => w.shop.run(1, { metadata: { user: "ada" } });
+  assert.deepEqual([await asAda(), await asAda(), await w.shop.run(1)], [4, 4, 5]);
 });
 
 test("a range and a 304 are not kept, even for everyone", async () => {
@@ -177,7 +164,7 @@ test("a range and a 304 are not kept, even for everyone", async () => {
 });
 
 test("in memory, the least recently used response makes room", async () => {
-  const options = { interceptors: [cached({ ttl: 60_000, maxBytes: 3_000 })] };
+  const options = { interceptors: [cached({ ttl: 60_000, by: () => "everyone", maxBytes: 3_000 })] };
   await using w = await twoNodes(options, () => "a".repeat(1_000), { nodes: 1 });
   for (const input of ["a", "b", "a", "c", "a", "b"]) await w.shop.run(input);
   assert.deepEqual(w.runs, ["a", "b", "c", "b"]);
@@ -186,10 +173,14 @@ test("in memory, the least recently used response makes room", async () => {
 test("while the store fails or hangs, calls run the handler, and the log has one line", async () => {
   let fault;
   const process = storeWith({}, (_, work) => fault?.() ?? work());
-  await using w = await twoNodes({ interceptors: [cached({ ttl: 60_000, in: "store" })] }, count, {
-    nodes: 1,
-    process,
-  });
+  await using w = await twoNodes(
+    { interceptors: [cached({ ttl: 60_000, by: () => "everyone", in: "store" })] },
+    count,
+    {
+      nodes: 1,
+      process,
+    },
+  );
   await w.shop.run();
   fault = () => Promise.reject(new MuonError("unavailable", "away"));
   assert.equal(await w.shop.run(), 2);
@@ -205,7 +196,7 @@ test("while the store fails or hangs, calls run the handler, and the log has one
 test("streams, a guard after the cache, and wrong options are refused", async () => {
   await using world = new AuthWorld();
   const start = (options) => world.serve((service) => service.handle(shopWith(options), { async *run() {} }));
-  const cache = cached({ ttl: 1 });
+  const cache = cached({ ttl: 1, by: () => "everyone" });
   await assert.rejects(
     start({ interceptors: [cache], kind: "server" }),
     /"run": cached\(\) does not work with streams/,
@@ -216,9 +207,9 @@ test("streams, a guard after the cache, and wrong options are refused", async ()
   assert.equal(await statusOf((await world.mesh()).call("shop", "Shop.Run")), "unimplemented");
   assert.throws(() => cached(), /ttl must be/);
   assert.throws(() => cached(30_000), /must be an object/);
-  assert.throws(() => cached({ ttl: 1, in: "redis" }), /"memory" or "store"/);
-  assert.throws(() => cached({ ttl: 1, invalidatedBy: changed }), /array of topics/);
-  assert.throws(() => cached({ ttl: 1, invalidatedBy: [undefined] }), /Topic name/);
+  assert.throws(() => cached({ ttl: 1, by: () => "everyone", in: "redis" }), /"memory" or "store"/);
+  assert.throws(() => cached({ ttl: 1, by: () => "everyone", invalidatedBy: changed }), /array of topics/);
+  assert.throws(() => cached({ ttl: 1, by: () => "everyone", invalidatedBy: [undefined] }), /Topic name/);
 });
 
 test("no response outlives an event that was published before a node had subscribed", async () => {
@@ -226,7 +217,9 @@ test("no response outlives an event that was published before a node had subscri
     await using world = new AuthWorld();
     const mesh = await world.mesh();
     let [price, runs] = [1, 0];
-    const shop = shopWith({ interceptors: [cached({ ttl: 60_000, in: place, invalidatedBy: [changed] })] });
+    const shop = shopWith({
+      interceptors: [cached({ ttl: 60_000, by: () => "everyone", in: place, invalidatedBy: [changed] })],
+    });
     const add = (service) => service.handle(shop, { run: () => (runs++, price) });
     const change = () => (price++, mesh.publish(changed, "tea"));
     const first = await world.serve(add);

@@ -12,7 +12,6 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
-import type { IdempotencyKeyCaller, StoredCaller } from "./repeats.ts";
 import { decodeStoredValue, encodeStoredValue, type StoredResponse } from "./response.ts";
 
 /** The `id` of the errors that `once` throws, and the name of its bucket in the store. */
@@ -45,23 +44,16 @@ export interface KeyClaimRequest {
   readonly key: string;
   /** Digest of the method and the input. */
   readonly input: string;
-  /**
-   * Like `input`, but for a caller without an account it also covers the metadata. Earlier releases store and compare
-   * only this digest.
-   */
-  readonly request: string;
-  /** The caller, or `undefined` if the option `by` has identified the caller. */
-  readonly caller: IdempotencyKeyCaller | undefined;
+  /** Whether the option `by` has named the caller, so that no other caller has this key. */
+  readonly isKeyOfCaller: boolean;
   /** Digest of the result of the option `compare`; `undefined` if there is none. */
   readonly compared: string | undefined;
   /** How long the handler may run, in ms, counted from the write of the claim. */
   readonly timeout: number;
   /** Whether the handler may run again after a failure. */
   readonly mayRerun: boolean;
-  /** How long the entry stays in the store, in ms. */
+  /** How long the entry stays in the store after the last call, in ms. */
   readonly ttl: number;
-  /** Whether each repeated call restarts the `ttl`. */
-  readonly renewsTtl: boolean;
   /** The maximum size of the entry, in bytes. */
   readonly maxBytes: number;
 }
@@ -80,10 +72,14 @@ export interface IdempotencyKeyClaim extends KeyClaimAttempt {
   readonly revision: number;
 }
 
-interface KeyEntry extends StoredCaller {
-  readonly request: string;
-  /** Digest of the method and the input. The entries of earlier releases lack this field and `varies`. */
+interface KeyEntry {
+  /** Digest of the method and the input. */
   readonly input?: string;
+  /**
+   * Stands for `input` in the entries of 7c65f33. For a caller that had neither an account nor a result of `by`, it
+   * also covers the metadata, and so matches no call.
+   */
+  readonly request?: string;
   /** The digest of the result of the option `compare`. It is stored once the handler has ended. */
   readonly compared?: string;
   /** The id of the claim, while the handler runs. */
@@ -107,8 +103,8 @@ export class IdempotencyKeyStore {
   /**
    * Claims a key, or returns the response of the call that claimed it first. Waits while that first call is running.
    *
-   * @throws {MuonError} `invalid_argument` if the first call had another request or caller; `aborted` if the first call
-   *   left no response.
+   * @throws {MuonError} `invalid_argument` if the first call had another input or caller; `aborted` if the first call
+   *   left no response, or may have had another caller.
    */
   async claim(
     context: Context,
@@ -120,6 +116,10 @@ export class IdempotencyKeyStore {
       const { entry, revision } = await this.#readEntry(attempt, context);
       if (entry?.claim === attempt.id) return await this.#confirmClaim(attempt, revision, entry.until!);
       if (entry !== undefined) checkRepeat(entry, claimRequest);
+      if (entry !== undefined && entry.claim === undefined && !isSameCaller(entry, claimRequest)) {
+        this.#renewTtl(attempt, entry, revision);
+        throw refusedRepeatError("aborted", UNKNOWN_CALLER_DETAIL);
+      }
       if (entry?.response !== undefined) {
         this.#renewTtl(attempt, entry, revision);
         return { response: entry.response };
@@ -176,7 +176,6 @@ export class IdempotencyKeyStore {
    * fixed, which may take longer than any `ttl`.
    */
   #renewTtl(attempt: KeyClaimAttempt, entry: KeyEntry, revision: number): void {
-    if (!attempt.renewsTtl) return;
     const { context } = attempt;
     context.waitUntil(
       this.#writeEntry(attempt, encodeStoredValue(entry), revision).catch((error) => {
@@ -190,9 +189,9 @@ export class IdempotencyKeyStore {
     revision: number,
     expiresAt: number,
   ): Promise<number | undefined> {
-    const { request, input, id, context, timeout } = attempt;
+    const { input, id, context, timeout } = attempt;
     const claimDuration = Math.ceil(timeout) + CLAIM_GRACE_PERIOD;
-    const value = encodeStoredValue({ request, input, claim: id, until: expiresAt } satisfies KeyEntry);
+    const value = encodeStoredValue({ input, claim: id, until: expiresAt } satisfies KeyEntry);
     try {
       return await this.#writeEntry({ ...attempt, ttl: attempt.ttl + claimDuration }, value, revision);
     } catch (error) {
@@ -221,24 +220,14 @@ export class IdempotencyKeyStore {
 
   /** Returns the encoded entry that replaces a claim, or `null` if the claim is to be deleted. */
   async #encodeOutcome(attempt: KeyClaimAttempt, outcome: HandlerOutcome): Promise<Uint8Array | null> {
-    const { request, input, caller, compared, mayRerun, maxBytes, context } = attempt;
-    const hasCompareResult = compared !== undefined;
+    const { input, compared, mayRerun, maxBytes, context } = attempt;
     const entryWith = (outcomeFields: Pick<KeyEntry, "response" | "failure">): Uint8Array =>
       encodeStoredValue(
-        {
-          request,
-          input,
-          ...hasCompareResult && { compared },
-          ...caller?.toStored({ compares: hasCompareResult }),
-          ...outcomeFields,
-        } satisfies KeyEntry,
+        { input, ...compared !== undefined && { compared }, ...outcomeFields } satisfies KeyEntry,
       );
     if (outcome === "no effect" || (mayRerun && "failure" in outcome)) return null;
     if ("failure" in outcome) return entryWith(outcome);
     try {
-      // Encode the outcome before the caller's fields are collected. If the output contains the account or the
-      // metadata, their fields are first read, and so recorded, during encoding.
-      if (caller !== undefined) encodeStoredValue(outcome);
       const value = entryWith(outcome);
       const sizeLimit = Math.min(maxBytes, (await this.store.open()).can.maxValue);
       if (value.length <= sizeLimit) return value;
@@ -302,25 +291,21 @@ const RESPONSE_NOT_STORED_ERROR = {
   own: true,
 } as const;
 
-const BY_OPTION_HINT = "The service can say whose call it is with the option by of once()";
-const COMPARE_OPTION_HINT =
-  `${BY_OPTION_HINT}, or which values count with the option compare, which keeps the stored keys`;
+const UNKNOWN_CALLER_DETAIL =
+  "The first call with this Idempotency-Key may have taken effect, and the service cannot tell whether it came from " +
+  "this caller. Find out whether it has. The option by or compare of once() must return a text for both calls";
 
 /** @throws {MuonError} `invalid_argument` if a call differs from the first call that used its idempotency key. */
-function checkRepeat(entry: KeyEntry, { request, input, caller, compared }: KeyClaimRequest): void {
-  if (entry.input === undefined) {
-    if (entry.request !== request) throw keyReusedError(`its method, input or metadata. ${BY_OPTION_HINT}`);
-    return;
-  }
-  if (entry.input !== input) throw keyReusedError("its method or input");
-  const isCompared = compared !== undefined && entry.compared !== undefined;
-  if (isCompared && entry.compared !== compared) {
+function checkRepeat(entry: KeyEntry, { input, compared }: KeyClaimRequest): void {
+  if ((entry.input ?? entry.request) !== input) throw keyReusedError("its method or input");
+  if (compared !== undefined && entry.compared !== undefined && entry.compared !== compared) {
     throw keyReusedError("the result of the option compare of once()");
   }
-  const field = caller?.differenceFrom(entry, { compared: isCompared, request: entry.request === request });
-  if (field !== undefined) {
-    throw keyReusedError(`the ${field}. ${isCompared ? BY_OPTION_HINT : COMPARE_OPTION_HINT}`);
-  }
+}
+
+/** Whether a call is known to come from the caller of a first call that has ended. */
+function isSameCaller(entry: KeyEntry, { isKeyOfCaller, compared }: KeyClaimRequest): boolean {
+  return isKeyOfCaller || (compared !== undefined && compared === entry.compared);
 }
 
 /**

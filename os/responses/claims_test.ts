@@ -9,7 +9,7 @@ import { once } from "../mod.ts";
 import { CLAIM_GRACE_PERIOD } from "./claims.ts";
 
 const K = { idempotencyKey: "k" };
-const ONCE = { interceptors: [once()] };
+const ONCE = { interceptors: [once({ compare: () => "anyone" })] };
 const count = (_input, _ctx, run) => run;
 
 /** Starts a node. Each of `commits` runs in place of one commit. `reads` has the time of each read since the start. */
@@ -38,7 +38,7 @@ const fails = () => Promise.reject(new MuonError("unavailable", "the disk is ful
 test("a claim holds for the handler's time and a grace, and the key's ttl begins after that", async () => {
   const gate = Promise.withResolvers();
   await using w = await start((_, __, run) => run === 1 ? gate.promise : "again", {
-    interceptors: [once({ ttl: 1_000 })],
+    interceptors: [once({ compare: () => "anyone", ttl: 1_000 })],
     timeout: 2_000,
   });
   using _ = { [Symbol.dispose]: gate.resolve };

@@ -10,7 +10,7 @@ import { once } from "../mod.ts";
 import { CLAIM_GRACE_PERIOD } from "./claims.ts";
 
 const K = { idempotencyKey: "k" };
-const ONCE = { interceptors: [once()] };
+const ONCE = { interceptors: [once({ compare: () => "anyone" })] };
 
 /** Crashes the node that runs the handler, 50 ms after it has begun. */
 function crashing({ idempotent = false, second = ONCE, takes }, check) {

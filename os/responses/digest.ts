@@ -22,7 +22,7 @@ export function exactDigest(...values: readonly unknown[]): string {
 }
 
 /** Returns the canonical text that {@link digest} hashes, or that {@link exactDigest} hashes if `exact` is true. */
-export function canonicalTextOf(value: unknown, exact: boolean): string {
+function canonicalTextOf(value: unknown, exact: boolean): string {
   if (exact && Object.is(value, -0)) return "-0";
   if (typeof value === "string") return JSON.stringify(value);
   if (typeof value === "bigint") return `${value}n`;

@@ -7,7 +7,13 @@ import { VirtualClock } from "../../testing.ts";
 import { cached, once } from "../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 
-for (const [name, interceptor, runs] of [["once", once(), 1], ["cached", cached({ ttl: 60_000 }), 2]]) {
+for (
+  const [name, interceptor, runs] of [["once", once({ compare: () => "anyone" }), 1], [
+    "cached",
+    cached({ ttl: 60_000, by: () => "everyone" }),
+    2,
+  ]]
+) {
   test(`${name}: concurrent requests to two isolates, and later ones`, async () => {
     const gate = Promise.withResolvers();
     const seen = { calls: 0, runs: 0 };
@@ -41,7 +47,9 @@ for (const [name, interceptor, runs] of [["once", once(), 1], ["cached", cached(
 test("an event cannot reach the memory of all isolates", () => {
   @Service("shop")
   class Shop {
-    @Method({ interceptors: [cached({ ttl: 1, in: "memory", invalidatedBy: ["changed"] })] })
+    @Method({
+      interceptors: [cached({ ttl: 1, by: () => "everyone", in: "memory", invalidatedBy: ["changed"] })],
+    })
     list() {}
   }
   assert.throws(() => edge(Shop), /invalidatedBy needs in: "store"/);
@@ -49,9 +57,8 @@ test("an event cannot reach the memory of all isolates", () => {
 
 for (
   const [title, interceptor, expected] of [
-    ["cached keeps hosts apart", cached({ ttl: 60_000 }), [1, 2, 3, 1]],
     ["cached with by shares a response among hosts", cached({ ttl: 60_000, by: () => "all" }), [1, 1, 1, 1]],
-    ["once replays a retry that reaches another host", once(), [1, 1, 1, 1]],
+    ["once replays a retry that reaches another host", once({ compare: () => "anyone" }), [1, 1, 1, 1]],
   ]
 ) {
   test(title, async () => {

@@ -13,25 +13,26 @@ import { decodeStoredValue } from "./response.ts";
 const K = { idempotencyKey: "k" };
 const sha256 = (text) => createHash("sha256").update(text).digest("hex");
 const entriesOf = ({ mesh }, bucket) => Array.fromAsync(mesh.use(stores).of(bucket).list(`${bucket}/`));
-const inStore = (options) => cached({ ttl: 60_000, in: "store", ...options });
+const inStore = (options) => cached({ ttl: 60_000, by: () => "everyone", in: "store", ...options });
 
 test("once keeps a response under the digest of its owner and key", async () => {
   const by = (ctx) => ctx.metadata.get("user");
   await using w = await twoNodes({ interceptors: [allowAnyone, once({ by })] }, () => "done", { nodes: 1 });
   const token = await w.mesh.use(auth).issue({ id: "ada" });
   for (
-    const [metadata, owner, proof] of [
-      [{ user: "ada" }, '{"by":"ada"}', "undefined"],
-      [bearer(token).metadata, '{"account":"ada"}', "undefined"],
-      [{ "muon-account": "ada" }, '["ada",undefined]', '{"muon-account":"ada"}'],
+    const [metadata, owner] of [
+      [{ user: "ada" }, '{"by":"ada"}'],
+      [bearer(token).metadata, '{"account":"ada"}'],
+      [{ "muon-account": "ada" }, '["ada",undefined]'],
     ]
   ) {
     await w.shop.run("tea", { ...K, metadata });
     const expected = `muon.once/shop/${sha256(`[${owner},"k"]`)}`;
     const entry = (await entriesOf(w, "muon.once")).find(({ key }) => key === expected);
-    const { request, response } = decodeStoredValue(entry.value);
-    assert.equal(request, sha256(`["Shop.Run","tea",${proof}]`));
-    assert.deepEqual(response, { output: "done", header: [], trailer: [] });
+    assert.deepEqual(decodeStoredValue(entry.value), {
+      input: sha256('["Shop.Run","tea",undefined]'),
+      response: { output: "done", header: [], trailer: [] },
+    });
   }
 });
 
@@ -47,7 +48,12 @@ test("cached keeps a generation for each method, and below it the responses unti
   assert.deepEqual(await entriesOf(w, "muon.cache"), [method]);
 });
 
-for (const [bucket, create] of [["muon.once", once], ["muon.cache", inStore]]) {
+for (
+  const [bucket, create] of [["muon.once", (options) => once({ by: () => "all", ...options })], [
+    "muon.cache",
+    inStore,
+  ]]
+) {
   test(`an entry of ${bucket} may be as large as maxBytes and the store allow, and no larger`, async () => {
     const run = async (options, can) => {
       const process = storeWith(can);
@@ -69,7 +75,7 @@ for (const [bucket, create] of [["muon.once", once], ["muon.cache", inStore]]) {
 test("a trace has a span for each use of the store", async () => {
   for (
     const [interceptor, expected] of [
-      [once(), ["get muon.once", "set muon.once", "set muon.once"]],
+      [once({ compare: () => "anyone" }), ["get muon.once", "set muon.once", "set muon.once"]],
       [inStore({ invalidatedBy: ["changed"] }), ["delete muon.cache", "get muon.cache", "set muon.cache"]],
     ]
   ) {
@@ -84,7 +90,9 @@ test("a trace has a span for each use of the store", async () => {
 });
 
 test("a node reports the store of its idempotency keys", async () => {
-  await using w = await twoNodes({ interceptors: [once()] }, () => {}, { nodes: 1 });
+  await using w = await twoNodes({ interceptors: [once({ compare: () => "anyone" })] }, () => {}, {
+    nodes: 1,
+  });
   const [{ resources }] = await debugAsOwner(w.world, "Debug.Resources");
   const { facts } = resources.find(({ name }) => name === "idempotency keys");
   assert.deepEqual(facts, [{ name: "store", value: "memory:" }]);

@@ -7,7 +7,6 @@
 import type { Context } from "../../runtime/model/context.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import type { CallerFields, VaryingFields } from "./caller.ts";
 
 /** How long calls wait for another call's run of the handler before one of them starts a new run, in ms. */
 export const SHARED_LOAD_TIMEOUT = 30_000;
@@ -25,8 +24,6 @@ export interface SharedLoadResult {
   readonly response?: Uint8Array | undefined;
   /** What the handler threw. */
   readonly error?: unknown;
-  /** The caller's fields that the result depends on. @default {only the key} */
-  readonly varies?: VaryingFields | undefined;
 }
 
 interface Load {
@@ -36,7 +33,6 @@ interface Load {
    */
   readonly until: number;
   readonly wakeCallbacks: Set<() => void>;
-  readonly caller: CallerFields | undefined;
   result?: SharedLoadResult | "abandoned";
 }
 
@@ -60,23 +56,16 @@ export class SharedLoads {
    * a load is cancelled, one of the waiting calls starts the next load.
    *
    * @param load Runs the handler. It must not reject.
-   * @param caller The caller of this call. If the running load has already read a field in which this caller differs,
-   *   the call does not wait, and gets only `varies`.
    */
   async share(
     key: string,
     context: Context,
     load: () => Promise<SharedLoadResult>,
-    caller?: CallerFields,
   ): Promise<SharedLoadResult> {
     for (;;) {
       const runningLoad = this.#runningLoadsByKey.get(key);
       if (runningLoad === undefined || runningLoad.until <= this.#clock.now()) {
-        return await this.#run(key, context, load, caller);
-      }
-      const variedBy = runningLoad.caller?.varies();
-      if (variedBy !== undefined && caller?.differenceFrom(variedBy) !== undefined) {
-        return { varies: variedBy };
+        return await this.#run(key, context, load);
       }
       while (runningLoad.result === undefined && runningLoad.until > this.#clock.now()) {
         await this.#waitForLoad(runningLoad, context.signal);
@@ -89,12 +78,10 @@ export class SharedLoads {
     key: string,
     context: Context,
     run: () => Promise<SharedLoadResult>,
-    caller: CallerFields | undefined,
   ): Promise<SharedLoadResult> {
     const load: Load = {
       until: this.#clock.now() + Math.min(SHARED_LOAD_TIMEOUT, context.remaining()),
       wakeCallbacks: new Set(),
-      caller,
     };
     const finish = (result: SharedLoadResult | "abandoned"): void => {
       load.result ??= result;

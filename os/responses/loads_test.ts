@@ -11,7 +11,7 @@ import { cached } from "../mod.ts";
 import { SHARED_LOAD_TIMEOUT } from "./loads.ts";
 
 const PATIENT = { timeout: 10 * SHARED_LOAD_TIMEOUT };
-const CACHED = { interceptors: [cached({ ttl: 60_000 })] };
+const CACHED = { interceptors: [cached({ ttl: 60_000, by: () => "everyone" })] };
 
 /** Starts a node. Each run of its handler adds a gate, and ends as the test settles that. */
 async function start() {
@@ -89,7 +89,10 @@ test("a response with a cookie among other headers is not shared", async () => {
 function isolate(clock, options, handler) {
   @Service("shop")
   class Shop {
-    @Method({ http: "POST /:item", interceptors: [cached({ ttl: 60_000, ...options })] })
+    @Method({
+      http: "POST /:item",
+      interceptors: [cached({ ttl: 60_000, by: () => "everyone", ...options })],
+    })
     run({ item }) {
       return handler(item);
     }

@@ -5,8 +5,8 @@
  */
 
 import type { Detachment } from "../../runtime/client/detachment.ts";
+import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
-import { applies } from "../../runtime/model/edition.ts";
 import { isOfCall, MuonError, valueText } from "../../runtime/model/errors.ts";
 import { isRaisedByMuon } from "../../runtime/model/own_errors.ts";
 import {
@@ -21,11 +21,8 @@ import { asReply } from "../../runtime/server/reply_error.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
 import { refusedValueOf } from "../../runtime/model/schema/schema.ts";
-import { stableMetadataOf } from "./changing_fields.ts";
 import { type HandlerOutcome, idempotencyKeys, ONCE_ID } from "./claims.ts";
 import { digest } from "./digest.ts";
-import { CallerReads, unwatchedMetadataOf } from "./reads.ts";
-import { IdempotencyKeyCaller } from "./repeats.ts";
 import { replayResponse, watchMetadata } from "./response.ts";
 import {
   awaitOptionResult,
@@ -39,26 +36,19 @@ import { isUnexpectedFailure } from "./failures.ts";
 
 /** Options of {@link once}. */
 export interface OnceOptions {
-  /**
-   * How long a key and its response are stored, in ms. If the service has an `edition`, each repeated call restarts
-   * this time. @default {24 hours}
-   */
+  /** How long a key and its response are stored after the last call with that key, in ms. @default {24 hours} */
   readonly ttl?: number;
   /** The maximum size of a stored response, in bytes. The store may have a lower limit. @default {256 KiB} */
   readonly maxBytes?: number;
   /**
-   * Returns a string that identifies the caller. Each result has its own set of idempotency keys, and callers with the
-   * same result are not distinguished in any other way.
-   *
-   * @default {the account, which also applies if `by` returns `undefined`}
+   * Returns a string with all that identifies the caller, such as the tenant and the user. Each result has its own set
+   * of idempotency keys. If the result is `undefined`, the keys are those of the caller's account, and only `compare`
+   * can admit a repeat. Either `by` or `compare` must be set.
    */
   readonly by?: By;
   /**
-   * Returns a string that must be the same in a repeated call, such as the ids of the tenant and the user in
-   * `ctx.values`. The result is compared instead of `ctx.values`, and instead of the claims and headers that no code
-   * reads. Unlike adding `by`, adding this option leaves the stored keys valid.
-   *
-   * @default {the values that the handler reads, which also applies if `compare` returns `undefined`}
+   * Returns a string with all that identifies the caller, which must be the same in a repeated call. Unlike `by`, it
+   * does not choose the set of keys. So if you add or change this option, no retry runs the method again.
    */
   readonly compare?: By;
   /**
@@ -78,11 +68,17 @@ export const ONCE_DEFAULTS = {
   longest: 86_400_000,
 } as const;
 
+const UNKNOWN_CALLERS_PROBLEM =
+  "once() must say who may repeat a call. Add compare, and return a text with all that identifies the caller, such as " +
+  "the tenant and the user: compare: (ctx) => accountOf(ctx)?.id. compare keeps the stored keys. With by, a call that " +
+  "is retried across the deployment runs again";
+
 /**
- * Runs a method at most once for each `Idempotency-Key` of an account, among all nodes that share a store. A repeated
+ * Runs a method at most once for each `Idempotency-Key` of a caller, among all nodes that share a store. A repeated
  * call gets the first call's response, and waits for it if necessary. The repeated call fails with `invalid_argument`
- * if it differs in its input, in its claims, or in something that the guards or the handler have read. If the first
- * call failed unexpectedly or its node died, a repeated call fails with `aborted`, unless the method is `idempotent`.
+ * if it differs in its input or in the result of `compare`, and with `aborted` if neither `by` nor `compare` identifies
+ * its caller. It also fails with `aborted` if the first call failed unexpectedly or its node died, unless the method is
+ * `idempotent`.
  *
  * `once` must be the last interceptor of a method that has no streams. Otherwise the service does not start.
  *
@@ -104,6 +100,7 @@ export function once(options: OnceOptions = {}): Interceptor {
   }
   return createShortcutInterceptor("once", (site) => {
     const { name, idempotent, timeout = ONCE_DEFAULTS.timeout } = site.endpoint;
+    if ((by ?? compare) === undefined) throw unsuitableMethodError(site, UNKNOWN_CALLERS_PROBLEM);
     if (site.definition.forward.some((key) => key.toLowerCase() === IDEMPOTENCY_KEY)) {
       throw unsuitableMethodError(
         site,
@@ -119,14 +116,7 @@ export function once(options: OnceOptions = {}): Interceptor {
         return await handler(call);
       }
       const callerKey = await awaitOptionResult("by", by?.(context));
-      // Do not record what `compare` reads. If it takes one cookie from the header, the other cookies must not be
-      // compared.
-      const comparedValue = await awaitOptionResult(
-        "compare",
-        CallerReads.of(context).unrecorded(() => compare?.(context)),
-      );
-      const { owner, proof: comparedMetadata } = ownerOf(context, callerKey);
-      const inputDigest = digest(name, call.input, undefined);
+      const comparedValue = await awaitOptionResult("compare", compare?.(context));
       // Give the handler at least its full timeout. If it ended at a caller's shorter deadline, the key would be left
       // without a response.
       const handlerTimeout = context.deadline === undefined
@@ -134,24 +124,20 @@ export function once(options: OnceOptions = {}): Interceptor {
         : Math.max(timeout, context.remaining());
       const keyStore = call.use(idempotencyKeys);
       const claimOrResponse = await keyStore.claim(context, {
-        key: `${call.service}/${digest(owner, key)}`,
-        input: inputDigest,
-        request: comparedMetadata === undefined ? inputDigest : digest(name, call.input, comparedMetadata),
-        caller: callerKey === undefined
-          ? new IdempotencyKeyCaller(context, { key, mounted: site.edge || site.web === true })
-          : undefined,
+        key: `${call.service}/${digest(ownerOf(context, callerKey), key)}`,
+        // The third value is part of each stored digest.
+        input: digest(name, call.input, undefined),
+        isKeyOfCaller: callerKey !== undefined,
         compared: comparedValue === undefined ? undefined : digest(key, comparedValue),
         timeout: Math.min(handlerTimeout, ONCE_DEFAULTS.longest),
         mayRerun: idempotent,
         ttl,
-        renewsTtl: applies("renewedKeys", site.definition),
         maxBytes,
       });
       if ("response" in claimOrResponse) {
         context.setHeader({ "idempotent-replayed": "true" });
         return replayResponse(claimOrResponse.response, context);
       }
-      CallerReads.of(context).beginHandler(context);
       const getAddedMetadata = watchMetadata(context);
       // Let the handler continue if the caller disconnects, because that caller will retry.
       const detachedContext = context.detach({ timeout: claimOrResponse.timeout });
@@ -173,7 +159,7 @@ export function once(options: OnceOptions = {}): Interceptor {
       uses: idempotencyKeys,
       metadata: { [IDEMPOTENCY_KEY]: required ? KEY_REQUIRED : "true" },
     };
-  }, { editionRows: (by ?? compare) === undefined ? ["repeatedBy", "renewedKeys"] : ["renewedKeys"] });
+  });
 }
 
 function idempotencyKeyOf({ metadata }: Context): string | undefined {
@@ -193,16 +179,13 @@ function missingKeyError(endpoint: string): MuonError {
 }
 
 /**
- * Returns the `owner`, which scopes a call's idempotency keys, and as `proof` the metadata that nodes of earlier
- * releases compare. Never add anything to the owner: the handler would run again for a retry that differs in the
- * addition, or that reaches a node of an earlier release.
+ * Returns the owner of a call's idempotency key, which is part of the stored key. Never change the result: the handler
+ * would run again for a retry across the upgrade.
  */
-function ownerOf(context: Context, callerKey: string | undefined): { owner: unknown; proof?: unknown } {
-  if (callerKey !== undefined) return { owner: { by: callerKey } };
-  const { account, peer } = CallerReads.of(context);
-  if (account !== undefined) return { owner: { account: account.id } };
-  const metadata = unwatchedMetadataOf(context.metadata);
-  return { owner: [metadata.get("muon-account"), peer.identity], proof: stableMetadataOf(metadata) };
+function ownerOf({ values, metadata, peer }: Context, callerKey: string | undefined): unknown {
+  if (callerKey !== undefined) return { by: callerKey };
+  const account = values.get(ACCOUNT);
+  return account === undefined ? [metadata.get("muon-account"), peer.identity] : { account: account.id };
 }
 
 function outcomeOfError(

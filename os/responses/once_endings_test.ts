@@ -7,7 +7,7 @@ import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { once } from "../mod.ts";
 
-const ONCE = { interceptors: [once()] };
+const ONCE = { interceptors: [once({ compare: () => "anyone" })] };
 
 /** Sends an input twice with the same key, and returns both statuses. */
 async function twice({ shop }, input) {
@@ -63,7 +63,7 @@ test("a header of an interceptor that the handler has replaced is repeated whole
     return next(call);
   };
   await using w = await twoNodes(
-    { interceptors: [outer, once()] },
+    { interceptors: [outer, once({ compare: () => "anyone" })] },
     (_, ctx) => ctx.setHeader({ columns: "a\tb" }),
   );
   const columns = async () => (await w.shop.run(1, { idempotencyKey: "k" }).header).get("columns");
@@ -71,17 +71,20 @@ test("a header of an interceptor that the handler has replaced is repeated whole
 });
 
 test("an idempotent method runs again only if its response could not be kept", async () => {
-  const options = { interceptors: [once({ maxBytes: 1_000 })], idempotent: true };
+  const options = { interceptors: [once({ compare: () => "anyone", maxBytes: 1_000 })], idempotent: true };
   await using w = await twoNodes(options, (input) => input === "large" ? "a".repeat(1_000) : "a");
   for (const input of ["small", "large"]) assert.deepEqual(await twice(w, input), ["ok", "ok"]);
   assert.deepEqual(w.runs, ["small", "large", "large"]);
 });
 
 test("the error for a response that was not kept has none of its headers or trailers", async () => {
-  await using w = await twoNodes({ interceptors: [once({ maxBytes: 1 })] }, (_, ctx) => {
-    ctx.setHeader({ location: "/1" });
-    ctx.setTrailer({ cost: "3" });
-  });
+  await using w = await twoNodes(
+    { interceptors: [once({ compare: () => "anyone", maxBytes: 1 })] },
+    (_, ctx) => {
+      ctx.setHeader({ location: "/1" });
+      ctx.setTrailer({ cost: "3" });
+    },
+  );
   assert.deepEqual(await twice(w, "tea"), ["ok", "already_exists"]);
   const { header, trailer } = await w.shop.run("tea", { idempotencyKey: "tea" }).catch((error) => error);
   assert.deepEqual([header.toJSON(), trailer.toJSON()], [{ "idempotent-replayed": "true" }, {}]);
@@ -89,7 +92,7 @@ test("the error for a response that was not kept has none of its headers or trai
 
 test("a failure is kept, however small maxBytes is", async () => {
   await using w = await twoNodes(
-    { interceptors: [once({ maxBytes: 1 })] },
+    { interceptors: [once({ compare: () => "anyone", maxBytes: 1 })] },
     () => Promise.reject(new Error()),
   );
   assert.deepEqual(await twice(w, "tea"), ["internal", "aborted"]);
@@ -104,6 +107,6 @@ test("a handler whose output cannot be encoded does not run again", async () => 
 test("an output may be nested deeper than the default limit of calls", async () => {
   const deep = JSON.parse("[".repeat(500) + "]".repeat(500));
   const flatten = (next) => async (call) => JSON.stringify(await next(call));
-  await using w = await twoNodes({ interceptors: [flatten, once()] }, () => deep);
+  await using w = await twoNodes({ interceptors: [flatten, once({ compare: () => "anyone" })] }, () => deep);
   assert.deepEqual(await twice(w, "tea"), ["ok", "ok"]);
 });

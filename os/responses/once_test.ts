@@ -6,13 +6,13 @@ import { sleep } from "../../plugin.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
-import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
+import { shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { allow, auth, kv, once } from "../mod.ts";
 import { CLAIM_GRACE_PERIOD } from "./claims.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
 const K = { idempotencyKey: "k" };
-const ONCE = { interceptors: [once()] };
+const ONCE = { interceptors: [once({ compare: () => "anyone" })] };
 const count = (_input, _ctx, run) => run;
 const away = () => new MuonError("unavailable", "away");
 
@@ -29,7 +29,7 @@ test("a repeat on another node gets the response with its types, and only the ha
     bytes: new Uint8Array([1]),
     map: new Map([[1, 2]]),
   };
-  await using w = await twoNodes({ interceptors: [outer, once()] }, (_, ctx) => {
+  await using w = await twoNodes({ interceptors: [outer, once({ compare: () => "anyone" })] }, (_, ctx) => {
     ctx.setHeader([["location", "/1"], ["set-cookie", "a=1"], ["set-cookie", "b=2"]]);
     ctx.setTrailer({ cost: "3" });
     return output;
@@ -63,7 +63,7 @@ test("concurrent calls wait for the first; another input or method is refused at
 });
 
 test("a key expires, and each call without one gets its own", async () => {
-  await using w = await twoNodes({ interceptors: [once({ ttl: 60_000 })] }, count);
+  await using w = await twoNodes({ interceptors: [once({ compare: () => "anyone", ttl: 60_000 })] }, count);
   assert.equal(await w.shop.run(1, K), 1);
   await w.clock.advance(59_999);
   assert.equal(await w.shop.run(1, K), 1);
@@ -71,10 +71,10 @@ test("a key expires, and each call without one gets its own", async () => {
   assert.deepEqual([await w.shop.run(1, K), await w.shop.run(1), await w.shop.run(1)], [2, 3, 4]);
 });
 
-test("with the edition, each repeat renews a key, whether it has a response or a failure", async () => {
+test("each repeat renews a key, whether it has a response or a failure", async () => {
   const options = { interceptors: [once({ ttl: 60_000, by: () => "all" })] };
   for (const [handler, repeated] of [[count, "ok"], [() => undefined.x, "aborted"]]) {
-    await using w = await twoNodes(options, handler, { edition: 2027 });
+    await using w = await twoNodes(options, handler);
     await statusOf(w.shop.run(1, K));
     for (const _repeat of [1, 2, 3]) {
       await w.clock.advance(59_000);
@@ -87,28 +87,13 @@ test("with the edition, each repeat renews a key, whether it has a response or a
 });
 
 test("each account has its own keys, whatever its token, and a repeat passes the guard", async () => {
-  await using w = await twoNodes({ interceptors: [allow("buy"), once()] }, count);
+  await using w = await twoNodes({ interceptors: [allow("buy"), once({ compare: () => "anyone" })] }, count);
   const as = async (id, scopes) => ({ ...K, ...bearer(await w.mesh.use(auth).issue({ id, scopes })) });
   assert.equal(await w.shop.run(1, await as("ada", ["buy"])), 1);
   assert.equal(await w.shop.run(1, await as("bob", ["buy"])), 2);
   assert.equal(await w.shop.run(1, await as("ada", ["buy", "sell"])), 1);
   assert.equal(await statusOf(w.shop.run(1, await as("ada", []))), "permission_denied");
   assert.equal(await statusOf(w.shop.run(1, K)), "unauthenticated");
-});
-
-test("without an account, other metadata is refused; by says whose call it is", async () => {
-  const by = (ctx) => ctx.metadata.get("user");
-  await using w = await twoNodes({ interceptors: [guardReading("cookie", "x-user"), once({ by })] }, count);
-  const run = (metadata) => w.shop.run(1, { ...K, metadata });
-  assert.deepEqual([await run({ cookie: "a" }), await run({ cookie: "a" })], [1, 1]);
-  assert.equal(await statusOf(run({ cookie: "b" })), "invalid_argument");
-  assert.equal(await statusOf(run({ cookie: "a", "x-user": "bob" })), "invalid_argument");
-  assert.equal(await run({ cookie: "a", "x-request-id": "2", "muon-client-address": "192.0.2.1" }), 1);
-  assert.equal(await run({ "muon-account": "ada" }), 2);
-  assert.deepEqual([await run({ user: "ada", cookie: "a" }), await run({ user: "ada", cookie: "b" })], [
-    3,
-    3,
-  ]);
 });
 
 test("errors that are results are stored, also those of inner calls", async () => {
@@ -245,7 +230,7 @@ test("the key is not forwarded: inner calls get their own", async () => {
 });
 
 test("through the gateway, the header may have quotes", async () => {
-  const options = { http: "POST /orders", interceptors: [once()] };
+  const options = { http: "POST /orders", interceptors: [once({ compare: () => "anyone" })] };
   await using w = await twoNodes(options, count, { members: ["run"] });
   await using gateway = await testGateway({ mesh: w.mesh, clock: w.clock });
   const post = async (key, body = "{}") => {
@@ -268,7 +253,7 @@ test("through the gateway, the header may have quotes", async () => {
 });
 
 test("a required key must come from the caller, also behind the gateway", async () => {
-  const options = { http: "POST /orders", interceptors: [once({ required: true })] };
+  const options = { http: "POST /orders", interceptors: [once({ compare: () => "anyone", required: true })] };
   await using w = await twoNodes(options, count, { members: ["run"] });
   await assert.rejects(w.shop.run(), {
     status: "invalid_argument",
@@ -291,12 +276,18 @@ test("what cannot work is refused at the start", async () => {
   const start = (definition, options) =>
     world.serve((service) => service.handle(definition, { run() {} }), options);
   const own = (next) => next;
-  await assert.rejects(start(shopWith({ interceptors: [once(), own] })), /"run": once\(\) must be the last/);
-  await assert.rejects(start(shopWith({ interceptors: [once(), once()] })), /must be the last/);
+  await assert.rejects(
+    start(shopWith({ interceptors: [once({ compare: () => "anyone" }), own] })),
+    /"run": once\(\) must be the last/,
+  );
+  await assert.rejects(
+    start(shopWith({ interceptors: [once({ compare: () => "anyone" }), once({ compare: () => "anyone" })] })),
+    /must be the last/,
+  );
   await assert.rejects(start(shopWith({}, ONCE)), /must be the last/);
   await assert.rejects(start(shopWith({}), ONCE), /must be the last/);
   await assert.rejects(
-    connect({ ...inMemory(), log: SILENT, callInterceptors: [once()] }),
+    connect({ ...inMemory(), log: SILENT, callInterceptors: [once({ compare: () => "anyone" })] }),
     /must be the last/,
   );
   await assert.rejects(start(shopWith({ ...ONCE, kind: "client" })), /does not work with streams/);

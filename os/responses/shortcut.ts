@@ -6,18 +6,16 @@
  */
 
 import type { Context } from "../../runtime/model/context.ts";
-import type { HasEditionRows } from "../../runtime/model/edition.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/model/resource.ts";
 import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
 import { withMembers } from "../../runtime/server/served.ts";
-import type { Shortcut, ShortcutTarget, WithOutermost } from "../../runtime/server/shortcuts.ts";
+import type { Shortcut, ShortcutTarget } from "../../runtime/server/shortcuts.ts";
 import { isStream } from "../../runtime/util/async.ts";
-import { recordReads } from "./reads.ts";
 
-/** Returns a string that identifies the caller, or `undefined` to identify the caller in the default way. */
+/** Returns a string that identifies the caller, or `undefined` if the caller is unknown. */
 export type By = (ctx: Context) => string | undefined | Promise<string | undefined>;
 
 /** The behaviour that `once` or `cached` adds to one method. */
@@ -38,12 +36,10 @@ export interface InstalledShortcut {
  *
  * @param install Sets up the shortcut for one method. It throws the error of {@link unsuitableMethodError} if the method is not
  *   suitable.
- * @param unsetOptionRows The rows of the edition (its rules) that concern options which the program has not set.
  */
 export function createShortcutInterceptor(
   name: string,
   install: (site: ShortcutTarget) => InstalledShortcut,
-  unsetOptionRows: HasEditionRows = {},
 ): Interceptor {
   const ruleText = "must be the last in the interceptors of a method, so that it bypasses no guard";
   const throwIfMisplaced: Interceptor = () => {
@@ -70,10 +66,7 @@ export function createShortcutInterceptor(
     };
     const updatedEndpoint = {
       ...endpoint,
-      interceptors: interceptors.with(
-        -1,
-        Object.assign(interceptor, { outermost: recordReads } satisfies WithOutermost, unsetOptionRows),
-      ),
+      interceptors: interceptors.with(-1, interceptor),
       metadata: { ...endpoint.metadata, ...metadata },
     };
     const member = `${name}_${endpoint.member}`;

@@ -11,18 +11,11 @@ const K = { idempotencyKey: "k" };
 const YEAR = 365 * 86_400_000;
 const count = (_input, _ctx, run) => run;
 
-/** Metadata that differs between two calls of one caller. */
-const INCIDENTAL = `
-  muon-client-address muon-edge-proof muon-proof micro-id x-micro-id tracestate b3 x-b3-spanid x-datadog-trace-id
-  sentry-trace x-amzn-trace-id uber-trace-id x-cloud-trace-context request-id x-request-id correlation-id
-  x-correlation-id user-agent cache-control pragma priority via forwarded x-forwarded-for x-forwarded-port
-  x-forwarded-proto x-real-ip true-client-ip cf-connecting-ip cf-ray x-amz-cf-id x-request-start
-  x-envoy-attempt-count x-envoy-expected-rq-timeout-ms x-envoy-external-address
-`.trim().split(/\s+/);
-
 for (const [name, create] of Object.entries({ once, cached })) {
   const start = (options, handler = count) =>
-    twoNodes({ interceptors: [create({ ttl: 60_000, ...options })] }, handler, { nodes: 1 });
+    twoNodes({ interceptors: [create({ ttl: 60_000, by: () => "everyone", ...options })] }, handler, {
+      nodes: 1,
+    });
 
   test(`${name} takes options up to their limits, and names one that is beyond`, () => {
     for (const ttl of [1, YEAR]) create({ ttl, maxBytes: 1 });
@@ -50,22 +43,19 @@ for (const [name, create] of Object.entries({ once, cached })) {
     assert.deepEqual([await as("ada"), await as("bob"), await as("ada")], [1, 2, 1]);
   });
 
-  test(`${name} ignores the metadata of tracers, HTTP clients and proxies`, async () => {
-    await using w = await start();
-    await w.shop.run(1, K);
-    for (const key of INCIDENTAL) {
-      assert.equal(await w.shop.run(1, { ...K, metadata: { [key]: "a" } }), 1, key);
-    }
+  test(`${name} compares nothing else about the caller`, async () => {
+    await using w = await start({}, (_, ctx) => ctx.metadata.get("region"));
+    const from = (region) => w.shop.run(1, { ...K, metadata: { region } });
+    assert.deepEqual([await from("east"), await from("west")], ["east", "east"]);
   });
 
-  test(`${name} heeds metadata whose name only begins or ends like that of a proxy`, async () => {
-    const keys = ["via-user", "user-priority"];
-    await using w = await start({}, (_, ctx) => keys.some((key) => ctx.metadata.has(key)));
-    assert.equal(await w.shop.run(1, K), false);
-    for (const key of keys) {
-      const result = await w.shop.run(1, { ...K, metadata: { [key]: "a" } }).catch(({ status }) => status);
-      assert.equal(result, name === "once" ? "invalid_argument" : true);
-    }
+  test(`${name} fails the start unless it says who the caller is, and names the line to add`, async () => {
+    await using world = new AuthWorld();
+    const shop = shopWith({ interceptors: [create({ ttl: 1 })] });
+    await assert.rejects(world.serve((service) => service.handle(shop, { run() {} })), {
+      name: "TypeError",
+      message: new RegExp(`"shop": member "run": ${name}\\(\\) must say who .* (by|compare): \\(ctx\\) => `),
+    });
   });
 
   test(`${name} repeats the HTTP status that a handler chose, with its headers`, async () => {
@@ -94,7 +84,9 @@ for (const [name, create] of Object.entries({ once, cached })) {
 }
 
 test("only quotes around a whole idempotency key are removed, and an empty key is refused", async () => {
-  await using w = await twoNodes({ interceptors: [once()] }, count, { forward: ["x-tenant"] });
+  await using w = await twoNodes({ interceptors: [once({ compare: () => "anyone" })] }, count, {
+    forward: ["x-tenant"],
+  });
   const results = [];
   for (const idempotencyKey of ["ab", '"ab"', 'a"b"', '"a"b']) {
     results.push(await w.shop.run(1, { idempotencyKey }));
@@ -108,7 +100,9 @@ test("only quotes around a whole idempotency key are removed, and an empty key i
 
 test("a service with once cannot forward the idempotency key among other metadata", async () => {
   await using world = new AuthWorld();
-  const shop = shopWith({ interceptors: [once()] }, { forward: ["x-tenant", "idempotency-key"] });
+  const shop = shopWith({ interceptors: [once({ compare: () => "anyone" })] }, {
+    forward: ["x-tenant", "idempotency-key"],
+  });
   await assert.rejects(world.serve((service) => service.handle(shop, { run() {} })), /in forward/);
 });
 
@@ -119,8 +113,16 @@ test("a service keeps its own metadata, subscriptions and resources beside those
   const shop = shopWith({}, {
     endpoints: [
       method("buy", once()),
-      method("list", cached({ ttl: 1_000 })),
-      method("price", cached({ ttl: 1_000, in: "store", invalidatedBy: ["changed", { name: "changed" }] })),
+      method("list", cached({ ttl: 1_000, by: () => "everyone" })),
+      method(
+        "price",
+        cached({
+          ttl: 1_000,
+          by: () => "everyone",
+          in: "store",
+          invalidatedBy: ["changed", { name: "changed" }],
+        }),
+      ),
     ],
     subscriptions: [{ topic: "sold", member: "sold", everyNode: true }],
     uses: [{ name: "till", open() {} }],
@@ -141,7 +143,9 @@ test("a service keeps its own metadata, subscriptions and resources beside those
 
 test("an event drops the responses of only those methods that name its topic", async () => {
   const endpoints = ["run", "other"].flatMap((member) =>
-    shopWith({ interceptors: [cached({ ttl: 60_000, invalidatedBy: [member] })] }, { members: [member] })
+    shopWith({ interceptors: [cached({ ttl: 60_000, by: () => "everyone", invalidatedBy: [member] })] }, {
+      members: [member],
+    })
       .endpoints
   );
   await using w = await twoNodes({}, count, { nodes: 1, endpoints });

@@ -11,8 +11,10 @@ import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { cached, once } from "../mod.ts";
 
-const ONCE = { interceptors: [once()] };
-const CACHED = { interceptors: [cached({ ttl: 600_000, in: "store", invalidatedBy: ["changed"] })] };
+const ONCE = { interceptors: [once({ compare: () => "anyone" })] };
+const CACHED = {
+  interceptors: [cached({ ttl: 600_000, by: () => "everyone", in: "store", invalidatedBy: ["changed"] })],
+};
 
 for (const name of ["redis", "postgres", "etcd", "nats", "memcached"]) {
   test(name, { skip: without(name), timeout: 60_000 }, async () => {

@@ -15,17 +15,11 @@ import { fieldValueOf, toDbValue } from "./memory_search.ts";
 
 type Scalar = string | number | boolean | null | undefined;
 
-/** The fields of `T` that are strings, numbers or booleans. */
-export type Field<T> = keyof { [K in keyof T as T[K] extends Scalar ? K : never]: true } & keyof T & string;
-
-/**
- * The fields of `T` that are dates. They are not part of {@link Field}, because existing programs declare records that
- * must have all keys of that type.
- */
-export type DateField<T> = Exclude<
-  keyof { [K in keyof T as T[K] extends Scalar | Date ? K : never]: true } & keyof T & string,
-  Field<T>
->;
+/** The fields of `T` that are strings, numbers, booleans or dates. */
+export type Field<T> =
+  & keyof { [K in keyof T as T[K] extends Scalar | Date ? K : never]: true }
+  & keyof T
+  & string;
 
 /** The fields of `T` that are lists of strings, numbers or booleans. */
 export type ListField<T> = Exclude<
@@ -45,15 +39,15 @@ export type Condition<V> = FieldValue<V> | {
   readonly in?: readonly FieldValue<V>[];
 };
 
-type FieldConditions<T> = { readonly [K in Field<T>]?: Condition<T[K]> };
+/** A date may also be given as its text. */
+type FieldConditions<T> = { readonly [K in Field<T>]?: Condition<T[K] | DateText<T[K]>> };
+type DateText<V> = V extends Date ? string : never;
 /**
  * The conditions on list fields. It is a conditional type so that it demands nothing of generic code that knows only
  * the scalar fields.
  */
 type ListConditions<T> = [ListField<T>] extends [never] ? unknown
   : { readonly [K in ListField<T>]?: { readonly has: ItemOf<T[K]> } | DeclaredList<T[K]> };
-type DateConditions<T> = [DateField<T>] extends [never] ? unknown
-  : { readonly [K in DateField<T>]?: Condition<T[K] | string> };
 /**
  * The declared type of a list field. A condition accepts it, so that a `Partial` of a row compiles as `where`. The member
  * `0?: never` still refuses a list literal such as `["a"]`.
@@ -67,9 +61,9 @@ export interface Query<T> {
    * Conditions, which must all hold. The value `undefined` is an error, because ignoring it would return too many rows.
    * @default {all rows}
    */
-  readonly where?: FieldConditions<T> & ListConditions<T> & DateConditions<T>;
+  readonly where?: FieldConditions<T> & ListConditions<T>;
   /** The field to sort by. A leading `-` sorts in descending order. @default {the key} */
-  readonly order?: Field<T> | `-${Field<T>}` | DateField<T> | `-${DateField<T>}` | undefined;
+  readonly order?: Field<T> | `-${Field<T>}` | undefined;
   /** Maximum number of rows. @default {all} */
   readonly limit?: number | undefined;
   /** Number of rows to skip. The store still reads them, so `after` is faster for a distant page. @default {0} */

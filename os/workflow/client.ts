@@ -42,8 +42,7 @@ export interface WorkflowRun<I, R, S> {
    * the context that was passed to `workflows`.
    *
    * @throws {MuonError} `already_exists`, if the run was started with another input. `failed_precondition`, if the run
-   *   is canceled or has failed, and this start has another cause; this applies only if the service has an `edition`
-   *   and the workflow has no `reuseId`.
+   *   is canceled or has failed, and this start has another cause, unless the workflow has `reuseId`.
    */
   start(...input: WithOptions<I>): Promise<void>;
   /**
@@ -79,10 +78,6 @@ export interface WorkflowRun<I, R, S> {
    * @throws {MuonError} The error of a run that has failed, or `canceled`.
    */
   result(options?: CallOptions): R;
-}
-
-/** The handle to a run that {@link workflows} returns: a {@link WorkflowRun} with `retry`. */
-export interface FullWorkflowRun<I, R, S> extends WorkflowRun<I, R, S> {
   /**
    * For operators and tests: continues a failed run, if the run has undone nothing. The workflow's interceptors do not
    * run. Like `muon workflows`, this process needs the key file of the user who runs the service, or a client
@@ -102,7 +97,7 @@ type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown
   : never;
 
 type RunOf<F> = F extends (input: infer I, flow: never) => infer R
-  ? FullWorkflowRun<Sendable<I>, Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>, SignalsOf<F>>
+  ? WorkflowRun<Sendable<I>, Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>, SignalsOf<F>>
   : never;
 
 /** Options for getting the handle to a run from a function of {@link Workflows}. */
@@ -126,19 +121,11 @@ type RunOptionsOrIndex = RunOptions | number & RunOptions;
  * What {@link workflows} returns: the workflows of a service class. Each workflow is a function that takes an id and
  * returns the handle to that run.
  */
-export type FullWorkflows<T> = {
-  readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
-    id: string,
-    options?: RunOptionsOrIndex,
-  ) => RunOf<T[K]>;
-};
-
-/** Like {@link FullWorkflows}, but the runs lack `retry`, which only operators need. */
 export type Workflows<T> = {
   readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
     id: string,
     options?: RunOptionsOrIndex,
-  ) => Omit<RunOf<T[K]>, "retry">;
+  ) => RunOf<T[K]>;
 };
 
 /** The response of the operation `result`. */
@@ -195,7 +182,7 @@ export function workflows<T>(
   caller: Caller,
   contract: ServiceContract & { readonly workflows: object; readonly "~workflows"?: T },
   options?: ClientOptions,
-): FullWorkflows<T>;
+): Workflows<T>;
 /**
  * Returns the workflows of a service. Like a client, it needs only an `import type` of the class.
  *
@@ -212,12 +199,12 @@ export function workflows<T>(
   caller: Caller,
   service: string | ServiceContract<T>,
   options?: ClientOptions,
-): FullWorkflows<T>;
+): Workflows<T>;
 export function workflows<T>(
   caller: Caller,
   service: string | ServiceContract<T>,
   options?: ClientOptions,
-): FullWorkflows<T> {
+): Workflows<T> {
   const definition = service as ServiceDefinition | undefined;
   const target = definition?.isContract ? workflowEndpointsOf(definition) : service;
   const endpoints = caller.client<unknown>(target, options) as unknown as Endpoints;
@@ -225,7 +212,7 @@ export function workflows<T>(
     workflow: string,
     id: string,
     { account, ...otherOptions }: RunOptions = {},
-  ): FullWorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
+  ): WorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
     warnOfNames(otherOptions, { names: ["account"], of: "a run" });
     const callOperation = async (
       operation: WorkflowOperation,
@@ -275,7 +262,7 @@ export function workflows<T>(
       },
     };
   };
-  return new Proxy({} as FullWorkflows<T>, {
+  return new Proxy({} as Workflows<T>, {
     // Do not return a function for `then`, or the client would be mistaken for a promise.
     get: (_, name) =>
       typeof name === "symbol" || name === "then"

@@ -27,9 +27,7 @@ export function workflowEndpointsOf(contract: ServiceDefinition): ServiceDefinit
   const { name, handler, workflows = {} } = contract;
   const problems = new Problems();
   const endpoints = Object.entries(workflows).flatMap(([workflow, options]) =>
-    // Pass `false`, because only the server knows whether its runs store the cause of their start. The server announces
-    // that in its registry record.
-    declaredMethodsOf(workflow, { ...workflowSettingsOf(options as WorkflowOptions), remembersCauses: false })
+    declaredMethodsOf(workflow, workflowSettingsOf(options as WorkflowOptions))
       .map(({ member, note }) =>
         readMethod(note, { handler, member, at: `workflow "${workflow}"`, problems })
       )

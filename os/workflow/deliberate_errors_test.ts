@@ -1,4 +1,4 @@
-/** With the edition, only a deliberate error undoes a run. */
+/** Only a deliberate error undoes a run. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
@@ -7,7 +7,6 @@ import { DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_
 import { allow, once, table } from "../mod.ts";
 
 const HOUR = 60 * MINUTE;
-const EDITION = { service: { edition: 2027 } };
 const errors = { SoldOut: { status: "resource_exhausted" } };
 const users = table("users", z.object({ mail: z.string() }), { unique: ["mail"] });
 
@@ -24,7 +23,7 @@ async function takeMailTwice(ctx) {
 }
 
 /** A world whose workflow charges, and then runs `rest`. `effects` has the charges, refunds and bookings. */
-async function shop(rest, { options = {}, process = EDITION, polls = false } = {}) {
+async function shop(rest, { options = {}, polls = false } = {}) {
   const world = new WorkflowWorld({ polls });
   const effects = [];
   const interceptors = [once({ by: () => "all" })];
@@ -58,7 +57,7 @@ async function shop(rest, { options = {}, process = EDITION, polls = false } = {
     }
   }
   await world.serve((one) => one.handle(Shipping));
-  const deploy = (rest, how = process) =>
+  const deploy = (rest) =>
     world.node(
       async (_, flow) => {
         await flow.step("charge", () => void effects.push("charge"), {
@@ -67,11 +66,18 @@ async function shop(rest, { options = {}, process = EDITION, polls = false } = {
         return await rest(flow);
       },
       { errors, ...options },
-      how,
     );
   const node = await deploy(rest);
   await node.run().start();
   return Object.assign(world, { effects, deploy, first: node, run: node.run() });
+}
+
+/** Like `shop`, for a run as 0.1.0 stored it for a service without its edition. `rest` begins after a second. */
+async function shopWithFormat1(rest, how?) {
+  const world = await shop((flow) => flow.sleep("a second", 1_000).then(() => rest(flow)), how);
+  await world.clock.advance(0);
+  world.changeHead({ format: undefined, causes: undefined });
+  return world;
 }
 
 const stepWith = (work, options?) => (flow) => flow.step("ship", work, options);
@@ -100,7 +106,7 @@ describe("a deliberate error fails the run:", () => {
   }
 });
 
-describe("any other error blocks the run, and fails it without the edition:", () => {
+describe("any other error blocks the run, unless it has onFault fail or format 1:", () => {
   const cases = {
     "a refused login": stepWith(refusedLogin),
     "an error of a table": stepWith(takeMailTwice),
@@ -124,8 +130,8 @@ describe("any other error blocks the run, and fails it without the edition:", ()
         await world.run.cancel();
         assert.deepEqual([await world.state(world.run), world.effects], ["canceled", ["charge", "refund"]]);
       }
-      for (const how of [{ options: { onFault: "block" }, process: {} }, { options: { onFault: "fail" } }]) {
-        await using world = await shop(rest, how);
+      for (const start of [() => shopWithFormat1(rest), () => shop(rest, { options: { onFault: "fail" } })]) {
+        await using world = await start();
         assert.deepEqual([await world.state(world.run, HOUR), world.effects], ["failed", [
           "charge",
           "refund",
@@ -214,7 +220,7 @@ test("a bug after a call to a method with once does not run that method again, h
   await using world = await shop(
     stepWith(async (ctx, { key }) => (await ctx.client("pay").charge(1, { idempotencyKey: key }))[typo].id),
   );
-  @Service("pay", { edition: 2027 })
+  @Service("pay")
   class Pay {
     @Method({ interceptors: [once({ by: () => "all" })] })
     charge() {
@@ -394,50 +400,34 @@ test("an error that the method has created blocks the run also beside the error 
   );
 });
 
-describe("a run keeps the rules that it began with", () => {
-  const late = async (flow) => {
-    await flow.sleep("a while", MINUTE);
-    await stepWith(refusedLogin)(flow);
-  };
-
-  test("if the edition comes or goes", async () => {
-    for (const [before, after, state] of [[{}, EDITION, "failed"], [EDITION, {}, "blocked"]]) {
-      await using world = await shop(late, { process: before });
-      await world.first.stop();
-      const { run } = await world.deploy(late, after);
-      assert.equal(await world.state(run(), HOUR), state);
-    }
-  });
-
-  test("and passes them to its children, and to its next round", async () => {
-    const options = { pack: { method: (_, flow) => late(flow) } };
+describe("a stored run of format 1", () => {
+  test("is blocked by a fault that has not reached its journal, unless the workflow has onFault", async () => {
+    const outage = stepWith(() => fail("unavailable"));
     for (
-      const next of [
-        (flow) => flow.call("parcel", "pack", undefined, { id: "parcel" }),
-        (flow) => flow.restart(),
-      ]
+      const [options, state, last] of [[{}, "blocked", "charge"], [{ onFault: "fail" }, "failed", "refund"]]
     ) {
-      const rest = async (flow) => {
-        await flow.sleep("first", MINUTE);
-        return next(flow);
-      };
-      await using world = await shop(rest, { options });
-      await world.first.stop();
-      await world.deploy(rest, {});
-      await world.clock.advance(1.5 * MINUTE);
-      assert.equal((world.head("parcel", "pack") ?? world.head()).format, 3);
-      assert.equal(world.head().format, 3);
+      await using world = await shopWithFormat1(outage, { options });
+      assert.deepEqual([await world.state(world.run, 3 * HOUR), world.effects.at(-1)], [state, last]);
     }
   });
 
-  test("until it restarts on a node with the edition", async () => {
-    const rest = (flow) => flow.sleep("round", MINUTE).then(() => flow.restart());
-    await using world = await shop(rest, { process: {} });
-    await world.clock.advance(1.5 * MINUTE);
-    assert.equal(world.head().format, 2);
-    await world.first.stop();
-    await world.deploy(rest, EDITION);
+  test("gets format 3 when it restarts", async () => {
+    await using world = await shopWithFormat1((flow) =>
+      flow.sleep("round", MINUTE).then(() => flow.restart())
+    );
+    await world.clock.advance(MINUTE / 2);
+    assert.equal(world.head().format, undefined);
     await world.clock.advance(MINUTE);
     assert.deepEqual([world.head().format, world.head().version], [3, 1]);
+  });
+
+  test("starts children of format 3", async () => {
+    const options = { pack: { method: (_, flow) => flow.sleep("a while", HOUR) } };
+    await using world = await shopWithFormat1(
+      (flow) => flow.call("parcel", "pack", undefined, { id: "parcel" }),
+      { options },
+    );
+    await world.clock.advance(MINUTE);
+    assert.deepEqual([world.head().format, world.head("parcel", "pack").format], [2, 3]);
   });
 });

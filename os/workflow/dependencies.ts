@@ -4,7 +4,6 @@
  * @module
  */
 
-import { applies, type HasEdition } from "../../runtime/model/edition.ts";
 import type { WorkflowMethod } from "../../runtime/model/workflow.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
@@ -16,7 +15,7 @@ import type { RunRecord } from "./store/run_record.ts";
 import type { RunStore, WorkflowStoreCall } from "./store/run_store.ts";
 
 /** The dependencies of the code that runs one workflow on one node. */
-export interface EngineDependencies extends HasEdition {
+export interface EngineDependencies {
   /** The workflow's names and settings. */
   readonly workflow: NamedWorkflow;
   /** The workflow's runs in the store. */
@@ -71,23 +70,14 @@ export function wakeParent({ findSibling }: EngineDependencies, { parent }: RunR
  * Returns the effective `onFault` of a run. A child without the option inherits it from its parent; otherwise a fault
  * in the child would fail a parent that should be blocked.
  */
-export function onFaultOf(
-  dependencies: EngineDependencies,
-  { parent, format }: RunRecord,
-): "block" | "fail" | undefined {
-  return dependencies.workflow.settings.onFault ?? parent?.onFault ??
-    (format === 3 || applies("blockOnFault", dependencies) ? "block" : undefined);
-}
-
-/** Whether only a deliberate error may fail a run and start its undos. Any other error then blocks the run. */
-export function requiresDeliberateErrors(dependencies: EngineDependencies, runRecord: RunRecord): boolean {
-  return runRecord.format === 3 && onFaultOf(dependencies, runRecord) === "block";
+export function onFaultOf(dependencies: EngineDependencies, { parent }: RunRecord): "block" | "fail" {
+  return dependencies.workflow.settings.onFault ?? parent?.onFault ?? "block";
 }
 
 /**
- * Whether a run that starts or restarts gets the stored format 3, which has the edition's rules for errors. `origin` is
- * the parent of a child, or the restarting run itself, whose format 3 is inherited.
+ * Whether only a deliberate error may fail a run and start its undos. Any other error then blocks the run. A stored run
+ * of format 1 or 2 fails with each `MuonError`, because its journal may hold an error that has already begun its undos.
  */
-export function getsFormat3(dependencies: EngineDependencies, origin?: RunRecord): boolean {
-  return origin?.format === 3 || applies("deliberateErrors", dependencies);
+export function requiresDeliberateErrors(dependencies: EngineDependencies, runRecord: RunRecord): boolean {
+  return runRecord.format === 3 && onFaultOf(dependencies, runRecord) === "block";
 }

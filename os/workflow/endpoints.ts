@@ -89,13 +89,10 @@ export function operationMemberName(workflow: string, operation: WorkflowOperati
   return workflow + operation[0]!.toUpperCase() + operation.slice(1);
 }
 
-/** The settings of a workflow, and whether its runs store the cause of their start, which depends on the service. */
-type ServedSettings = WorkflowSettings & { readonly remembersCauses: boolean };
-
 /** Returns the methods that a workflow adds to its service. */
 export function workflowMethodsOf(
   workflow: string,
-  settings: ServedSettings,
+  settings: WorkflowSettings,
   loadOperations: OperationsLoader,
 ): AddedMethod[] {
   return declaredMethodsOf(workflow, settings).map(({ operation, member, note }) => ({
@@ -108,7 +105,7 @@ export function workflowMethodsOf(
 /** Returns the methods of a workflow without their handlers. A workflow without signals has no `send`. */
 export function declaredMethodsOf(
   workflow: string,
-  settings: ServedSettings,
+  settings: WorkflowSettings,
 ): (Omit<AddedMethod, "handle"> & { readonly operation: WorkflowOperation })[] {
   const { signals, routes, expose, errors, interceptors = [], description } = settings;
   const schemas = operationSchemasOf(settings);
@@ -135,7 +132,7 @@ export function declaredMethodsOf(
         [WORKFLOW_OPERATION]: operation,
         // Ask clients for an idempotency key. For a start, the key serves as the cause, by which the start's own
         // retries are recognized.
-        ...(operation === "send" || operation === "start" && settings.remembersCauses) &&
+        ...(operation === "send" || operation === "start") &&
           { [IDEMPOTENCY_KEY]: "true" },
         ...!expose.includes(operation) && { [MESH_ONLY]: "true" },
       },

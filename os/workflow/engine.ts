@@ -4,12 +4,10 @@
  * @module
  */
 
-import { findServiceInContext } from "../../runtime/mesh/mesh_internals.ts";
 import type { ResourceContext } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Store } from "../kv/stores.ts";
 import { WorkflowOperations } from "./operations.ts";
-import { withEditionDefaults } from "./options.ts";
 import type { EngineDependencies } from "./dependencies.ts";
 import { WORKFLOW_ERROR_ID } from "./replay/journal_entries.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
@@ -32,19 +30,16 @@ export interface Engine {
 
 /** Creates the engine of a workflow. It does nothing until its worker is started, or an operation is called. */
 export function createEngine(
-  declared: NamedWorkflow,
+  workflow: NamedWorkflow,
   { store, findSibling }: Pick<EngineDependencies, "findSibling"> & { readonly store: Store },
   context: ResourceContext,
 ): Engine {
   const { system, log } = context;
-  const { service, member } = declared;
-  const edition = findServiceInContext(context, service)?.edition;
-  const workflow = { ...declared, settings: withEditionDefaults({ edition }, declared.settings) };
+  const { service, member } = workflow;
   const { clock, platform } = system;
   const runStore = new RunStore(store, new WorkflowKeys(service, member));
   const dependencies: EngineDependencies = {
     workflow,
-    edition,
     runs: runStore,
     limiters: new RunLimiters(runStore, workflow, clock),
     endNotifier: new RunEndNotifier(),

@@ -57,7 +57,7 @@ export interface StepOptions<T> {
   readonly timeout?: number;
 }
 
-/** Options of {@link FullFlow.call}. */
+/** Options of {@link Flow.call}. */
 export interface ChildOptions<T> {
   /** Id of the child. @default {the id of this run, the name of the call, and some hexadecimal digits} */
   readonly id?: string;
@@ -78,7 +78,7 @@ type Writable<T> = T extends unknown[] ? T
     ? { -readonly [K in keyof T]: Writable<T[K]> }
   : T;
 
-/** The result of {@link FullFlow.restart}, which the workflow's method must return. `I` is the new input. */
+/** The result of {@link Flow.restart}, which the workflow's method must return. `I` is the new input. */
 export interface Restart<I> {
   /** The new input. */
   readonly "~restart": I;
@@ -108,8 +108,8 @@ export interface Flow<S extends Signals = Record<never, never>> {
   /**
    * Runs `work` at least once, and records its output once.
    *
-   * @throws {MuonError} If the work fails with an error that is not retried, or has used up its attempts. If the
-   *   service has an `edition`, or with `onFault: "block"`, a fault (a bug or an outage) blocks the run instead.
+   * @throws {MuonError} If the work fails with an error that is not retried, or has used up its attempts. A fault (a
+   *   bug or an outage) blocks the run instead, unless the workflow has `onFault: "fail"`.
    */
   step<T>(
     name: string,
@@ -126,10 +126,6 @@ export interface Flow<S extends Signals = Record<never, never>> {
     signals: K | readonly K[],
     options: { readonly timeout?: number | Date },
   ): Promise<Received<S, K> | undefined>;
-}
-
-/** The full second argument of a workflow's method: a {@link Flow} with a log, child runs and restarts. */
-export interface FullFlow<S extends Signals = Record<never, never>> extends Flow<S> {
   /**
    * A logger that writes a line only when the method passes that point for the first time, and not in replays. A crash
    * may lose a line, and the lines before the first step may be repeated.
@@ -165,10 +161,10 @@ export interface FullFlow<S extends Signals = Record<never, never>> extends Flow
   restart<const I = void>(input?: I): Restart<Writable<I>>;
 }
 
-/**
- * The key of the method that implements {@link race} on a flow. It is a symbol, because a new member of
- * {@link FullFlow} would break users' fakes.
- */
+/** A second name of {@link Flow}. */
+export type FullFlow<S extends Signals = Record<never, never>> = Flow<S>;
+
+/** The key of the method that implements {@link race} on a flow. */
 export const RACE_METHOD: unique symbol = Symbol.for("muon.workflow.race");
 
 /** A flow that muon has created, which unlike a fake implements {@link race}. */
@@ -209,7 +205,7 @@ export type RunState = typeof RUN_STATES[number];
 /** The kinds of named tasks that a run performs. */
 export type TaskType = "step" | "sleep" | "wait" | "call" | "undo";
 
-/** The run that {@link FullFlow.call} has started. */
+/** The run that {@link Flow.call} has started. */
 export interface ChildRun {
   /** The stored name of its workflow. */
   readonly workflow: string;

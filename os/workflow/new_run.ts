@@ -7,10 +7,9 @@
 import { validate } from "../../runtime/model/schema/schema.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
-import { type EngineDependencies, getsFormat3 } from "./dependencies.ts";
+import type { EngineDependencies } from "./dependencies.ts";
 import { encodeValue, type JournalStartEntry } from "./replay/journal_entries.ts";
 import type { ParentRunRef, RunRecord } from "./store/run_record.ts";
-import { isAccountScopedId } from "./store/run_id.ts";
 
 /** The validated input of a run, and the values that are derived from it. */
 export interface CheckedInput {
@@ -29,8 +28,6 @@ export interface NewRun
   readonly id: string;
   /** The run's first journal entry. */
   readonly startEntry: Omit<JournalStartEntry, "time">;
-  /** The run record of the parent, if the run is a child. */
-  readonly parentRecord?: RunRecord;
 }
 
 /** The contents of the commit that creates a run. `steps` does not include the steps that write the run record. */
@@ -78,8 +75,8 @@ export async function prepareNewRun(
     unclaimed: true,
     account,
     causes,
-    ...(parent !== undefined || isAccountScopedId(id)) && { parent, format: 2 },
-    ...getsFormat3(dependencies, run.parentRecord) && { format: 3 },
+    parent,
+    format: 3,
   };
   const journalEntries = [{ ...run.startEntry, time }];
   const entry = runs.appending(id, 0, journalEntries);

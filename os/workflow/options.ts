@@ -6,12 +6,6 @@
 
 import type { MaybeSchema, Parsed } from "../../decorators/types.ts";
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
-import {
-  applies,
-  type EditionRowName,
-  type HasEdition,
-  type HasEditionRows,
-} from "../../runtime/model/edition.ts";
 import { errorsProblem } from "../../runtime/model/error_options.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { type Interceptor, interceptorsProblem } from "../../runtime/model/interceptor.ts";
@@ -62,7 +56,7 @@ export interface WorkflowOptions<
   readonly output?: O;
   /**
    * The errors with which a run may fail, as for `@Method`. `flow.error` creates them. Give `flow` the type
-   * `FullFlow & Throws<typeof errors>`.
+   * `Flow & Throws<typeof errors>`.
    */
   readonly errors?: E;
   /** The signals that callers may send to a run. */
@@ -92,22 +86,21 @@ export interface WorkflowOptions<
    * until its parent has read its result. Raising the time also affects runs that have already ended; lowering it does
    * not.
    *
-   * @default {30 days if the service has an `edition`, and otherwise 7 days}
+   * @default {30 days}
    */
   readonly retention?: number;
   /**
    * What happens after a fault, such as a bug in a step, a long outage or a full journal. With `fail`, the step throws
-   * or the run fails. With `block`, the run is blocked, and nothing is undone. If the service has an `edition`, each
-   * error that the method throws is a fault, unless it is declared, or is a `MuonError` from your code with a status
-   * that muon does not retry.
+   * or the run fails. With `block`, the run is blocked, and nothing is undone. Each error that the method throws is then a
+   * fault, unless it is declared, or is a `MuonError` from your code with a status that muon does not retry.
    *
-   * @default {for a child, its parent's setting; otherwise "block" if the service has an `edition`, and "fail" if not}
+   * @default {for a child, its parent's setting; otherwise "block"}
    */
   readonly onFault?: "block" | "fail";
   /**
    * Whether each run belongs to the account that started it. Each account then has its own ids, and callers without an
-   * account are refused. Set this option wherever users can reach the workflow. If the service has an `edition`, a
-   * workflow with `http` or `expose` must set it.
+   * account are refused. Set this option wherever users can reach the workflow. A workflow with
+   * `http` or `expose` must set it.
    *
    * @default {false: all callers share the runs}
    */
@@ -116,7 +109,7 @@ export interface WorkflowOptions<
    * Whether a start replaces a run with the same id that is canceled or has failed. The new run has new step keys, and
    * the old run is deleted.
    *
-   * @default {false: such a start fails if the service has an `edition`, and otherwise does nothing}
+   * @default {false: such a start fails}
    */
   readonly reuseId?: boolean;
   /** Limits the runs of each key, across all nodes. @default {no limit} */
@@ -126,7 +119,7 @@ export interface WorkflowOptions<
 type NumericOptions = Readonly<Record<"version" | "concurrency" | "lease" | "retention", number>>;
 
 /** The validated options of a workflow, with their defaults. */
-export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & NumericOptions & HasEditionRows & {
+export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & NumericOptions & {
   readonly signals: Signals;
   readonly routes: { readonly [K in WorkflowOperation]?: string };
   /** All operations that are open to callers outside of the mesh. */
@@ -138,10 +131,9 @@ const NUMERIC_DEFAULTS: NumericOptions = {
   version: 1,
   concurrency: 64,
   lease: 10_000,
-  retention: 7 * 86_400_000,
+  // As long as brokers retain a dead letter, which may start its run again.
+  retention: 30 * 86_400_000,
 };
-/** How long brokers retain a dead letter, in ms. Until then, the dead letter may start its run again. */
-const DEAD_LETTER_RETENTION = 30 * 86_400_000;
 const NON_NUMERIC_OPTION_NAMES = [
   "input",
   "output",
@@ -200,36 +192,15 @@ export function workflowSettingsOf(options: WorkflowOptions): WorkflowSettings {
       name === "start" || expose.includes(name) || routes[name] !== undefined
     ),
     limit: options.limit === undefined ? undefined : limitOf(options.limit),
-    editionRows: editionRowsOf(options),
   };
 }
 
-/** Returns the settings of a workflow, with the default retention that its service's edition implies. */
-export function withEditionDefaults(service: HasEdition, settings: WorkflowSettings): WorkflowSettings {
-  const hasLongRetention = applies("longRetention", service) &&
-    settings.editionRows?.includes("longRetention");
-  return hasLongRetention ? { ...settings, retention: DEAD_LETTER_RETENTION } : settings;
-}
-
-/** Whether the runs of a workflow store the cause of their start: the idempotency key, event or step that triggered it. */
-export function storesStartCauses(service: HasEdition, { reuseId }: WorkflowSettings): boolean {
-  return reuseId === true || applies("repeatedStart", service);
-}
-
-function editionRowsOf(
-  { onFault, retention, reuseId, perAccount, http, expose }: WorkflowOptions,
-): EditionRowName[] {
-  const isDecidedByEdition = {
-    blockOnFault: onFault === undefined,
-    deliberateErrors: onFault !== "fail",
-    keysFromCause: true,
-    longRetention: retention === undefined,
-    repeatedStart: reuseId !== true,
-    runsOfAccounts: perAccount === undefined && (http ?? expose) !== undefined,
-  } satisfies Partial<Record<EditionRowName, boolean>>;
-  return Object.entries(isDecidedByEdition).flatMap(([row, isDecided]) =>
-    isDecided ? row as EditionRowName : []
-  );
+/** Returns what is missing if users can reach a workflow that does not say whose runs they get. */
+export function runOwnersProblem({ perAccount, http, expose }: WorkflowOptions): string | undefined {
+  if (perAccount !== undefined || (http ?? expose) === undefined) return undefined;
+  return "users can reach the workflow, so it must say whose runs they may read and cancel. Write perAccount: true, " +
+    "or perAccount: false if all callers share the runs. With true, each caller needs an account. An existing run " +
+    "belongs to the account that has started it, and only operators reach a run without an account";
 }
 
 function signalsProblem(options: WorkflowOptions): string | undefined {

@@ -7,7 +7,6 @@
 
 import { ACCOUNT, encodeAccount, isCredential } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
-import { applies } from "../../runtime/model/edition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
@@ -20,7 +19,6 @@ import { digest } from "../responses/digest.ts";
 import { type LocatedRun, locateRun } from "./accounts.ts";
 import { CALLER_ACCOUNT_HEADER, START_CAUSE_HEADER } from "./client.ts";
 import { type CheckedInput, checkRunInput, type NewRun, prepareNewRun } from "./new_run.ts";
-import { storesStartCauses } from "./options.ts";
 import type { EngineDependencies } from "./dependencies.ts";
 import { type JournalStartEntry, WORKFLOW_ERROR_ID } from "./replay/journal_entries.ts";
 import { waitForRunResult } from "./result.ts";
@@ -45,11 +43,8 @@ interface PreparedStart {
   readonly located: LocatedRun;
   readonly input: Omit<CheckedInput, "value">;
   readonly fact: NewRun["startEntry"];
-  /**
-   * A digest of what triggered the start. It is the same for all repeats of this start.
-   * @default {the workflow does not store causes}
-   */
-  readonly cause: string | undefined;
+  /** A digest of what triggered the start. It is the same for all repeats of this start. */
+  readonly cause: string;
 }
 
 /**
@@ -96,19 +91,15 @@ export class RunStarter {
     const account = verifiedAccount === undefined || verifiedAccount.id === locatedRun.account
       ? verifiedAccount
       : { id: locatedRun.account!, scopes: [], claims: {} };
-    const cause = storesStartCauses(dependencies, dependencies.workflow.settings)
-      ? digest(startCauseOf(ctx.metadata) ?? uuid(dependencies.system.entropy), locatedRun.account).slice(
-        0,
-        32,
-      )
-      : undefined;
+    const trigger = startCauseOf(ctx.metadata) ?? uuid(dependencies.system.entropy);
+    const cause = digest(trigger, locatedRun.account).slice(0, 32);
     const startEntry: NewRun["startEntry"] = {
       kind: "start",
       value,
       metadata: inheritedMetadataOf(ctx),
       account: account && encodeAccount(account),
-      ...cause !== undefined && { seed: digest(cause, input.digest) },
-      ...applies("keysFromCause", dependencies) && { isCaused: true },
+      seed: digest(cause, input.digest),
+      isCaused: true,
     };
     return { givenId, located: locatedRun, input, fact: startEntry, cause };
   }
@@ -122,7 +113,7 @@ export class RunStarter {
     ctx: Context,
   ): Promise<string | undefined> {
     const { workflow: { settings: { perAccount, reuseId } }, limiters, runs, log } = this.#dependencies;
-    let causes = cause === undefined ? undefined : [cause];
+    let causes = [cause];
     const attemptStart = async (): Promise<string | undefined | typeof CONFLICT> => {
       const { id } = located;
       const predatesPerAccount = perAccount && !isAccountScopedId(id);
@@ -133,13 +124,13 @@ export class RunStarter {
       if (storedRun !== undefined && !storedRun.head.deleting) {
         const { head: runRecord } = storedRun;
         const earlierCauses = runRecord.causes ?? [];
-        if (cause !== undefined && earlierCauses.includes(cause, 1)) return;
-        if (cause === undefined || cause === earlierCauses[0] || !await isCanceledOrFailed(runs, storedRun)) {
+        if (earlierCauses.includes(cause, 1)) return;
+        if (cause === earlierCauses[0] || !await isCanceledOrFailed(runs, storedRun)) {
           if (runRecord.input !== input.digest) {
             const text = `The run "${givenId}" was started with another input`;
             throw new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID });
           }
-          const hasOtherCause = cause !== undefined && earlierCauses.length > 0 && cause !== earlierCauses[0];
+          const hasOtherCause = earlierCauses.length > 0 && cause !== earlierCauses[0];
           if (hasOtherCause && runRecord.state === "done") log.warn(ALREADY_DONE_WARNING, { run: givenId });
           return;
         }

@@ -6,11 +6,10 @@ import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { once, workflows } from "../mod.ts";
 
-const EDITION = { service: { edition: 2027 } };
 const because = (idempotencyKey) => ({ idempotencyKey });
 
 /** A world whose run takes a step, calls a child that takes a step, restarts, and does both again. */
-async function keyedShop(process = EDITION) {
+async function keyedShop() {
   const world = new WorkflowWorld();
   const keys = [];
   const step = (flow) => flow.step("charge", (_, { key }) => void keys.push(key));
@@ -24,7 +23,6 @@ async function keyedShop(process = EDITION) {
       if (input !== "again") return flow.restart("again");
     },
     { pack: { method: (depth, flow) => depth > 1 ? flow.call("box", "pack", 1) : step(flow) } },
-    process,
   );
   let steps = 0;
   const start = (ctx, options?) => workflows(ctx, "shop").order("1").start("order", options);
@@ -80,9 +78,8 @@ describe("a run that is started again after its deletion", () => {
     assert.deepEqual(keys.map((key) => key.slice(0, 8)), ["fda6c08a", "4241ed32", "9f416031", "48edf614"]);
   });
 
-  test("has other keys with another input or account, without a cause, and without the edition", async () => {
+  test("has other keys with another input or account, and without a cause", async () => {
     await using world = await keyedShop();
-    await using earlier = await keyedShop({});
     const all = [];
     const as = (account) => ({ ...because("a"), metadata: { "muon-account": account } });
     const starts = [["order", because("a")], ["other", because("a")], ["order", as("ada")], ["order"], [
@@ -90,9 +87,6 @@ describe("a run that is started again after its deletion", () => {
     ]];
     for (const [input, options] of starts) {
       all.push(...await world.keysAfter(() => world.shop.run().start(input, options)));
-    }
-    for (const _ of [1, 2]) {
-      all.push(...await earlier.keysAfter(() => earlier.shop.run().start("order", because("a"))));
     }
     assert.equal(new Set(all).size, all.length);
   });
@@ -109,12 +103,12 @@ describe("a run that is started again after its deletion", () => {
   });
 });
 
-test("a run is kept as long as a dead letter with the edition, unless retention is written", async () => {
+test("a run is kept as long as a dead letter, unless retention is written", async () => {
   for (
-    const [options, process, days] of [[{}, EDITION, 30], [{}, {}, 7], [{ retention: 7 * DAY }, EDITION, 7]]
+    const [options, days] of [[{}, 30], [{ retention: 7 * DAY }, 7]]
   ) {
     await using world = new WorkflowWorld();
-    const { run } = await world.node(() => {}, options, process);
+    const { run } = await world.node(() => {}, options);
     await run().start();
     assert.equal(await world.state(run(), days * DAY - MINUTE), "done");
     await world.clock.advance(2 * MINUTE);
@@ -123,7 +117,7 @@ test("a run is kept as long as a dead letter with the edition, unless retention 
 });
 
 /** A world whose run charges, and then does what its input says. */
-async function endingShop(options = {}, process = EDITION) {
+async function endingShop(options = {}) {
   const world = new WorkflowWorld();
   const charges = [];
   const undos = { slow: () => world.sleep(1_000), endless: () => world.sleep(MINUTE), broken: refuse };
@@ -136,7 +130,6 @@ async function endingShop(options = {}, process = EDITION) {
       if (ends === undefined) await flow.sleep("for long", 99 * DAY);
     },
     options,
-    process,
   );
   const start = (input?, how?, id?) => statusOf(world.until(node.run(id).start(input, how)));
   return Object.assign(world, { shop: node, run: node.run(), charges, start });
@@ -146,7 +139,7 @@ function refuse() {
   throw new MuonError("not_found", "There is no such street");
 }
 
-describe("with the edition, a start with another cause", () => {
+describe("a start with another cause", () => {
   test("fails if the run is canceled or has failed, also while it undoes, and the first start can be repeated", async () => {
     const runs = [
       [{}, "canceled"],
@@ -183,16 +176,10 @@ describe("with the edition, a start with another cause", () => {
       assert.deepEqual([statuses, world.charges.length], [["ok", "ok", "already_exists"], 1]);
     }
   });
-
-  test("does nothing without the edition", async () => {
-    await using world = await endingShop({}, {});
-    await world.start({ ends: "failed" });
-    assert.deepEqual([await world.start({ ends: "failed" }), world.charges.length], ["ok", 1]);
-  });
 });
 
 test("a client's own retry is the same start, although the run has failed meanwhile", async () => {
-  for (const [options, process] of [[{}, EDITION], [{ reuseId: true }, {}]]) {
+  for (const options of [{}, { reuseId: true }]) {
     let starts = 0;
     const losesFirstResponse = (next) => async (call) => {
       const output = await next(call);
@@ -200,7 +187,7 @@ test("a client's own retry is the same start, although the run has failed meanwh
       await world.sleep(100);
       throw new MuonError("unavailable", "The response is lost");
     };
-    await using world = await endingShop(options, process);
+    await using world = await endingShop(options);
     const mesh = await world.mesh({ attemptInterceptors: [losesFirstResponse] });
     await world.until(workflows(mesh, "shop").order("1").start({ ends: "failed" }));
     assert.deepEqual([starts, world.charges.length], [2, 1]);
@@ -208,9 +195,9 @@ test("a client's own retry is the same start, although the run has failed meanwh
 });
 
 describe("with reuseId, a start with another cause", () => {
-  test("begins a new run with new keys and another input, also without the edition and under a limit", async () => {
-    for (const [options, process] of [[{}, EDITION], [{}, {}], [{ limit: { runs: 1 } }, EDITION]]) {
-      await using world = await endingShop({ ...options, reuseId: true }, process);
+  test("begins a new run with new keys and another input, also under a limit", async () => {
+    for (const options of [{}, { limit: { runs: 1 } }]) {
+      await using world = await endingShop({ ...options, reuseId: true });
       await world.start({ ends: "failed" });
       await world.start({ undo: "slow" });
       await world.run.cancel();

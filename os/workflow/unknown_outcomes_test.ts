@@ -9,13 +9,12 @@ import { joinResponseMessages } from "./inspect/messages.ts";
 import { decode } from "./replay/journal_entries.ts";
 
 const HOUR = 60 * MINUTE;
-const EDITION = { service: { edition: 2027 } };
 
 /** `calls` has the calls that have reached the bank, as `[what, key]`. Those that `failing` lists throw, once for each entry. */
-async function bank(method, { failing = [], options = {}, process = EDITION } = {}) {
+async function bank(method, { failing = [], options = {} } = {}) {
   const world = new WorkflowWorld();
   const calls = [];
-  @Service("bank", { edition: 2027 })
+  @Service("bank")
   class Bank {
     @Method({ interceptors: [once({ by: () => "shop" })] })
     book({ what, key }) {
@@ -26,7 +25,7 @@ async function bank(method, { failing = [], options = {}, process = EDITION } = 
     }
   }
   await world.serve((one) => one.handle(Bank));
-  const node = await world.node((_, flow) => method(flow), options, process);
+  const node = await world.node((_, flow) => method(flow), options);
   await node.run().start();
   const ask = async (request) => {
     const inspector = await definitionOf(node.Shop).jobs[0].workflow.inspect(node.service, "shop");
@@ -66,7 +65,7 @@ test("no catch gets an unknown outcome, however often the run is resumed", async
   }
 });
 
-test("a catch still gets the last of a step's own attempts, the step's own verdict, and all without the edition", async () => {
+test("a catch still gets the last of a step's own attempts, the step's own verdict, and all with onFault fail", async () => {
   const verdict = (...args) =>
     book("first")(...args).catch((cause) => {
       throw cause.status === "aborted"
@@ -78,7 +77,6 @@ test("a catch still gets the last of a step's own attempts, the step's own verdi
       [withBackup(book("first"), { retry: { attempts: 2 } })],
       [withBackup(verdict)],
       [withBackup(book("first")), { options: { onFault: "fail" } }],
-      [withBackup(book("first")), { options: { onFault: "block" }, process: {} }],
     ]
   ) {
     await using world = await bank(method, { failing: ["first"], ...how });
@@ -99,18 +97,16 @@ test("with noEffect, the call runs again, and the undo gets the key that has tak
   assert.deepEqual([new Set(keys).size, keys[3]], [3, keys[2]]);
 });
 
-test("an undo gets a new key, too, also without the edition, and keeps the key of its step", async () => {
-  for (const process of [EDITION, {}]) {
-    await using world = await bank(chargeAndFail, { failing: ["refund"], process });
-    assert.match(
-      (await world.status(world.run, DAY)).reason,
-      /^The last attempt of the undo .* --no_effect$/,
-    );
-    await world.declareNoEffect();
-    const { state, version } = await world.status(world.run, HOUR);
-    assert.deepEqual([state, version, world.booked()], ["failed", 1, ["charge", "refund", "refund"]]);
-    assert.equal(new Set(world.calls.map(([, key]) => key)).size, 1);
-  }
+test("an undo gets a new key, too, and keeps the key of its step", async () => {
+  await using world = await bank(chargeAndFail, { failing: ["refund"] });
+  assert.match(
+    (await world.status(world.run, DAY)).reason,
+    /^The last attempt of the undo .* --no_effect$/,
+  );
+  await world.declareNoEffect();
+  const { state, version } = await world.status(world.run, HOUR);
+  assert.deepEqual([state, version, world.booked()], ["failed", 1, ["charge", "refund", "refund"]]);
+  assert.equal(new Set(world.calls.map(([, key]) => key)).size, 1);
 });
 
 test("only the step that the reason names gets a new key", async () => {
@@ -357,7 +353,7 @@ test("runs that have ended do not wait for a higher version", async () => {
   await world.first.run("2").start();
   await world.clock.advance(MINUTE);
   await world.first.stop();
-  const { Shop, service } = await world.node(() => {}, {}, EDITION);
+  const { Shop, service } = await world.node(() => {});
   const inspector = await definitionOf(Shop).jobs[0].workflow.inspect(service, "shop");
   assert.equal((await joinResponseMessages(inspector.respond({ action: "summary" }))).newer, 1);
 });

@@ -24,7 +24,6 @@ import type {
 import type { HostedJob } from "../../runtime/mesh/jobs.ts";
 import type { Context, Resource, ResourceContext } from "../../runtime/model/context.ts";
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
-import type { HasEditionRows } from "../../runtime/model/edition.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/model/job.ts";
 import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
@@ -33,7 +32,7 @@ import { type Store, stores } from "../kv/stores.ts";
 import { workflowMethodsOf } from "./endpoints.ts";
 import type { Engine } from "./engine.ts";
 import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
-import { storesStartCauses, type WorkflowOptions, workflowSettingsOf } from "./options.ts";
+import { runOwnersProblem, type WorkflowOptions, workflowSettingsOf } from "./options.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 
 /** The name and settings of a workflow, as its decorator has declared them. */
@@ -103,7 +102,6 @@ export interface WorkflowDecorator<I, O, S extends Signals, E> {
  *
  * @example
  * ```ts
- * // In a class with `edition: 2027`:
  * @Workflow({ input: z.string() })
  * async trial(user: string, flow: Flow) {
  *   await flow.sleep("trial", 14 * 86_400_000);
@@ -133,7 +131,7 @@ function workflowMetadataOf(options: WorkflowOptions): WorkflowNote | string {
   try {
     const settings = workflowSettingsOf(options);
     let scheduler: Resource<WorkflowScheduler> | undefined;
-    return {
+    return runOwnersProblem(options) ?? {
       as: "workflow",
       options,
       partsOf: (member, service) =>
@@ -158,16 +156,16 @@ function schedulerOf(declaration: WorkflowDeclaration): Resource<WorkflowSchedul
 function partsOf(
   scheduler: Resource<WorkflowScheduler>,
   member: string,
-  { jobs, edition }: WorkflowOwner,
+  { jobs }: WorkflowOwner,
 ): WorkflowParts {
   const { settings } = declarationsByScheduler.get(scheduler)!;
-  const { name: storedName, version, input, output, signals, editionRows } = settings;
+  const { name: storedName, version, input, output, signals } = settings;
   return {
     scheduler,
     ...storedName !== undefined && { storedName },
     methods: workflowMethodsOf(
       member,
-      { ...settings, remembersCauses: storesStartCauses({ edition }, settings) },
+      settings,
       async (ctx) => (await ctx.use(scheduler).engineOf(ctx.service, jobs)).operations,
     ),
     workflow: {
@@ -175,7 +173,6 @@ function partsOf(
       input,
       output,
       signals,
-      ...{ editionRows } satisfies HasEditionRows,
       ...settings.perAccount && { perAccount: true },
       inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),
       replay: async (journal, replayOptions) =>

@@ -33,7 +33,7 @@ function reports(clock: VirtualClock, timeout = 30_000) {
       return ctx.endpoint;
     }
 
-    @Method({ interceptors: [once()] })
+    @Method({ interceptors: [once({ compare: () => "anyone" })] })
     charge(_: void, ctx: Context) {
       return ctx.metadata.get("idempotency-key") ?? "none";
     }

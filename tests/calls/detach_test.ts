@@ -39,7 +39,7 @@ class Front {
     return this.handle(ctx);
   }
 
-  @Method({ interceptors: [once()] })
+  @Method({ interceptors: [once({ compare: () => "anyone" })] })
   runOnce(_, ctx) {
     return this.handle(ctx);
   }

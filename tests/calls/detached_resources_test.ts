@@ -80,7 +80,7 @@ test("a bound resource does not delay a stop after a handler with once has retur
     ctx.use(audit);
     ctx.waitUntil(sleep(clock, 1_000).then(() => (ctx.use(audit), ctx.publish("refunded", 1))));
   };
-  assert.equal(await secondsOfStop(run, [once()]), 1);
+  assert.equal(await secondsOfStop(run, [once({ compare: () => "anyone" })]), 1);
 });
 
 test("a stop that gives up on a detached context says that its work may have ended", async () => {

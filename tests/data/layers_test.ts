@@ -65,7 +65,7 @@ class People {
 
 @Service("shop", { forward: ["authorization"], uses: [library] })
 class Shop {
-  @Method({ ...texts, errors, interceptors: [once()] })
+  @Method({ ...texts, errors, interceptors: [once({ compare: () => "anyone" })] })
   read(slug: string, ctx: Context & Throws<typeof errors>) {
     return ctx.use(library).read(slug);
   }

@@ -100,7 +100,10 @@ test("a page of another origin calls through muon api", { skip: without("chromiu
 
     #reads = 0;
 
-    @Method({ output: z.string(), interceptors: [cached({ ttl: 600_000 })] })
+    @Method({
+      output: z.string(),
+      interceptors: [cached({ ttl: 600_000, by: (ctx) => ctx.metadata.get("x-user") })],
+    })
     free(_, ctx: Context) {
       return `${ctx.metadata.get("x-user")} ${++this.#reads}`;
     }

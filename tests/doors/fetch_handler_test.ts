@@ -35,12 +35,20 @@ async function guest(options = {}, prepare = (_service) => {}) {
       seen.ended++;
     }
 
-    @Method({ output: z.unknown(), http: "GET /me", interceptors: [cached({ ttl: 60_000 })] })
+    @Method({
+      output: z.unknown(),
+      http: "GET /me",
+      interceptors: [cached({ ttl: 60_000, by: () => session.getStore() ?? "" })],
+    })
     me() {
       return [session.getStore() ?? "nobody", ++seen.runs];
     }
 
-    @Method({ output: z.unknown(), http: "POST /pay", interceptors: [once()] })
+    @Method({
+      output: z.unknown(),
+      http: "POST /pay",
+      interceptors: [once({ compare: () => session.getStore() ?? "" })],
+    })
     pay() {
       return [session.getStore() ?? "nobody", ++seen.runs];
     }

@@ -352,12 +352,20 @@ test("the error of a middleware reaches onError", async () => {
 test("stored responses keep callers apart whom only the middleware knows", async () => {
   @Service("pages")
   class Pages {
-    @Method({ output: z.string(), http: "GET /home", interceptors: [cached({ ttl: 60_000 })] })
+    @Method({
+      output: z.string(),
+      http: "GET /home",
+      interceptors: [cached({ ttl: 60_000, by: () => getContext().req.header("host") })],
+    })
     home() {
       return getContext().req.header("host");
     }
 
-    @Method({ output: z.string(), http: "POST /order", interceptors: [onlyOnce()] })
+    @Method({
+      output: z.string(),
+      http: "POST /order",
+      interceptors: [onlyOnce({ compare: () => getContext().req.header("x-tenant") })],
+    })
     order() {
       return getContext().req.header("x-tenant");
     }

@@ -81,6 +81,7 @@ function workflowFor([schema], n) {
     @Workflow({
       input: schema,
       signals: { go: schema },
+      perAccount: false,
       http: { start: `POST /jobs/${n}/:id`, send: `POST /jobs/${n}/:id/:signal` },
     })
     async job(input, flow) {

@@ -59,7 +59,10 @@ test("on PGlite, only a transaction that is open and commits publishes its event
     await assert.rejects(async () => await box.publish(ended, "placed", "late"), /transaction/);
     await assert.rejects(tx.transaction(failAfter("nested")), /no money/);
     await assert.rejects(async () => await box.publish(ended, "placed", "late"), /transaction/);
-    assert.deepEqual([await box.first(tx, "1"), await box.first(tx, "1")], [true, false]);
+    assert.deepEqual([
+      await box.first(tx, { key: "1", scope: "tests" }),
+      await box.first(tx, { key: "1", scope: "tests" }),
+    ], [true, false]);
     await box.publish(tx, "placed", "ü 😀", { key: "a" });
   });
   await until(() => shop.heard.length > 0);

@@ -68,7 +68,11 @@ function layerTests(startWorld) {
         await outbox.cancelEvent(open, "a", "old"),
         await outbox.cancelEvent(open, "a", "old"),
       ];
-      return [...canceled, await outbox.first(open, "1"), await outbox.first(open, "1")];
+      return [
+        ...canceled,
+        await outbox.first(open, { key: "1", scope: "tests" }),
+        await outbox.first(open, { key: "1", scope: "tests" }),
+      ];
     }
     await assert.rejects(
       world.transact((open) => work(open).then(() => assert.fail("no money"))),
@@ -84,7 +88,8 @@ function layerTests(startWorld) {
   test("a key of first that is too long for PostgreSQL fails with muon's own error", async () => {
     await using world = await startWorld();
     const key = randomBytes(3_000).toString("hex");
-    const outcome = await world.client.transact((open) => world.outbox.first(open, key)).catch(String);
+    const outcome = await world.client.transact((open) => world.outbox.first(open, { key, scope: "tests" }))
+      .catch(String);
     assert.match(String(outcome), /^true$|^TypeError: The key of first is too long/);
   });
 
@@ -120,13 +125,16 @@ function layerTests(startWorld) {
           /transaction/i,
         );
         await assert.rejects(async () => await outbox.cancelEvent(given, "a", "kept"), /transaction/i);
-        await assert.rejects(async () => await outbox.first(given, "1"), /transaction/i);
+        await assert.rejects(
+          async () => await outbox.first(given, { key: "1", scope: "tests" }),
+          /transaction/i,
+        );
       }
     }
     await useEnded();
     await world.transact(async (open) => {
       if (!client.isPlain) await useEnded();
-      assert.equal(await outbox.first(open.withoutPlugins?.() ?? open, "1"), true);
+      assert.equal(await outbox.first(open.withoutPlugins?.() ?? open, { key: "1", scope: "tests" }), true);
     });
     assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), ["kept"]);
   });
@@ -154,7 +162,7 @@ function layerTests(startWorld) {
     const calls = [
       (open) => outbox.publish(open, "a", "moved", { id: "kept", delay: DAY }),
       (open) => outbox.cancelEvent(open, "a", "kept"),
-      (open) => outbox.first(open, "1"),
+      (open) => outbox.first(open, { key: "1", scope: "tests" }),
     ];
     for (const call of calls) {
       for (let statements = 0, outcome; outcome !== "complete"; statements++) {
@@ -361,7 +369,7 @@ for (
       const results = await world.transact((open) =>
         Promise.all([
           outbox.publish(open, "a", "x", { id: "1" }),
-          outbox.first(open, "1"),
+          outbox.first(open, { key: "1", scope: "tests" }),
           outbox.cancelEvent(open, "a", "1"),
         ])
       );

@@ -187,7 +187,11 @@ test("an outbox in a shared database cancels and deduplicates the events of each
   };
   await each((events, tx) => events.publish(tx, due, 1, { id: "same", delay: 3_600_000 }));
   assert.deepEqual(await each((events, tx) => events.cancelEvent(tx, due, "same")), [true, true, true]);
-  assert.deepEqual(await each((events, tx) => events.first(tx, "same")), [true, true, true]);
+  assert.deepEqual(await each((events, tx) => events.first(tx, { key: "same", scope: "tests" })), [
+    true,
+    true,
+    true,
+  ]);
 });
 
 test("commands take the namespace of the project around them, and pass it to its services", async () => {

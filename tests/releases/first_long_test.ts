@@ -1,4 +1,4 @@
-/** A node of an earlier release and a current node call `first` on one database. */
+/** A node of the last release and a current node call `first` on one database. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -9,10 +9,9 @@ import { createPool } from "mysql2/promise";
 import postgres from "postgres";
 import { ROOT } from "../../tools/runtimes.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
-import { releasesSince } from "./stored/fixture.ts";
 import { startAsker } from "../support/outbox/asker.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
-import { recentReleases } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 
 const SERVERS = { postgres: await serverOrSkip("postgres"), mariadb: await serverOrSkip("mariadb") };
@@ -31,23 +30,27 @@ const DATABASES = {
   },
 };
 
-/** How an earlier program and a current program ask about an id. */
-const PLACES = {
-  event: [(node, id) => node.event("paid", id, id), (node, id) => node.event("paid", id)],
-  "same-id": [
-    (node, id) => node.event("paid", id, id),
-    (node, key) => node.event("reconciled", key, { key }),
-  ],
-  queue: [(node, id) => node.event("paid", "1", id), (node, key) => node.event("paid", "2", { key })],
-  text: [(node, id) => node.call("pay", id), (node, id) => node.call("pay", id)],
-  scope: [(node, id) => node.call("pay", id), (node, key) => node.call("refund", { key, scope: "money" })],
-  service: [(node, id) => node.withoutContext(id), (node, key) => node.withoutContext({ key })],
-};
+const adopting = (key) => ({ key, scope: "money", adopt: true });
 
-/** From 793fbd99 on, each method has its own records. So two methods share a key only if both name the scope. */
-const WITH_SCOPES = {
-  ...PLACES,
-  scope: [(node, key) => node.call("pay", { key, scope: "money" }), PLACES.scope[1]],
+/** How a program of the release asks about an id, and how it asks after the changelog's step. */
+const PLACES = {
+  event: [(node, id) => node.event("paid", id), (node, id) => node.event("paid", id)],
+  scope: [
+    (node, key) => node.call("pay", { key, scope: "money" }),
+    (node, key) => node.call("refund", { key, scope: "money" }),
+  ],
+  "event-id": [(node, id) => node.event("paid", id, id), (node, id) => node.event("paid", id)],
+  "text-in-queue": [
+    (node, id) => node.event("paid", "1", id),
+    (node, id) => node.event("paid", "2", adopting(id)),
+  ],
+  "key-in-queue": [
+    (node, key) => node.event("paid", "1", { key }),
+    (node, id) => node.event("paid", "2", adopting(id)),
+  ],
+  text: [(node, id) => node.call("pay", id), (node, id) => node.call("pay", adopting(id))],
+  key: [(node, key) => node.call("pay", { key }), (node, id) => node.call("pay", adopting(id))],
+  service: [(node, id) => node.withoutContext(id), (node, id) => node.withoutContext(adopting(id))],
 };
 
 async function nodeOf(folder, { sql, transact }) {
@@ -58,23 +61,27 @@ async function nodeOf(folder, { sql, transact }) {
   });
 }
 
-for (const old of recentReleases()) {
-  const places = releasesSince("793fbd99").includes(old.commit) ? WITH_SCOPES : PLACES;
-  for (const [name, open] of Object.entries(DATABASES)) {
-    const skip = old.skip || SERVERS[name]?.skip;
-    test(`in ${name}, either ${old.commit} or a current node is the first`, { skip }, async () => {
-      await using database = open();
-      await using released = await nodeOf(old.folder, database);
-      await using current = await nodeOf(ROOT, database);
-      for (const [place, [askOld, askNew]] of Object.entries(places)) {
-        const [up, down, race] = ["up", "down", "race"].map((order) => `${old.commit}-${place}-${order}`);
-        assert.deepEqual([await askOld(released, up), await askNew(current, up)], [true, false], up);
-        assert.deepEqual([await askNew(current, down), await askOld(released, down)], [true, false], down);
-        // SQLite has one transaction at a time.
-        if (name === "sqlite") continue;
-        const results = await Promise.all([askOld(released, race), askNew(current, race)]);
-        assert.deepEqual(results.sort(), [false, true], race);
-      }
-    });
-  }
+const old = lastRelease();
+
+for (const [name, open] of Object.entries(DATABASES)) {
+  const skip = old.skip || SERVERS[name]?.skip;
+  test(`in ${name}, either ${old.commit} or a current node is the first`, { skip }, async () => {
+    await using database = open();
+    await using released = await nodeOf(old.folder, database);
+    await using current = await nodeOf(ROOT, database);
+    for (const [place, [askOld, askNew]] of Object.entries(PLACES)) {
+      const [up, down, race] = ["up", "down", "race"].map((order) => `${old.commit}-${place}-${order}`);
+      assert.deepEqual([await askOld(released, up), await askNew(current, up)], [true, false], up);
+      assert.deepEqual([await askNew(current, down), await askOld(released, down)], [true, false], down);
+      // SQLite has one transaction at a time.
+      if (name === "sqlite") continue;
+      const results = await Promise.all([askOld(released, race), askNew(current, race)]);
+      assert.deepEqual(results.sort(), [false, true], race);
+    }
+    // A key of one scope must not stop the same key of another scope, in either release.
+    for (const [key, first, second] of [["up", released, current], ["down", current, released]]) {
+      assert.equal(await first.call("pay", { key, scope: "mails" }), true, key);
+      assert.equal(await second.call("pay", { key, scope: "bills" }), true, key);
+    }
+  });
 }

@@ -1,21 +1,21 @@
-/** A node of a release and a current node share their idempotency keys. */
+/** A node of the last release and a current node share their idempotency keys. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { ROOT } from "../../tools/runtimes.ts";
-import { recentReleases } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 import { shopWith } from "../support/worlds/shortcuts.ts";
 
 /** Starts a node with the code in a folder. Its handler adds the tenant of each call to `runs`. */
-async function nodeOf(folder, { data, runs }) {
+async function nodeOf(folder, { data, runs, options }) {
   const load = (path) => import(pathToFileURL(join(folder, path)).href);
   const { createService, SILENT } = await load("mod.ts");
   const { allowAnyone, auth, once } = await load("os/mod.ts");
   const { inMemory } = await load("testing.ts");
-  const settings = { kv: `sqlite://${join(data, "keys.db")}` };
-  const shop = shopWith({ interceptors: [allowAnyone, once({ by: (ctx) => ctx.metadata.get("user") })] });
+  const settings = { kv: `sqlite://${data}` };
+  const shop = shopWith({ interceptors: [allowAnyone, once(options)] });
   const service = createService({ ...inMemory({ isolated: true }), settings, log: SILENT })
     .handle(shop, { run: (_, ctx) => runs.push(ctx.metadata.get("tenant")) });
   await service.start();
@@ -27,28 +27,46 @@ async function nodeOf(folder, { data, runs }) {
   };
 }
 
-for (const old of recentReleases()) {
-  test(`a retry never runs twice between ${old.commit} and a current node`, { skip: old.skip }, async () => {
-    const runs = [];
-    await using released = await nodeOf(old.folder, { data: old.folder, runs });
-    await using current = await nodeOf(ROOT, { data: old.folder, runs });
-    const callers = {
-      anonymous: () => ({ cookie: "a", "x-request-id": crypto.randomUUID() }),
-      gateway: () => ({ "muon-account": "ada", "muon-client-address": crypto.randomUUID() }),
-      account: async () => ({ authorization: await released.token() }),
-      by: () => ({ user: "ada", cookie: crypto.randomUUID() }),
-    };
-    for (const [key, first, second] of [["up", released, current], ["down", current, released]]) {
-      for (const [name, metadata] of Object.entries(callers)) {
-        const expected = runs.length + 1;
-        assert.equal(await first.run(key, await metadata()), expected, name);
-        assert.equal(await second.run(key, await metadata()), expected, name);
-        assert.equal(await second.run(key, await metadata(), "milk"), "invalid_argument", name);
-        await second.run(key, { ...await metadata(), "postman-token": "2" });
-        assert.equal(runs.length, expected, name);
+const old = lastRelease();
+const by = (ctx) => ctx.metadata.get("user");
+const compare = (ctx) => ctx.metadata.get("tenant");
+
+/** The options before and after the upgrade, and the callers whose retries get the first response on a current node. */
+const UPGRADES = {
+  "by and compare": [{ by, compare }, { by, compare }, ["anonymous", "gateway", "account", "by"]],
+  "compare": [{ compare }, { compare }, ["anonymous", "gateway", "account", "by"]],
+  "by": [{ by }, { by }, ["by"]],
+  "by, which gets compare": [{ by }, { by, compare }, ["by"]],
+  "no option, which gets compare": [{}, { compare }, []],
+};
+
+for (const [name, [before, after, known]] of Object.entries(UPGRADES)) {
+  test(
+    `with ${name}, no retry runs twice between ${old.commit} and a current node`,
+    { skip: old.skip },
+    async () => {
+      const [runs, data] = [[], join(old.folder, `${crypto.randomUUID()}.db`)];
+      await using released = await nodeOf(old.folder, { data, runs, options: before });
+      await using current = await nodeOf(ROOT, { data, runs, options: after });
+      const callers = {
+        anonymous: () => ({ cookie: "a", "x-request-id": crypto.randomUUID() }),
+        gateway: () => ({ "muon-account": "ada", "muon-client-address": crypto.randomUUID() }),
+        account: async () => ({ authorization: await released.token() }),
+        by: () => ({ user: "ada", cookie: crypto.randomUUID() }),
+      };
+      for (const [direction, first, second] of [["up", released, current], ["down", current, released]]) {
+        for (const [caller, metadataOf] of Object.entries(callers)) {
+          const send = async (node, tenant, input?) =>
+            node.run(`${direction}-${caller}`, { ...await metadataOf(), tenant }, input);
+          const run = runs.length + 1;
+          const isReplayed = direction === "down" || known.includes(caller);
+          assert.equal(await send(first, "a"), run, caller);
+          assert.equal(await send(second, "a"), isReplayed ? run : "aborted", caller);
+          assert.equal(await send(second, "a", "milk"), "invalid_argument", caller);
+          if (before.compare) assert.equal(await send(second, "b"), "invalid_argument", caller);
+          assert.equal(runs.length, run, caller);
+        }
       }
-      assert.equal(await second.run(key, { cookie: "a", tenant: "b" }), "invalid_argument");
-    }
-    assert.equal(await current.run("down", { ...await callers.account(), tenant: "b" }), "invalid_argument");
-  });
+    },
+  );
 }

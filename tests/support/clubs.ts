@@ -6,20 +6,20 @@
 
 import { z } from "zod";
 import { type Mesh, Service } from "../../mod.ts";
-import { type FullFlow, Workflow, workflows } from "../../os/mod.ts";
+import { type Flow, Workflow, workflows } from "../../os/mod.ts";
 import { CALLER_ACCOUNT_HEADER } from "../../os/workflow/client.ts";
 
 /** A membership restarts twice, and then waits for a child that sleeps. */
 @Service("clubs", { version: "1.0.0" })
 export class Clubs {
   @Workflow({ input: z.number(), perAccount: true })
-  async member(year: number, flow: FullFlow) {
+  async member(year: number, flow: Flow) {
     if (year < 3) return flow.restart(year + 1);
     await flow.call("fee", "invoice", year, { id: `${flow.id}-fee` });
   }
 
   @Workflow({ input: z.number(), perAccount: true })
-  async invoice(_: number, flow: FullFlow) {
+  async invoice(_: number, flow: Flow) {
     await flow.sleep("term", 30 * 86_400_000);
   }
 }

@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { z } from "zod";
 import { type Mesh, MuonError, Service } from "../../mod.ts";
-import { type Flow, type FullFlow, type RunStatus, Workflow, workflows } from "../../os/mod.ts";
+import { type Flow, type RunStatus, Workflow, workflows } from "../../os/mod.ts";
 import { sleep } from "../../plugin.ts";
 import { insisting, type Machine } from "./scenario.ts";
 
@@ -45,7 +45,7 @@ export function ledgersWith(
       lease,
       limit: { runs: 50 },
     })
-    async ledger(before: number[], flow: FullFlow<typeof signals>) {
+    async ledger(before: number[], flow: Flow<typeof signals>) {
       const booked = [...before];
       for (const n of [0, 1]) {
         const { data: entry } = await flow.wait(`entry ${n}`, "entry");

@@ -17,7 +17,7 @@ const code = { registry: "memory", broker: "memory", settings: { kv: "memory:" }
 const muon = async (line) => (await runMuon(line.split(" "), { code })).text;
 const stack = new AsyncDisposableStack();
 before(async () => {
-  for (const [version, interceptors] of [["1.0.0", [once()]], ["2.0.0", []]]) {
+  for (const [version, interceptors] of [["1.0.0", [once({ compare: () => "anyone" })]], ["2.0.0", []]]) {
     @Service("depot", { version })
     class Depot {
       @Method({ input: z.object({ type: z.string() }), output: v.string(), errors, interceptors })

@@ -37,7 +37,7 @@ class Shop {
     return "begun";
   }
 
-  @Workflow({ expose: ["start", "status", "result", "send", "cancel", "resume"] })
+  @Workflow({ perAccount: false, expose: ["start", "status", "result", "send", "cancel", "resume"] })
   async wait(_, flow) {
     await flow.sleep("pause", MINUTE);
     await flow.step("end", () => void this.done.add("run"));

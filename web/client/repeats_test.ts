@@ -61,12 +61,12 @@ class Shop {
     yield runs;
   }
 
-  @Method({ interceptors: [once()] })
+  @Method({ interceptors: [once({ compare: () => "anyone" })] })
   behindOnce() {
     throw new MuonError("unauthenticated", `wrong PIN ${++runs}`);
   }
 
-  @Method({ interceptors: [cached({ ttl: 1_000 })] })
+  @Method({ interceptors: [cached({ ttl: 1_000, by: () => "everyone" })] })
   behindCache() {
     this.behindOnce();
   }
@@ -235,7 +235,7 @@ test("a call is not repeated while a version runs in which its method is not ide
 test("a refusal that once has stored under the caller's key is not repeated", async () => {
   await using world = new AuthWorld();
   const { notes, seen } = await checkingTokens(world, { "1.0.0": { idempotent: true } }, {
-    interceptors: [once()],
+    interceptors: [once({ compare: () => "anyone" })],
   });
   await assert.rejects(notes.read(undefined, { idempotencyKey: "k" }), { status: "unauthenticated" });
   assert.deepEqual(seen, ["old"]);

@@ -65,7 +65,7 @@ test("declared errors are responses, which the real ones fit, and once adds its 
   };
   @Service("blog.spam")
   class Spam {
-    @Method({ errors, http: "POST /spam", interceptors: [once()] })
+    @Method({ errors, http: "POST /spam", interceptors: [once({ compare: () => "anyone" })] })
     post(_, ctx) {
       throw ctx.error("Spam", {
         at: new Date(0),

@@ -33,7 +33,7 @@ const inMysql: Transact = (caller, work) => {
       insert: (id) => open.query("INSERT INTO orders VALUES (?)", [id]),
       publish: (id, options) => outbox.publish(open, orderPlaced, { id }, options),
       publishOrder: (order, options) => outbox.publish(open, orderPlaced, order, options),
-      first: (eventId) => outbox.first(open, eventId),
+      first: (key) => outbox.first(open, { key, scope: "tests" }),
     });
   });
 };
@@ -170,7 +170,10 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
       await transaction(single, async (open) => {
         await opened.publish(open, "a", "timer", { id: "1", delay: DAY });
         assert.equal(await opened.cancelEvent(open, "a", "1"), true);
-        assert.deepEqual([await opened.first(open, "paid"), await opened.first(open, "paid")], [true, false]);
+        assert.deepEqual([
+          await opened.first(open, { key: "paid", scope: "tests" }),
+          await opened.first(open, { key: "paid", scope: "tests" }),
+        ], [true, false]);
       });
       world.clock.block(DAY);
       await transaction(single, (open) => opened.publish(open, "a", "now"));
@@ -210,7 +213,7 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
     test("a repeat of an earlier release's key stays a repeat, and delays no other key", async () => {
       await using world = await start(() => storageIn(pool));
       const events = (await world.process("a")).mesh.use(world.events);
-      const first = (key) => transaction(pool, (open) => events.first(open, { key }));
+      const first = (key) => transaction(pool, (open) => events.first(open, { key, scope: "tests" }));
       await first("creates the tables");
       await pool.query("INSERT INTO muon_handled VALUES (SHA2(?, 256), ?)", [
         '["old",""]',
@@ -218,7 +221,7 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
       ]);
       for (const round of ["a", "b"]) {
         await transaction(pool, async (repeating) => {
-          assert.equal(await events.first(repeating, { key: "old" }), false);
+          assert.equal(await events.first(repeating, { key: "old", scope: "tests" }), false);
           for (const number of numbers(20)) assert.equal(await first(round + number), true);
         });
       }

@@ -154,6 +154,7 @@ export class MysqlWriter implements OutboxWriter {
     const selectSql =
       "SELECT CAST(time AS CHAR) AS time FROM muon_handled WHERE name = SHA2($1, 256) LOCK IN SHARE MODE";
     const handledRowOperations: HandledRows = {
+      readsOnlyExistingRows: true,
       insert: async (row, time) =>
         (await this.#runChangeStatement([insertSql, this.#token, nameOf(row), time])).affectedRows > 0,
       // Use a locking read, because only that sees commits after the snapshot. Insert a placeholder first, because a

@@ -37,7 +37,7 @@ const inPostgres: Transact = async (caller, work) => {
       insert: (id) => transaction`INSERT INTO orders VALUES (${id})`,
       publish: (id, options) => outbox.publish(transaction, orderPlaced, { id }, options),
       publishOrder: (order, options) => outbox.publish(transaction, orderPlaced, order, options),
-      first: (eventId) => outbox.first(transaction, eventId),
+      first: (key) => outbox.first(transaction, { key, scope: "tests" }),
     });
   });
 };
@@ -213,7 +213,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       await Promise.all([shop.state(), pool`CREATE SCHEMA tenant`]);
       const inTenant = (work) =>
         pool.begin((open) => open`SET LOCAL search_path = tenant`.then(() => work(open)));
-      const first = (open) => events.first(open, "open");
+      const first = (open) => events.first(open, { key: "open", scope: "tests" });
       await inTenant((open) => events.publish(open, "a", "1"));
       assert.equal(await inTenant(first), false);
       assert.deepEqual(await world.column("SELECT 1 FROM pg_tables WHERE schemaname = 'tenant'"), []);

@@ -51,6 +51,7 @@ export interface PostgresWriterHost {
  */
 const INSPECT_AND_LOCK = `SELECT txid_current()::text AS id, current_database() AS database,
   to_regclass($2) IS NOT NULL AND to_regclass($3) IS NOT NULL AS "hasTables",
+  current_setting('transaction_isolation') = 'serializable' AS "isSerializable",
   (SELECT count(pg_advisory_xact_lock(${ADVISORY_LOCK_KEYS.key}, hash))
     FROM (SELECT hashtext(key) AS hash FROM json_array_elements_text($1::json) AS key ORDER BY 1) AS hashes) AS locks`;
 
@@ -91,6 +92,7 @@ interface TransactionInfo {
   readonly id: string;
   readonly database: string;
   readonly hasTables: boolean;
+  readonly isSerializable: boolean;
   /** The tables whose existence the statement checked, or `undefined` if it checked the tables in the search path. */
   readonly expectedTables: OutboxTables | undefined;
 }
@@ -147,6 +149,8 @@ export class PostgresWriter implements OutboxWriter {
       await this.#useOutboxTables(await this.#inspectAndLock([], this.#owningOutbox.tables));
     }
     return await recordClaim(claim, {
+      // A serializable read of a missing row conflicts with each insert on the same page of the index.
+      readsOnlyExistingRows: searchPathInfo.isSerializable,
       insert: async ({ id, handler }, time) =>
         await this.#runWrite([INSERT_HANDLED, searchPathInfo.id, id, handler, time]).catch(explainLongKey) >
           0,

@@ -1,5 +1,5 @@
 import { type Context, Method, Service } from "@muon/muon";
-import { allow, type FullFlow, Workflow, workflows } from "@muon/muon/os";
+import { allow, type Flow, Workflow, workflows } from "@muon/muon/os";
 import { isToolUIPart, type UIMessage } from "ai";
 import * as z from "zod";
 import { chunks, follow, generate } from "./generate.ts";
@@ -42,7 +42,7 @@ export class Answers {
   }
 
   @Workflow({ input: Room, signals })
-  async answer({ room }: z.infer<typeof Room>, flow: FullFlow<typeof signals>) {
+  async answer({ room }: z.infer<typeof Room>, flow: Flow<typeof signals>) {
     // If the step's node has crashed, nothing else ends the state "writing" of a stopped answer.
     const undo = (ctx: Context) =>
       ctx.use(messages).update(`${room}/${flow.id}`, (row) => row && { ...row, state: "incomplete" });

@@ -1,11 +1,10 @@
 /**
  * The records that the outbox's method `first` writes to the table `muon_handled`, to detect repeated events and keys.
  *
- * Every claim writes a common row, which holds the id under the handler name that earlier releases use. Nodes of those
- * releases detect a repeat by that row. But several methods, services and events can map to the same common row. So a
- * claim also writes its own rows, and a marker row which says that the common row is only a copy. A common row without
- * that marker counts as handled for all handlers that map to it. The marker cannot be a column, because earlier
- * releases insert rows without naming their columns.
+ * A claim writes its own row: the event's unique id under its queue, or the key under its scope. It also reads the
+ * common row, which holds the event's id or the key under a handler name that several methods, services and events can
+ * share. That row is the only record of releases up to eefecb9, and of `first(tx, "text")` in a subscriber of 0.1.0. So
+ * it counts as handled for all handlers that map to it, unless a marker row says that it is only a copy of an own row.
  *
  * @module
  */
@@ -16,7 +15,7 @@ import { nameIn } from "../../../runtime/system/namespace.ts";
 const MICROS_PER_SECOND = 1_000_000;
 /**
  * The fraction of a second, in µs, that marks a row's time if the row was written together with a unique event id.
- * Earlier releases recognize such rows by this fraction.
+ * A common row with this fraction belongs to another event, whose own row has its unique id.
  */
 const UNIQUE_ID_TIME_FRACTION = 999_999;
 
@@ -32,7 +31,7 @@ export interface HandledRow {
 export type Claim = EventClaim | KeyClaim;
 
 interface BaseClaim {
-  /** The row that all releases of muon read and write for this claim. */
+  /** The common row. */
   readonly common: HandledRow;
   /** The current time, in µs since the epoch. */
   readonly now: number;
@@ -43,22 +42,23 @@ interface EventClaim extends BaseClaim {
   readonly uniqueId: string;
   /** A time before which the event cannot have been handled, in µs since the epoch. */
   readonly notBefore: number;
-  /** Whether the program passed the event's id as a string, and so may also have meant it as its own key. */
-  readonly mayBeKey: boolean;
 }
 
 /** A claim for a key that the program has chosen. */
 export interface KeyClaim extends BaseClaim {
-  /** The handler names under which the claim writes its own rows. If the list is empty, only the common row is written. */
+  /** The handler names under which the claim writes its own rows. */
   readonly owners: readonly string[];
-  /** Whether the owner is a scope. Other methods in the same scope may have different common rows. @default {false} */
-  readonly isScope?: boolean;
-  /** Called if the claim succeeds although earlier releases would treat it as a repeat. @default {nothing is called} */
-  readonly onChangedResult?: () => void;
+  /** Whether the claim also writes the common row, which is all that a running call without a scope may read. */
+  readonly adopt: boolean;
 }
 
 /** Access to the table `muon_handled` within a transaction. Times are in µs since the epoch. */
 export interface HandledRows<Inserted = Promise<boolean>, Time = Promise<number | undefined>> {
+  /**
+   * Whether reading a missing row would lock its neighbours, or leave a placeholder. A claim then looks for the common
+   * row by inserting a copy. @default {false}
+   */
+  readonly readsOnlyExistingRows?: boolean;
   /** Inserts a row. Returns `false` if the row already exists. */
   insert(row: HandledRow, time: number): Inserted;
   /** Returns the time of a row; `undefined` if it does not exist. */
@@ -99,55 +99,39 @@ function claimStatementsOf(claim: Claim, rows: AnyRows): StatementGenerator<bool
 }
 
 function* recordEvent(
-  { common: commonRow, now, uniqueId, notBefore, mayBeKey }: EventClaim,
+  { common: commonRow, now, uniqueId, notBefore }: EventClaim,
   rows: AnyRows,
 ): StatementGenerator<boolean> {
   const handledTime = now - now % MICROS_PER_SECOND + UNIQUE_ID_TIME_FRACTION;
   if (!(yield rows.insert({ ...commonRow, id: uniqueId }, handledTime))) return false;
-  if (yield rows.insert(commonRow, handledTime)) {
-    if (!mayBeKey) yield markAsCopy(commonRow, handledTime, rows);
-    return true;
-  }
-  const writtenAt = Number((yield rows.timeOf(commonRow)) ?? 0);
+  if (rows.readsOnlyExistingRows && (yield* insertCopy(commonRow, handledTime, rows))) return true;
+  const writtenAt = (yield rows.timeOf(commonRow)) as number | undefined;
+  if (writtenAt === undefined) return true;
   const belongsToOtherEvent = writtenAt % MICROS_PER_SECOND === UNIQUE_ID_TIME_FRACTION ||
     writtenAt < notBefore;
-  return belongsToOtherEvent || (!mayBeKey && (yield* isCopy(commonRow, rows)));
+  return belongsToOtherEvent || (yield* isCopy(commonRow, rows));
 }
 
-function* recordKey(claim: KeyClaim, rows: AnyRows): StatementGenerator<boolean> {
-  const { common: commonRow, now, owners, isScope, onChangedResult } = claim;
-  const isNew = Boolean(yield rows.insert(commonRow, now));
-  if (owners.length === 0) return isNew;
-  if (isNew) yield markAsCopy(commonRow, now, rows);
-  else if (!(yield* isCopy(commonRow, rows))) {
-    if (isScope) yield* adoptCommonRow(claim, rows);
-    return false;
-  }
-  for (const handlerName of owners) {
-    if (!(yield rows.insert({ ...commonRow, handler: handlerName }, now))) return false;
-  }
-  if (!isNew) onChangedResult?.();
-  return true;
-}
-
-/**
- * Copies an existing common row to the scope's own rows, so that the key counts as handled for all methods in the
- * scope. The new rows get the same time as the common row, so that they expire together.
- */
-function* adoptCommonRow(
-  { common: commonRow, now, owners }: KeyClaim,
+function* recordKey(
+  { common: commonRow, now, owners, adopt }: KeyClaim,
   rows: AnyRows,
-): StatementGenerator<void> {
-  const writtenAt = Number((yield rows.timeOf(commonRow)) ?? now);
-  for (const handlerName of owners) yield rows.insert({ ...commonRow, handler: handlerName }, writtenAt);
+): StatementGenerator<boolean> {
+  const isNew = (adopt || rows.readsOnlyExistingRows) && (yield* insertCopy(commonRow, now, rows));
+  // Write before reading, because a transaction of SQLite that has begun with a read does not wait for the write lock.
+  for (const handler of owners) {
+    if (!(yield rows.insert({ ...commonRow, handler }, now))) return false;
+  }
+  return isNew || (yield rows.timeOf(commonRow)) === undefined || (yield* isCopy(commonRow, rows));
 }
 
 /**
- * Inserts the marker row which says that a common row is only a copy. Old rows are deleted in batches, so the marker
- * gets a later time than the copy: the copy must not outlive its marker.
+ * Inserts a common row with the marker which says that it is only a copy. Returns `false` if the row already exists.
+ * Old rows are deleted in batches, so the marker gets a later time than the copy: the copy must not outlive its marker.
  */
-function markAsCopy(commonRow: HandledRow, time: number, rows: AnyRows): unknown {
-  return rows.insert(copyMarkerOf(commonRow), time + MICROS_PER_SECOND);
+function* insertCopy(commonRow: HandledRow, time: number, rows: AnyRows): StatementGenerator<boolean> {
+  if (!(yield rows.insert(commonRow, time))) return false;
+  yield rows.insert(copyMarkerOf(commonRow), time + MICROS_PER_SECOND);
+  return true;
 }
 
 function* isCopy(commonRow: HandledRow, rows: AnyRows): StatementGenerator<boolean> {

@@ -13,7 +13,7 @@ import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isKey } from "../../store/names.ts";
 import {
-  type FullFlow,
+  type Flow,
   RACE_METHOD,
   type RacingFlow,
   type Restart,
@@ -319,7 +319,7 @@ export class Replay {
     this.onLateBug?.(reason);
   }
 
-  #createFlow(): FullFlow<Signals> & RacingFlow & Throws<Record<string, never>> {
+  #createFlow(): Flow<Signals> & RacingFlow & Throws<Record<string, never>> {
     const { id, version, workflow: { service, member, settings: { signals: declared, errors } } } =
       this.#options;
     const endpoint = { name: member, member, idempotent: false, errors };

@@ -49,8 +49,8 @@ export interface AttemptScope {
   /** The run's first journal entry, which has the metadata and the account that steps inherit. */
   readonly start: JournalStartEntry;
   /** The run's effective `onFault` setting. */
-  readonly onFault: "block" | "fail" | undefined;
-  /** Whether only a deliberate error may fail the run, as the edition's rules require. */
+  readonly onFault: "block" | "fail";
+  /** Whether only a deliberate error may fail the run. */
   readonly failsOnlyOnDeliberateErrors: boolean;
   /** How often an operator has given each task a new key, from the run record. */
   readonly newKeys: RunRecord["newKeys"];

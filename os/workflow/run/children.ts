@@ -186,7 +186,6 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
     startEntry,
     account: starterAccount,
     parent,
-    parentRecord: runRecord,
   });
   return {
     journalEntries: [openEntry],

@@ -52,8 +52,6 @@ export interface RunSituation {
   readonly callFault: CallFault | undefined;
   /** The version of this node's code. */
   readonly version: number;
-  /** The stored format that the run gets if it restarts. */
-  readonly format: 2 | 3;
   /** Whether the node is stopping, and so begins no further step. */
   readonly isStopping: boolean;
   /** How long a run stays in the store after its end, in ms. */
@@ -382,7 +380,7 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
  * not starve the others.
  */
 function restart(
-  { replay, runRecord, size, version, format, now }: RunSituation,
+  { replay, runRecord, size, version, now }: RunSituation,
   value: Uint8Array,
 ): Decision {
   const { seed, isCaused, time, metadata, account } = replay.start!;
@@ -402,7 +400,7 @@ function restart(
     }],
     recordOnRelease: restartedRunRecord(runRecord, {
       ...restart,
-      format,
+      format: 3,
       firstEntry: size.entries,
       due: now,
     }),

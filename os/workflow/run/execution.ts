@@ -9,7 +9,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { captureContext } from "../../../runtime/system/async_context.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import { getsFormat3, onFaultOf, requiresDeliberateErrors } from "../dependencies.ts";
+import { onFaultOf, requiresDeliberateErrors } from "../dependencies.ts";
 import {
   decode,
   type JournalEntry,
@@ -229,7 +229,6 @@ export class Execution {
       finishedAttemptEntries: this.#finishedEntries,
       callFault: this.#callFault,
       version: workflow.settings.version,
-      format: getsFormat3(dependencies, this.runRecord) ? 3 : 2,
       isStopping: isStopping(),
       retention: workflow.settings.retention,
       blocksWhenFull: onFaultOf(dependencies, this.runRecord) === "block",

@@ -71,8 +71,8 @@ export interface RunRecord extends RunExplanation {
   /** The version of the workflow at the start, or at the last restart. */
   readonly version: number;
   /**
-   * The stored format. 2 marks a run that the release preview 4 would misread. 3 marks a run that began or restarted
-   * with an edition, and keeps that edition's rules.
+   * The stored format, which is 3 for each run that begins or restarts. Only a deliberate error fails such a run. 2
+   * marks a stored run with a parent, a child, an account in its id, a restart or a retry under a limit. @default {1}
    */
   readonly format?: 2 | 3;
   /** The time of the first journal entry. */

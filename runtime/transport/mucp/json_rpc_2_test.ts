@@ -28,7 +28,7 @@ class Calc {
     throw new MuonError("not_found", "größer", { details: [{ type: "calc.Hint", value: 1 }] });
   }
 
-  @Method({ interceptors: [once()] })
+  @Method({ interceptors: [once({ compare: () => "anyone" })] })
   pay(value: unknown) {
     return noted.push(value);
   }

@@ -9,7 +9,7 @@ import { createPool, type Pool } from "mysql2/promise";
 import postgres from "postgres";
 import { z } from "zod";
 import type { Context, Mesh, MeshOptions, Resource } from "../../../mod.ts";
-import type { DatabaseOutbox, OutboxPublishOptions } from "../../../os/mod.ts";
+import type { FirstOptions, Outbox, OutboxPublishOptions } from "../../../os/mod.ts";
 import type { Broker } from "../../../runtime/broker/broker.ts";
 import type { OutboxState } from "../../../runtime/model/event.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
@@ -18,7 +18,7 @@ import { transaction } from "../../fixtures/mysql_orders.ts";
 import { LONG, Order, order, type Part } from "./part.ts";
 import { DAY, type Release } from "./release.ts";
 
-type AnyOutbox = DatabaseOutbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
+type AnyOutbox = Outbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
 
 /** Runs work with the outbox of a database, in one transaction. */
 type Transact = <T>(work: (events: AnyOutbox, sql: unknown) => T | Promise<T>) => Promise<T>;
@@ -57,6 +57,11 @@ async function openDatabase(
   };
 }
 
+/** Returns the argument of `first` for a key that is stored without a scope: a text, or what the changelog makes of it. */
+function withoutScope(muon: Release, key: string, service = "client"): FirstOptions {
+  return muon.takesOldForms ? key as never : { key, scope: `keys of ${service}`, adopt: true };
+}
+
 /** The id of an event that was handled, and a waiting event that any process may publish. */
 export const HANDLED: Part = {
   since: "d510b07",
@@ -65,7 +70,7 @@ export const HANDLED: Part = {
       Promise.reject(new muon.MuonError("unavailable", "The broker is down"));
     await using mesh = await muon.connect({ ...options, callInterceptors: [() => down] });
     const transact = await openDatabase(muon, mesh, options.settings!.sql!);
-    assert.equal(await transact((events, sql) => events.first(sql, "paid")), true);
+    assert.equal(await transact((events, sql) => events.first(sql, withoutScope(muon, "paid"))), true);
     await transact((events, sql) => events.publish(sql, muon.topic("placed", Order), order(1)));
     // As before a rollback: d510b07 publishes only the events that name no broker.
     if (muon.outboxes !== undefined) await mesh.use(muon.outboxes).reassign("memory", "any");
@@ -124,7 +129,9 @@ async function isFirstFor(
   await service?.start();
   await using client = service === undefined ? await muon.connect(own) : undefined;
   const transact = await openDatabase(muon, (service ?? client)!, options.settings!.sql!);
-  return await transact((events, sql) => events.first(sql, scope === undefined ? key : { key, scope }));
+  return await transact((events, sql) =>
+    events.first(sql, scope === undefined ? withoutScope(muon, key, name) : { key, scope })
+  );
 }
 
 /** An event that a subscriber has handled. Its id counts once for each topic. */
@@ -145,7 +152,9 @@ async function isFirstIn(muon: Release, options: MeshOptions, topic: string): Pr
   const { promise, resolve, reject } = Promise.withResolvers<boolean>();
   const handle = async (context: Context): Promise<boolean> => {
     const transact = await openDatabase(muon, context, options.settings!.sql!);
-    return await transact((events, sql) => events.first(sql, context.eventId));
+    return await transact((events, sql) =>
+      muon.takesOldForms ? events.first(sql, context.eventId as never) : events.first(sql)
+    );
   };
   // The subscriber's outbox must not publish the events that other parts have left.
   const [working, failing] = [namedBroker(muon, options), failingBroker(muon, options)];

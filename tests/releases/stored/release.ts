@@ -5,10 +5,11 @@
  */
 
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { MeshOptions } from "../../../mod.ts";
+import { ROOT } from "../../../tools/runtimes.ts";
 
 /** The releases whose data must open, oldest first. Each has a folder of fixtures. */
 export const RELEASES = [
@@ -43,7 +44,11 @@ export type Release =
   & Pick<typeof import("../../../runtime/broker/memory.ts"), "createMemoryBroker">
   & Pick<typeof import("../../../testing/replay.ts"), "replay">
   & Pick<typeof import("../../../toolkit/cli/main.ts"), "main">
-  & typeof import("../../../runtime/events/outboxes.ts");
+  & typeof import("../../../runtime/events/outboxes.ts")
+  & {
+    /** Whether it is 0.1.0 or older, and so takes `once()` without options, and `first` with a text. */
+    readonly takesOldForms: boolean;
+  };
 
 const MODULES = [
   "protobuf/mod.ts",
@@ -65,7 +70,12 @@ const MODULES = [
 /** Loads the release in a checkout. */
 export async function releaseIn(root: string): Promise<Release> {
   const paths = MODULES.map((path) => resolve(root, path)).filter((path) => existsSync(path));
-  return Object.assign({}, ...await Array.fromAsync(paths, (path) => import(pathToFileURL(path).href)));
+  const { version } = JSON.parse(readFileSync(resolve(root, "package.json"), "utf8"));
+  const takesOldForms = resolve(root) !== resolve(ROOT) && /^0\.[01]\./.test(version);
+  return Object.assign(
+    { takesOldForms },
+    ...await Array.fromAsync(paths, (path) => import(pathToFileURL(path).href)),
+  );
 }
 
 /** Returns options for a process of its own. With `written`, its clock shows two days after that time. */

@@ -10,7 +10,7 @@ import type { Context, Interceptor, MeshOptions } from "../../../mod.ts";
 import type { Store } from "../../../os/kv/stores.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { failingBroker } from "./outbox_parts.ts";
-import { LONG, Order, order, type Part } from "./part.ts";
+import { type Kept, LONG, Order, order, type Part } from "./part.ts";
 import { DAY, type Release } from "./release.ts";
 
 const RULE = {
@@ -208,6 +208,18 @@ export const SESSIONS: Part = {
   },
 };
 
+/** What a repeat gets if the first call has stored no result of `compare`. */
+const UNKNOWN_CALLER = { status: "aborted", detail: /cannot tell whether it came from this caller/ };
+
+/** Returns `once()`, or what the changelog makes of it. */
+function onceWithoutBy(muon: Release, compare: (context: Context) => string): Interceptor {
+  return muon.takesOldForms ? muon.once() : muon.once({ compare });
+}
+
+function keptOfOnce(muon: Release): Kept {
+  return muon.takesOldForms ? {} : { compared: "true" };
+}
+
 /** Idempotency keys of `once`: with a response, with an error, and of a call that failed unexpectedly. */
 export const IDEMPOTENCY_KEYS: Part = {
   since: "7c65f33",
@@ -218,13 +230,21 @@ export const IDEMPOTENCY_KEYS: Part = {
     await assert.rejects(payments.pay("declined", 0), { status: "failed_precondition" });
     await assert.rejects(payments.pay("crashed", -1), { status: "internal" });
     await keepLong(muon, options, "muon.once");
-    return {};
+    return keptOfOnce(muon);
   },
-  async check(muon, options) {
+  async check(muon, options, { compared }) {
     await using payments = await startPayments(muon, options);
-    assert.deepEqual(await payments.pay("paid", 1), { output: order(1), receipt: "1" });
+    if (compared) {
+      assert.deepEqual(await payments.pay("paid", 1), { output: order(1), receipt: "1" });
+      await assert.rejects(payments.pay("declined", 0), {
+        status: "failed_precondition",
+        detail: "no money",
+      });
+    } else {
+      await assert.rejects(payments.pay("paid", 1), UNKNOWN_CALLER);
+      await assert.rejects(payments.pay("declined", 0), UNKNOWN_CALLER);
+    }
     await assert.rejects(payments.pay("paid", 2), { status: "invalid_argument" });
-    await assert.rejects(payments.pay("declined", 0), { status: "failed_precondition", detail: "no money" });
     await assert.rejects(payments.pay("crashed", -1), { status: "aborted" });
     assert.deepEqual(payments.runs, [], "a call has run again");
   },
@@ -241,7 +261,7 @@ async function startPayments(muon: Release, options: MeshOptions): Promise<Payme
   const runs: number[] = [];
   @Service("payments")
   class Till {
-    @Method({ input: z.number(), output: Order, interceptors: [muon.once()] })
+    @Method({ input: z.number(), output: Order, interceptors: [onceWithoutBy(muon, () => "everyone")] })
     pay(cents: number, context: Context): Order {
       runs.push(cents);
       if (cents < 0) throw new Error("a mistake in the program");
@@ -262,7 +282,7 @@ async function startPayments(muon: Release, options: MeshOptions): Promise<Payme
   };
 }
 
-/** An idempotency key that records what its handler has read about the caller: here a value from an interceptor. */
+/** An idempotency key with a digest of its caller, which is a value from an interceptor. */
 export const CALLER_OF_KEY: Part = {
   since: "eefecb9",
   async write(muon, options) {
@@ -271,13 +291,13 @@ export const CALLER_OF_KEY: Part = {
       output: "first",
     });
     await keepLong(muon, options, "muon.once");
-    return {};
+    return keptOfOnce(muon);
   },
-  async check(muon, options) {
-    assert.equal(await refund(muon, options, { tenant: "beta", output: "second" }), "first for beta");
-    await assert.rejects(refund(muon, options, { tenant: "gamma", output: "third" }), {
-      status: "invalid_argument",
-    });
+  async check(muon, options, { compared }) {
+    const repeat = (tenant: string): Promise<unknown> => refund(muon, options, { tenant, output: "second" });
+    if (compared) assert.equal(await repeat("beta"), "first for beta");
+    else await assert.rejects(repeat("beta"), UNKNOWN_CALLER);
+    await assert.rejects(repeat("gamma"), compared ? { status: "invalid_argument" } : UNKNOWN_CALLER);
   },
 };
 
@@ -294,7 +314,10 @@ async function refund(
   };
   @Service("refunds")
   class Refunds {
-    @Method({ output: z.string(), interceptors: [setTenant, muon.once()] })
+    @Method({
+      output: z.string(),
+      interceptors: [setTenant, onceWithoutBy(muon, ({ values }) => values.get(tenantKey))],
+    })
     refund(_: void, context: Context): string {
       return `${output} for ${context.values.get(tenantKey)}`;
     }

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { z } from "zod";
 import type { CallOptions, MeshOptions } from "../../../mod.ts";
-import type { Flow, FullFlow, RunStatus, Workflows } from "../../../os/mod.ts";
+import type { Flow, RunStatus, Workflows } from "../../../os/mod.ts";
 import { realLimit, until } from "../../../testing/conformance/real_time.ts";
 import { failingBroker } from "./outbox_parts.ts";
 import type { Part } from "./part.ts";
@@ -17,7 +17,7 @@ import type { Release } from "./release.ts";
 const PATIENCE = realLimit(60_000);
 
 const signals = { points: z.number() };
-type PointsFlow = FullFlow<typeof signals>;
+type PointsFlow = Flow<typeof signals>;
 
 interface Club {
   /** Adds a signal to the total, and restarts. The signal 0 ends the run. */

@@ -26,7 +26,6 @@ export const WORKFLOW_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>
         throw new MuonError("failed_precondition", "Sold out");
       },
       {},
-      { edition: 2027 },
     );
     const service = await shop.start((one) => one.handle(Shop), { id: "refunds", log: SILENT });
     await workflows<InstanceType<typeof Shop>>(service, "shop").order("1").start();

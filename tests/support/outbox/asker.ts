@@ -9,7 +9,7 @@ const METHODS: Readonly<Record<string, string>> = { paid: "credit", reconciled: 
 
 /**
  * Starts a node with the services `names`. The last parameters of its functions are those of `first` after the transaction.
- * `muon` may be the code of an earlier release.
+ * `muon` may be the code of another release.
  */
 export async function startAsker(
   { events, transact, clock }: Pick<SqlDatabase, "events" | "transact"> & { readonly clock?: VirtualClock },
@@ -21,7 +21,12 @@ export async function startAsker(
   const first = (given: unknown[], from: Pick<Context, "use">) =>
     transact((open) => from.use(events).first(open, ...given as []));
   const handle = (given: unknown[], ctx: Context) => first(given, ctx).then(handled.resolve, handled.reject);
-  const subscriptions = Object.entries(methods).map(([topic, member]) => ({ topic, member, queue: name }));
+  const subscriptions = Object.entries(methods).map(([topic, member]) => ({
+    topic,
+    member,
+    queue: name,
+    durable: false,
+  }));
   const service = muon.createService({
     ...muon.inMemory({ isolated: true }),
     ...clock && { system: createVirtualSystem({ clock }) },
@@ -37,6 +42,7 @@ export async function startAsker(
   await service.start();
   return {
     lines,
+    use: service.use.bind(service),
     call: (method: "pay" | "refund", ...given: unknown[]) =>
       service.client<Record<typeof method, (given: unknown[]) => boolean>>(name)[method](given),
     withoutContext: (...given: unknown[]) => first(given, service),

@@ -1,26 +1,41 @@
 /** Which deliveries `first` takes for repeats, in every outbox in SQL. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Context, createService, type PublishOptions, SILENT } from "../../../mod.ts";
+import { type Context, createService, type Mesh, type PublishOptions, SILENT } from "../../../mod.ts";
+import type { TransactionalOutbox } from "../../../os/outbox/open_outbox.ts";
 import { createVirtualSystem, inMemory } from "../../../testing.ts";
 import { startAsker } from "./asker.ts";
-import type { SqlStorage } from "./storages.ts";
+import type { SqlDatabase, SqlStorage } from "./storages.ts";
 import { type CreateStorage, start } from "./world.ts";
 
-/** Starts a service with one queue on the topics "a" and "b". An event is the id for `first`, or "" for `ctx.eventId`. */
+/** Stores a row without a marker. `first(tx, "text")` in a subscriber has stored such rows under `queue NAME`. */
+export function storeRow(
+  { transact, events, clock }: SqlDatabase & { readonly clock: { wall(): number } },
+  { use, id, handler }: Pick<Mesh, "use"> & { readonly id: string; readonly handler: string },
+): Promise<boolean> {
+  const { store } = use(events) as unknown as { store: TransactionalOutbox };
+  const claim = { common: { id, handler: "none" }, owners: [handler], adopt: false };
+  return transact((open) => store.writerIn(open).first({ ...claim, now: Math.floor(clock.wall()) * 1_000 }));
+}
+
+/** Starts a service with one queue on the topics "a" and "b". An event is the key for `first`, or "" for none. */
 async function startHandler(create: CreateStorage<SqlStorage>) {
   const world = await start(create);
   const results: boolean[] = [];
   const state = { failsOnce: false };
   async function handle(chosen: unknown, ctx: Context): Promise<void> {
-    results.push(await world.first(ctx, String(chosen || ctx.eventId)));
+    results.push(
+      await (chosen
+        ? world.first(ctx, String(chosen))
+        : world.transact((open) => ctx.use(world.events).first(open))),
+    );
     if (!state.failsOnce) return;
     state.failsOnce = false;
     throw new Error("fails after its commit");
   }
   const system = createVirtualSystem({ clock: world.clock });
   const service = createService({ ...inMemory(), name: "shop", system, log: SILENT, uses: [world.events] });
-  for (const topic of ["a", "b"]) service.subscribe(topic, handle, { queue: "shop" });
+  for (const topic of ["a", "b"]) service.subscribe(topic, handle, { queue: "shop", durable: false });
   await service.start();
   async function resultOf(send: () => Promise<unknown>): Promise<boolean> {
     const count = results.length;
@@ -33,7 +48,8 @@ async function startHandler(create: CreateStorage<SqlStorage>) {
     state,
     results,
     publish: (topic: string, options: PublishOptions) => resultOf(() => service.publish(topic, "", options)),
-    /** Writes the row that an earlier release writes for `ctx.eventId`, too. */
+    storeCommonRow: (id: string) =>
+      storeRow(world, { use: service.use.bind(service), id, handler: "queue shop" }),
     choose: (topic: string, id: string) => resultOf(() => service.publish(topic, id)),
     setTimer: (id: string) =>
       resultOf(() =>
@@ -62,11 +78,9 @@ export function firstTests(create: CreateStorage<SqlStorage>): void {
     assert.deepEqual(shop.results, [true, true, false, false, true, false]);
   });
 
-  test("first and an earlier release see each other's records, which stop no timer that was due later", async () => {
+  test("a common row stops each event with its id, but no timer that was due later", async () => {
     await using shop = await startHandler(create);
-    await shop.publish("a", { id: "new" });
-    assert.equal(await shop.choose("a", "new"), false);
-    await shop.choose("a", "old");
+    await shop.storeCommonRow("old");
     assert.equal(await shop.publish("a", { id: "old" }), false);
     assert.equal(await shop.publish("b", { id: "old" }), false);
     assert.equal(await shop.setTimer("old"), true);
@@ -80,25 +94,25 @@ export function firstTests(create: CreateStorage<SqlStorage>): void {
     assert.equal(await shop.event("paid", "1"), false);
     assert.equal(await shop.event("refunded", "1"), true);
     assert.equal(await stock.event("paid", "1"), true);
-    assert.equal(await shop.event("paid", "1", { key: "1" }), true);
-    assert.equal(await shop.event("paid", "2", { key: "2" }), true);
+    assert.equal(await shop.event("paid", "1", { key: "1", scope: "a" }), true);
+    assert.equal(await shop.event("paid", "2", { key: "2", scope: "a", adopt: true }), true);
     assert.equal(await shop.event("paid", "2"), true);
   });
 
-  test("a key belongs to its queue and method, and without a context to its service", async () => {
+  test("with adopt, a key also belongs to its queue and method, and without a context to its service", async () => {
     await using world = await start(create);
     await using shop = await startAsker(world);
     await using stock = await startAsker(world, { names: ["stock"] });
+    let scopes = 0;
+    const inNewScope = () => ({ key: "1", scope: `scope-${scopes++}`, adopt: true });
     for (const expected of [true, false]) {
       for (const node of [shop, stock]) {
-        for (const id of [{ key: "1" }, "2"]) {
-          assert.equal(await node.call("pay", id), expected);
-          assert.equal(await node.call("refund", id), expected);
-          assert.equal(await node.withoutContext(id), expected);
-        }
-        assert.equal(await node.event("paid", "1", { key: "1" }), expected);
-        assert.equal(await node.event("reconciled", "1", { key: "1" }), false);
-        assert.equal(await node.event("refunded", "1", { key: "1" }), expected);
+        assert.equal(await node.call("pay", inNewScope()), expected);
+        assert.equal(await node.call("refund", inNewScope()), expected);
+        assert.equal(await node.withoutContext(inNewScope()), expected);
+        assert.equal(await node.event("paid", "1", inNewScope()), expected);
+        assert.equal(await node.event("reconciled", "1", inNewScope()), false);
+        assert.equal(await node.event("refunded", "1", inNewScope()), expected);
       }
     }
   });
@@ -113,37 +127,17 @@ export function firstTests(create: CreateStorage<SqlStorage>): void {
     assert.equal(await shop.event("paid", "1", credit), false);
     assert.equal(await stock.withoutContext(credit), false);
     assert.equal(await shop.call("pay", { key: "1", scope: "mails" }), true);
-    assert.equal(await shop.call("pay", { key: "1" }), true);
+    assert.equal(await shop.call("pay", { key: "1", scope: "bills", adopt: true }), true);
   });
 
-  test("a scope takes over a record without an owner, until that record expires", async () => {
+  test("a scope takes over a common row", async () => {
     await using world = await start(create);
     await using shop = await startAsker(world);
     const credit = { key: "1", scope: "credits" };
-    // A text in a subscriber writes the same row as earlier releases do.
-    assert.equal(await shop.event("paid", "a", "1"), true);
-    await world.clock.advance(5);
+    await storeRow(world, { use: shop.use, id: "1", handler: "queue shop" });
     assert.equal(await shop.event("paid", "b", credit), false);
-    assert.equal(
-      (await world.column("SELECT count(*) FROM muon_handled GROUP BY time ORDER BY time DESC")).map(
-        Number,
-      )[0],
-      2,
-    );
+    assert.equal(await shop.event("paid", "c", { key: "1", scope: "bills", adopt: true }), false);
     assert.equal(await shop.call("pay", credit), false);
     assert.equal(await shop.call("pay", { key: "1", scope: "mails" }), true);
-  });
-
-  test("a handler keeps its records when it changes between a text and the other forms of first", async () => {
-    await using world = await start(create);
-    await using shop = await startAsker(world);
-    const forms = { event: () => [], key: (key: string) => [{ key }] };
-    for (const [name, formOf] of Object.entries(forms)) {
-      const [up, down] = [`${name}-up`, `${name}-down`];
-      assert.equal(await shop.event("paid", up, up), true);
-      assert.equal(await shop.event("paid", up, ...formOf(up)), false);
-      assert.equal(await shop.event("paid", down, ...formOf(down)), true);
-      assert.equal(await shop.event("paid", down, down), false);
-    }
   });
 }

@@ -116,7 +116,7 @@ export function lockTests(create: CreateStorage<SqlStorage>): void {
         canceled.push(await outbox.cancelEvent(open, "a", id));
       }
       assert.deepEqual(canceled, [true, false, false]);
-      await outbox.first(open, "b");
+      await outbox.first(open, { key: "b", scope: "tests" });
       for (const id of ["a", "c", "e", "g", "z"]) {
         await shop.write("a", id, { id, delay: DAY });
         await shop.write("a", id, { key: "ada" });

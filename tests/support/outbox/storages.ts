@@ -8,7 +8,7 @@ import { DatabaseSync } from "node:sqlite";
 import { z } from "zod";
 import { type Mesh, type Resource, topic } from "../../../mod.ts";
 import { event, kv, outbox } from "../../../os/mod.ts";
-import type { DatabaseOutbox } from "../../../os/outbox/outbox.ts";
+import type { Outbox } from "../../../os/outbox/outbox.ts";
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
 import type { Kv, KvAbilities, KvStep } from "../../../os/store/kv.ts";
 import { definePlugin } from "../../../plugin.ts";
@@ -79,7 +79,7 @@ export function inKv(
   return { ...storage, connect: create, memory, listed, hooks, put, keys, values };
 }
 
-export type AnyOutbox = DatabaseOutbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
+export type AnyOutbox = Outbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
 
 /** What differs between SQL databases. */
 export interface SqlDatabase extends Pick<Storage, "putOld" | "pause" | "polls"> {
@@ -102,7 +102,8 @@ export interface SqlStorage extends Storage, SqlDatabase {
 /** An outbox in a database. */
 export function inSql(database: SqlDatabase): SqlStorage {
   const { events, transact, query } = database;
-  const first: SqlStorage["first"] = (mesh, id) => transact((open) => mesh.use(events).first(open, id));
+  const first: SqlStorage["first"] = (mesh, key) =>
+    transact((open) => mesh.use(events).first(open, { key, scope: "tests" }));
   const column = async (sql: string) => (await query(sql)).map((row) => String(Object.values(row)[0]));
   return {
     ...database,

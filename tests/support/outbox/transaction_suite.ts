@@ -16,7 +16,7 @@ interface Step {
   insert(id: string): unknown;
   publish(id: string, options?: { readonly key: string }): unknown;
   publishOrder(order: { readonly id: string }, options: { readonly id: string }): unknown;
-  first(eventId: string | undefined): boolean | Promise<boolean>;
+  first(key: string): boolean | Promise<boolean>;
 }
 
 /** A transaction of `node:sqlite`. */
@@ -29,7 +29,7 @@ export const inSqlite: Transact = async (caller, work) => {
       insert: (id) => database.prepare("INSERT INTO orders VALUES (?)").run(id),
       publish: (id, options) => outbox.publish(database, orderPlaced, { id }, options),
       publishOrder: (order, options) => outbox.publish(database, orderPlaced, order, options),
-      first: (eventId) => outbox.first(database, eventId),
+      first: (key) => outbox.first(database, { key, scope: "tests" }),
     });
     database.exec("COMMIT");
   } catch (error) {
@@ -156,7 +156,7 @@ export function outboxTests(
     await using mesh = await connect(memory());
     await using orders = await listener(memory(), async (id, ctx) => {
       await transact(ctx, async ({ insert, first }) => {
-        results.push(await first(ctx.eventId));
+        results.push(await first(ctx.eventId!));
         if (results.at(-1)) await insert(id);
         if (results.length === 1) throw new Error("rolled back: it counts as not handled");
       });

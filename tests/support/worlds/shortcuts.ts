@@ -1,5 +1,5 @@
 /** Nodes with one method, for tests of `once` and `cached`. */
-import type { Context, Interceptor, ServiceOptions } from "../../../mod.ts";
+import type { Context, ServiceOptions } from "../../../mod.ts";
 import memory from "../../../os/store/drivers/memory.ts";
 import type { Kv } from "../../../os/store/kv.ts";
 import { definePlugin } from "../../../plugin.ts";
@@ -52,14 +52,6 @@ export async function twoNodes(
     runs,
     services,
     [Symbol.asyncDispose]: () => world[Symbol.asyncDispose](),
-  };
-}
-
-/** Returns a guard that reads keys of the metadata, and admits everybody. */
-export function guardReading(...keys: readonly string[]): Interceptor {
-  return (next) => (call) => {
-    for (const key of keys) call.metadata.get(key);
-    return next(call);
   };
 }
 
