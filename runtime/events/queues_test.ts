@@ -198,21 +198,19 @@ test("metrics have the backlogs and failed jobs, and do not wait for a silent br
   assert.match(await scrape(), /^muon_backlog_readable\{source="broker"\} 0/m);
 });
 
-test("defaults that end with the second host are warned of, with the flag that mends them", async () => {
+test("the default store is warned of at the second host, with the flag that mends it", async () => {
   await using the = world();
   const registry = Object.assign(
     createMemoryRegistry({ system: createVirtualSystem({ clock: the.clock }) }),
     { name: "nats" },
   );
-  const start = async (hostname, broker) => {
-    const options = { registry, broker, transport: "ws", uses: [localStore], machine: { hostname } };
+  const start = async (hostname) => {
+    const options = { registry, broker: "http", transport: "ws", uses: [localStore], machine: { hostname } };
     await the.start((it) => it.subscribe("t", () => {}, { queue: "q", durable: false }), options);
     await the.clock.advance(1);
-    return [the.logged(/"warn".*--broker redis/), the.logged(/"warn".*--kv/)];
+    return the.logged(/"warn".*--kv/);
   };
-  assert.deepEqual(await start("a", "http"), [0, 0]);
-  assert.deepEqual(await start("a", undefined), [1, 0]);
-  assert.deepEqual(await start("b", "http"), [1, 1]);
+  assert.deepEqual([await start("a"), await start("a"), await start("b")], [0, 0, 1]);
   const findings = checkSingleHostDefaults(await registry.getService("shop"));
-  assert.deepEqual(findings.map(({ next }) => next.match(/--\w+/)[0]), ["--broker", "--kv"]);
+  assert.deepEqual(findings.map(({ next }) => next.match(/--\w+/)[0]), ["--kv"]);
 });

@@ -259,7 +259,6 @@ test("wrong declarations are refused at the start", () => {
   };
   assert.throws(of({ errors: undefined }), /errors must be/);
   assert.throws(of({ error: errors }), /has no option "error"; did you mean "errors"/);
-  of({ error: "a program's own" })();
   assert.throws(of({ errors: ["A"] }), /errors must be/);
   assert.throws(of({ errors: { "a b": { status: "aborted" } } }), /the name must be/);
   assert.throws(of({ errors: { A: { status: "internal" } } }), /error "A": status must be one of/);

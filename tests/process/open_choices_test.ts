@@ -13,7 +13,7 @@ class Undecided {
   @Method({ colour: "red" })
   rate() {}
 
-  @Subscribe("placed", { everyNode: true, group: "mail" })
+  @Subscribe("placed", { group: "mail" })
   mail() {}
 
   @Subscribe("paid", { queue: "bills", everyNode: true })

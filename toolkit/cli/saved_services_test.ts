@@ -96,7 +96,7 @@ test("a missing, damaged or foreign file fails the check, and is not overwritten
     '@Subscribe("a") a() {}',
   );
   const { text, code } = await check(undecided, "--save", `${saved}.new`);
-  assert.deepEqual([/does not start/.test(text), code], [true, 1]);
+  assert.deepEqual([/write either queue/.test(text), code], [true, 1]);
   const crash = 'if (process.argv.includes("--describe")) throw new Error("no database");';
   assert.match((await check(crash, "--save", saved)).text, /failed before.*no database/);
 });
