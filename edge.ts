@@ -99,8 +99,6 @@ export type { Decision, Filter } from "./runtime/selector/selector.ts";
 export { ipOf } from "./runtime/system/peer_address.ts";
 export type { LogFields, Logger } from "./runtime/system/log.ts";
 
-export * from "./deprecated/edge.ts";
-
 /** Services on the edge: what a runtime expects of a module's default export. */
 export interface Edge {
   /**

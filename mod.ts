@@ -205,7 +205,5 @@ export type { Decision, Filter } from "./runtime/selector/selector.ts";
 
 export { ipOf } from "./runtime/system/peer_address.ts";
 
-export * from "./deprecated/mod.ts";
-
 // Loads the names that declaration files need for inferred types.
 export type {} from "./decorators/inferred.ts";

@@ -63,7 +63,6 @@ export const BUILT_IN: BuiltIn = {
     db: ["memory", "sqlite", "postgres", "muon"],
     auth: ["store", "oidc"],
   },
-  deprecated: { registry: { kv: () => import("./deprecated/kv_registry.ts") } },
   clientLoaders: {
     kafka: async () => (await import("./engines/kafka/broker/connections.ts")).loadKafka(),
     rabbitmq: async () => (await import("./engines/rabbitmq/client/rabbitmq.ts")).loadAmqp(),

@@ -27,8 +27,6 @@ export type {
   Delivery,
   DeliveryResult,
   InSequence,
-  LegacyBroker,
-  LegacyDeadLetters,
   Message,
   PublishMessageOptions,
   QueueState,
@@ -107,7 +105,6 @@ export type {
   ExtraDial,
   Finding,
   IncomingCall,
-  Lender,
   Listener,
   ListenOptions,
   RefusedCall,
@@ -117,3 +114,34 @@ export type {
   Silence,
   Transport,
 } from "../runtime/transport/transport.ts";
+export type { CallParent } from "../runtime/client/client_core.ts";
+export type { Detachment, DetachmentOptions } from "../runtime/client/detachment.ts";
+export type { SignalCalls } from "../runtime/client/signal_calls.ts";
+export type { Codec, Marshal } from "../runtime/codec/codec.ts";
+export type { Values } from "../runtime/model/context.ts";
+export type { Attempt, MuonErrorOptions, Where } from "../runtime/model/errors.ts";
+export type { MetadataInit } from "../runtime/model/metadata.ts";
+export type { RecentTotals } from "../runtime/model/recent_counts.ts";
+export type { EndpointRecord, Node, ServiceRecord } from "../runtime/model/record/record.ts";
+export type { Candidate, PickContext, Strategy, Weight } from "../runtime/model/selection.ts";
+export type { SiteReport, SiteStats } from "../runtime/model/site_stats.ts";
+export type {
+  OpenSpan,
+  OverGrpc,
+  PayloadRecorder,
+  PayloadTap,
+  RecordedValues,
+  Span,
+  SpanEnd,
+  SpanKind,
+  SpanRecorder,
+  SpanStart,
+  ValueCodec,
+} from "../runtime/model/span.ts";
+export type { RegistryEvent, WatchOptions } from "../runtime/registry/registry.ts";
+export type { RouteProcess, SiteEntryPoint, SiteEntryPointOptions } from "../runtime/rest/web.ts";
+export type { Outgoing, Parent } from "../runtime/server/server_call.ts";
+export type { Clock, Timer } from "../runtime/system/clock.ts";
+export type { NativeConnection, NativeOptions, SocketAcceptance } from "../runtime/system/native_server.ts";
+export type { System } from "../runtime/system/platform.ts";
+export type { SiteNeeds, SiteProtocol } from "../runtime/system/protocol_router.ts";

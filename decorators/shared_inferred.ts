@@ -71,7 +71,6 @@ export type {
   BareSignal,
   ByteSocket,
   ByteSocketEvents,
-  ByteStream,
   HeaderField,
   Host,
   HostOptions,

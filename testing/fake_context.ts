@@ -124,7 +124,6 @@ export function fakeContext(
     setHeader: (header) => void (response.header = withHeaders(response.header, header)),
     setTrailer: (trailer) => void (response.trailer = response.trailer.with(trailer)),
     setHttpStatus: (status) => void (response.httpStatus = status),
-    trail: (trailer) => context.setTrailer(trailer),
     publish: (topic: TopicOrName, event: unknown, options?: PublishOptions) =>
       Promise.resolve({ id: events.add(topic, event, options), accepted: 1 }),
     cancelEvent: (topic, id) => Promise.resolve(events.cancel(topic, id)),

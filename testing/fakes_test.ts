@@ -11,7 +11,7 @@ const tx = {};
 test("a fake context records the response, the events and the background work", async () => {
   const ctx = fakeContext({ metadata: { tenant: "beta" }, signal: AbortSignal.abort() });
   for (const cookie of ["a=1", "b=2"]) ctx.setHeader({ "set-cookie": cookie });
-  ctx.trail({ cost: "3" });
+  ctx.setTrailer({ cost: "3" });
   ctx.setHttpStatus(201);
   ctx.waitUntil(ctx.detach().publish(placed, 7, { key: ctx.metadata.get("tenant")! }));
   const { id } = await ctx.publish("reminded", {}, { delay: 5 });

@@ -98,7 +98,6 @@ function withOwnDirectory({ clock, random, entropy, platform }: System, owner: o
     get runtimeDirectory() {
       return getDirectory();
     },
-    formerRuntimeDirectory: undefined,
     get stateDirectory() {
       return getDirectory();
     },

@@ -15,7 +15,6 @@ import type {
   HostOptions,
   MessageSocket,
   Peer,
-  PipeliningPeer,
   Protocol,
   RequestHead,
 } from "../../runtime/system/host.ts";
@@ -211,7 +210,7 @@ export class BunSocket extends EventSocket implements MessageSocket {
  * The client of a request. Its address is read only when needed, as that is slow. Bun knows it until the request is
  * answered.
  */
-class BunPeer implements PipeliningPeer {
+class BunPeer implements Peer {
   /** Released when the address is read. Otherwise a WebSocket would keep its request in memory. */
   #request: Request | undefined;
   readonly #server: BunServer<Data>;

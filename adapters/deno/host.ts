@@ -21,7 +21,6 @@ import {
   ProtocolRouter,
   toResponse,
 } from "../../runtime/system/protocol_router.ts";
-import type { RuntimeHost } from "../../runtime/system/native_server.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { hostPort } from "../web/address.ts";
 import { lateRequests } from "../web/late_requests.ts";
@@ -69,7 +68,7 @@ class DenoPeer implements Peer {
   }
 }
 
-class DenoHost implements RuntimeHost {
+class DenoHost implements Host {
   readonly addresses: readonly string[];
   readonly hasServeAddress: boolean;
   readonly #clock: Clock;

@@ -175,9 +175,6 @@ function machinePlatform(
     get runtimeDirectory() {
       return join(tmpdir(), `muon-${process.getuid?.() ?? "user"}`);
     },
-    get formerRuntimeDirectory() {
-      return env("XDG_RUNTIME_DIR");
-    },
     get stateDirectory() {
       return stateDirectory(surroundings);
     },

@@ -136,7 +136,7 @@ class NetHost implements Host {
     this.#clock = clock;
     this.#inEvents = process.versions.deno === undefined ? undefined : captureContext();
     this.#report = reporter(options);
-    this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved, raw: true });
+    this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
     const draining = () => this.#draining;
     // muon's clients try another node after status 503, but browsers and proxies do not.
     const refuses = (): boolean => this.#draining && options.exposed !== true;
@@ -248,22 +248,9 @@ class NetHost implements Host {
     if (run !== undefined) socket.emit = (...args: unknown[]) => run(Reflect.apply, emit, socket, args);
     socket.setNoDelay(true);
     if (this.#options.tls !== undefined && process.versions.deno !== undefined) addBackpressure(socket);
-    const { raw } = this.#mounts;
-    if (raw.length === 0) {
-      const { hold } = this.#arrivals;
-      return hold === undefined
-        ? this.#serveHttp(connection)
-        : void hold.then(() => this.#serveHttp(connection));
-    }
-    import("./deprecated/raw_connection.ts").then(async ({ offerConnection }) => {
-      connection.detached = await offerConnection(connection, raw);
-      if (connection.detached) return;
-      socket.resume();
-      this.#serveHttp(connection);
-    }).catch((error) => {
-      this.#report("cannot serve a connection", error);
-      socket.destroy();
-    });
+    const { hold } = this.#arrivals;
+    if (hold === undefined) this.#serveHttp(connection);
+    else void hold.then(() => this.#serveHttp(connection));
   }
 
   #serveHttp(connection: Connection): void {

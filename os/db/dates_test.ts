@@ -79,7 +79,7 @@ test("a date may be the whole value, or stand beside a transform and a text", as
   assert.deepEqual(row.value, { at: day(1), cents: 200, either: "2030-01-01" });
 });
 
-test("a value that needs no conversion keeps a form that needs none, so earlier releases can read it", async () => {
+test("a value that needs no conversion keeps a form that needs none, as stored rows with a unique field have it", async () => {
   await using mesh = await open();
   const at = z.union([z.date(), z.number().transform((ms) => new Date(ms))]);
   const stored = () => mesh.use(kv("lines", z.any())).get("1");
@@ -114,7 +114,7 @@ test("the default of a date is stored by a write and by rewrite, at any depth an
   assert.equal(await links.count({ where: { created: (await links.get("1")).created } }), 1);
 });
 
-test("the default of a date is not stored where 1fa12b9b would lose the fields beside it", async () => {
+test("the default of a date is not stored if the schema accepts its text in another way", async () => {
   await using mesh = await open();
   const at = z.date().default(day(1));
   const Plan = z.object({ plan: z.string(), at });

@@ -378,15 +378,3 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
     options?: SubscribeOptions,
   ): Promise<Subscription>;
 }
-
-/** Dead letters that are iterated without `await`. `for await` reads them, too. */
-export interface LegacyDeadLetters extends Omit<DeadLetters, typeof Symbol.asyncIterator> {
-  /** @deprecated Use `for await`. Brokers that keep their letters on a server have no other iterator. */
-  [Symbol.iterator](): Iterator<DeadLetter>;
-}
-
-/** A broker with {@link LegacyDeadLetters}. muon uses it like any other. */
-export interface LegacyBroker extends Omit<Broker, "deadLetters"> {
-  /** As {@link Broker.deadLetters}. */
-  readonly deadLetters?: LegacyDeadLetters;
-}

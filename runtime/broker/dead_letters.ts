@@ -105,11 +105,12 @@ export class MemoryDeadLetters implements DeadLetters {
     this.remove(letter);
   }
 
-  [Symbol.iterator](): IterableIterator<DeadLetter> {
-    return [...this.#letters.keys()].values();
+  /** Returns a copy of the list, oldest first. */
+  list(): DeadLetter[] {
+    return [...this.#letters.keys()];
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<DeadLetter, void> {
-    yield* this[Symbol.iterator]();
+    yield* this.list();
   }
 }

@@ -22,7 +22,7 @@ function harness(policy: Partial<DeliveryPolicy>): BrokerHarness {
     other,
     wall: () => clock.wall(),
     advance: (ms) => clock.advance(ms),
-    deadLetters: () => [here, there, other].flatMap((broker) => [...broker.deadLetters]),
+    deadLetters: () => [here, there, other].flatMap((broker) => broker.deadLetters.list()),
     async [Symbol.asyncDispose]() {
       for (const broker of [here, there, other]) await broker[Symbol.asyncDispose]();
       assert.equal(clock.pending, 0, "a timer was left");
@@ -129,15 +129,15 @@ describe("memory broker", () => {
         attempts: 1,
         reason: "no",
       }, { again: () => {} });
-    const ids = () => Array.from(letters, ({ message }) => message.id);
+    const ids = () => letters.list().map(({ message }) => message.id);
     add("a", 4);
     add("b", 4);
     add("c", 2);
     assert.deepEqual(ids(), ["a", "b", "c"]);
     add("d", 1);
     assert.deepEqual(ids(), ["b", "c", "d"]);
-    letters.remove([...letters][0]!);
-    await letters.redrive([...letters][0]!);
+    letters.remove(letters.list()[0]!);
+    await letters.redrive(letters.list()[0]!);
     assert.deepEqual(ids(), ["d"]);
     add("e", 9);
     assert.deepEqual(ids(), ["d", "e"], "what is no longer kept does not count");
@@ -162,7 +162,7 @@ describe("memory broker", () => {
     await broker.publish("t", messageOf("1"));
     await clock.advance(10_000);
     assert.deepEqual(waits, [0, 100, 200, 400, 500, 500]);
-    assert.equal([...broker.deadLetters].length, 1);
+    assert.equal(broker.deadLetters.list().length, 1);
   });
 
   test("messages waiting for a member that closes go to another one, and keep their attempt count", async () => {

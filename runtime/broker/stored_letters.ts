@@ -46,8 +46,6 @@ export interface LetterStore {
   refreshSize?(): Promise<void>;
   /** Returns the dead letters, oldest first. */
   list(): AsyncIterable<StoredLetter>;
-  /** @deprecated Returns the dead letters synchronously, for programs that iterate without `await`. */
-  listNow?(): Iterable<StoredLetter>;
   /** Deletes a dead letter. Returns whether it existed. */
   remove(id: string): Promise<boolean>;
   /**
@@ -67,10 +65,6 @@ export class StoredDeadLetters implements DeadLetters {
   constructor(store: LetterStore) {
     this.#store = store;
     if (store.refreshSize !== undefined) this.refreshSize = () => store.refreshSize!();
-    if (store.listNow === undefined) return;
-    const iterate = (): Iterator<DeadLetter> =>
-      Iterator.from(store.listNow!()).map((storedLetter) => this.#rememberId(storedLetter));
-    Object.assign(this, { [Symbol.iterator]: iterate });
   }
 
   get size(): number {

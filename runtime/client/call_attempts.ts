@@ -6,7 +6,7 @@
 
 import { DEFAULT_VERSION } from "../model/definition.ts";
 import { isEndlessStreamStop } from "../model/endless.ts";
-import { givenReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
+import { errorReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../model/idempotency.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import type { Metadata } from "../model/metadata.ts";
@@ -372,7 +372,7 @@ export class CallAttempts implements AttemptedCall {
     // An attempt's interceptor may have changed the input for the next attempt.
     if (aroundAttempt !== undefined) this.passed.takeBack();
     // Capture the input for the retry, because the attempt may have failed before it encoded the input.
-    if (givenReason(error) !== "unencodable") this.passed.keep();
+    if (errorReason(error) !== "unencodable") this.passed.keep();
     const movesToNewConnection = isRenewal(error);
     // Report a move to another connection as `canceled`, because the selector does not count a canceled call against
     // the node.
@@ -433,7 +433,7 @@ export class CallAttempts implements AttemptedCall {
     { node, record: { version, endpoints }, route }: Attempt,
     error: MuonError,
   ): boolean {
-    if (givenReason(error) !== "plain_not_found" || !("sidecar" in node.metadata)) return false;
+    if (errorReason(error) !== "plain_not_found" || !("sidecar" in node.metadata)) return false;
     // Try each node if the endpoint is idempotent, or if the program declares neither a version nor this method. In the
     // second case its releases cannot be told apart, so each node may run a different release.
     const triesEachNode = route.idempotent ||

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { givenReason, messageOf, MuonError, withReason } from "../model/errors.ts";
+import { errorReason, messageOf, MuonError, withReason } from "../model/errors.ts";
 import type { Node } from "../model/record/record.ts";
 import type { Transport } from "../transport/transport.ts";
 
@@ -54,7 +54,7 @@ export function withGrpcAdvice(error: unknown, address: string): unknown {
   const detailWithAdvice = `${detail}; for a server of gRPC, call grpc://${address}, or grpcs:// with TLS`;
   return withReason(
     new MuonError(status, detailWithAdvice, { id, where, notProcessed, cause: error }),
-    givenReason(error),
+    errorReason(error),
   );
 }
 

@@ -5,7 +5,7 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import { givenReason, messageOf, MuonError, withReason } from "../model/errors.ts";
+import { errorReason, messageOf, MuonError, withReason } from "../model/errors.ts";
 import type { ClientStream } from "../transport/transport.ts";
 import { giveBack } from "../util/message_buffer.ts";
 
@@ -52,7 +52,7 @@ export function explainedTimeout(error: unknown, why: string | undefined): unkno
   const options = { id, where, answered, notProcessed, ...details && { details }, cause: error };
   return withReason(
     new MuonError("deadline_exceeded", `${error.detail}: ${why}`, options),
-    givenReason(error),
+    errorReason(error),
   );
 }
 

@@ -65,28 +65,14 @@ export interface Marshal {
    * @default {this one serves all}
    */
   forSchema?(schema: AnySchema): Marshal;
-  /** @deprecated muon does not call it. */
-  reclaim?(bytes: Uint8Array): void;
-  /** @deprecated muon does not call it. */
-  front?(bytes: Uint8Array): number;
 }
 
 /** Encodes and decodes the values of one content type. */
 export interface Codec {
   /** Content type, such as `application/json`. */
   readonly contentType: string;
-  /** Returns the encoder and decoder. muon calls it once, when the process starts, without a `type`. */
-  bind(type?: LegacyTypeInfo): Marshal;
-  /** @deprecated muon does not call it. */
-  session?(): Codec;
-}
-
-/** @deprecated muon passes no type to {@link Codec.bind}. */
-export interface LegacyTypeInfo {
-  /** Name of the type. */
-  readonly name: string;
-  /** What the codec needs to know about it. */
-  readonly descriptor?: unknown;
+  /** Returns the encoder and decoder. muon calls it once, when the process starts. */
+  bind(): Marshal;
 }
 
 /** A type that has its own codec, such as a protobuf message. A schema has it in the property `~codec`. */

@@ -80,9 +80,6 @@ const CHOICES = { logLevel: LOG_LEVELS, logFormat: LOG_FORMATS } as const;
 
 const TLS: Readonly<Record<keyof ServiceTls, true>> = { ca: true, cert: true, key: true, clientCa: true };
 
-/** Former names of options, with the current ones. */
-const RENAMED: Readonly<Record<string, string>> = { origins: "cors" };
-
 /** Largest `checkTimeout`, in ms. */
 const LONGEST_CHECK = 3_600_000;
 
@@ -108,11 +105,6 @@ export function checkOptions(
     throw new TypeError(
       `The options of ${known.of} must be an object: current value is ${valueText(options)}`,
     );
-  }
-  for (const [old, name] of Object.entries(RENAMED)) {
-    if (Object.hasOwn(known.names, old)) continue;
-    if (!Object.hasOwn(options, old) || !Object.hasOwn(known.names, name)) continue;
-    throw new TypeError(`Unknown option "${old}" of ${known.of}: its name is "${name}"`);
   }
   const unknown = unknownName(options, { names: Object.keys(known.names), of: known.of });
   if (unknown !== undefined) throw new TypeError(`Unknown option ${unknown}`);

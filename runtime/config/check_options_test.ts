@@ -147,13 +147,6 @@ test("an option with a value of the wrong type is rejected before anything start
   ) assert.throws(() => createService(options as object), message);
 });
 
-test("the error for the old option origins names the new one, cors", async () => {
-  await assert.rejects(
-    WAYS.createService!({ origins: ["https://app.example"] }),
-    /"origins" of \w+: its name is "cors"$/,
-  );
-});
-
 test("client() refuses a wrong service name, and names definitionOf for a class", async () => {
   const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
   await using mesh = await connect(memory);

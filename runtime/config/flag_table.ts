@@ -58,13 +58,6 @@ export interface Flag {
    * released programs may use the name. @default {false}
    */
   readonly yields?: boolean;
-  /**
-   * Whether a wrong value in its variables is ignored, because a released program may read them as its own setting. Each
-   * new flag needs it, unless ignoring the value is unsafe. @default {false}
-   */
-  readonly sharesVariables?: boolean;
-  /** A text that only values of this flag have. A wrong value with that text fails also in a shared variable. @default {none} */
-  readonly distinctText?: string;
   /** Whether 0 means that it is not set, as in Go Micro. @default {false} */
   readonly zeroIsDefault?: boolean;
   /** Another variable that sets it: the spelling in the help text of early versions of Go Micro. */
@@ -119,7 +112,6 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   public_reuse_port: {
     sets: "publicReusePort",
     yields: true,
-    sharesVariables: true,
     kind: "boolean",
     help: "Share the public port with the next process, on Linux",
     initial: "false",
@@ -143,7 +135,6 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   overload_queue: {
     sets: "overloadQueue",
     yields: true,
-    sharesVariables: true,
     kind: "boolean",
     help: "Queue calls while the thread is busy; false turns it off",
     initial: "true",
@@ -171,7 +162,6 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   check_timeout: {
     sets: "checkTimeout",
     yields: true,
-    sharesVariables: true,
     kind: "duration",
     help: "How long a readiness check may take",
     initial: seconds(SERVICE_DEFAULTS.checkTimeout),
@@ -179,7 +169,6 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   max_connection_age: {
     sets: "maxConnectionAge",
     yields: true,
-    sharesVariables: true,
     kind: "interval",
     help: "Age at which callers move to a new connection",
     initial: "never",
@@ -241,9 +230,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   external_topics: {
     sets: "externalTopics",
     yields: true,
-    sharesVariables: true,
     // Without its route, a company's topic would run on muon's own broker.
-    distinctText: "://",
     kind: "routes",
     mesh: true,
     help: "Broker of a topic that other programs own; may be repeated",
@@ -287,7 +274,6 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   keepalive_time: {
     sets: "keepaliveTime",
     yields: true,
-    sharesVariables: true,
     kind: "interval",
     mesh: true,
     help: "Time between pings on a connection",
@@ -296,7 +282,6 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   keepalive_timeout: {
     sets: "keepaliveTimeout",
     yields: true,
-    sharesVariables: true,
     kind: "interval",
     mesh: true,
     help: "Time for the answer to a ping",
@@ -342,7 +327,6 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   tls_server_name: {
     sets: "tlsServerName",
     yields: true,
-    sharesVariables: true,
     kind: "text",
     mesh: true,
     help: "Name that the certificate of each called node must have",
@@ -443,7 +427,6 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   auth_scheme: {
     sets: "authScheme",
     yields: true,
-    sharesVariables: true,
     kind: "scheme",
     mesh: true,
     help: "Scheme that tokens may have besides Bearer, as Token",

@@ -134,7 +134,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const notes = [...choices.notes, ...plugins.notes];
   for (const [name, flag] of Object.entries(FLAGS)) {
     if (!isRead(name) || flag.chosen === true && !overridden.has(name)) continue;
-    const given = line.given.get(name) ?? flagInEnvironment(name, { variables, notes }) ?? file?.get(name);
+    const given = line.given.get(name) ?? fromEnvironment(variables, name) ?? file?.get(name);
     if (overridden.has(name)) {
       const isUnset = Object.hasOwn(SERVICE_OPTIONS, flag.sets) && Object(code)[flag.sets] === undefined;
       const instead = isUnset && !flag.chosen
@@ -335,24 +335,6 @@ const STORES: readonly string[] = ["kv", "db"];
 
 function withoutStores(lookup: Lookup): Lookup {
   return (name) => STORES.includes(name) ? undefined : lookup(name);
-}
-
-/** As {@link fromEnvironment}, without a value that can only be meant for a setting of the program. */
-function flagInEnvironment(
-  name: string,
-  { variables, notes }: { readonly variables: Variables; readonly notes: string[] },
-): Given | undefined {
-  const found = fromEnvironment(variables, name);
-  const { kind, sharesVariables, distinctText } = FLAGS[name]!;
-  if (found === undefined || !sharesVariables) return found;
-  if (distinctText !== undefined && found.values.some((value) => value.includes(distinctText))) return found;
-  try {
-    parseValue(kind, found.values, found.from);
-    return found;
-  } catch {
-    notes.push(`${found.from} does not set --${name}: its value is not valid for that flag`);
-    return undefined;
-  }
 }
 
 function fromEnvironment(platform: Variables, name: string): Given | undefined {

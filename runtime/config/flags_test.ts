@@ -176,7 +176,7 @@ describe("each flag", () => {
     }
   });
 
-  test("a variable that may be a program's own setting fails no start, but a wrong flag does", async () => {
+  test("a wrong value is refused in a variable, as in a flag and in the config file", async () => {
     for (
       const [name, value] of [["auth_scheme", "Basic"], ["check_timeout", "soon"], ["keepalive_time", "0"], [
         "max_connection_age",
@@ -187,9 +187,7 @@ describe("each flag", () => {
       ]]
     ) {
       for (const variable of ["MUON_", "MICRO_"].map((prefix) => prefix + name.toUpperCase())) {
-        const { options, notes, resources } = await read({ env: { [variable]: value } });
-        assert.deepEqual([options, resources.setting(name).value], [{}, value]);
-        assert.match(notes.join(), new RegExp(`^${variable} does not set --${name}`));
+        await assert.rejects(read({ env: { [variable]: value } }), new RegExp(`${variable} must be`));
       }
       await refused([`--${name}=${value}`], new RegExp(`^--${name} must be`));
       const content = { "a.json": JSON.stringify({ [name]: value }) };
@@ -653,14 +651,16 @@ test("--external_topics adds to the option, so a topic of the code stays externa
   assert.deepEqual(externalTopics, { a: "nats://flag", b: "nats://flag", c: "nats://code" });
 });
 
-test("the variable of --external_topics is a program's own setting, unless it has a URL", async () => {
+test("--external_topics needs a topic and a URL, also in a variable", async () => {
   for (const variable of ["MUON_EXTERNAL_TOPICS", "MICRO_EXTERNAL_TOPICS"]) {
-    for (const value of ["orders,payments", "orders=shop.orders"]) {
-      const { options, notes, resources } = await read({ env: { [variable]: value } });
-      assert.deepEqual([options, resources.setting("external_topics").value], [{}, value]);
-      assert.match(notes.join(), new RegExp(`^${variable} does not set --external_topics`));
-    }
-    for (const value of ["kafka://k1:9092", "payments,orders=kafka://k1:9092"]) {
+    for (
+      const value of [
+        "orders,payments",
+        "orders=shop.orders",
+        "kafka://k1:9092",
+        "payments,orders=kafka://k1:9092",
+      ]
+    ) {
       await assert.rejects(read({ env: { [variable]: value } }), /EXTERNAL_TOPICS must be TOPIC=URL/);
     }
   }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Broker, LegacyBroker } from "../broker/broker.ts";
+import type { Broker } from "../broker/broker.ts";
 import type { Codec, CodecName } from "../codec/codec.ts";
 import type { Edition } from "../model/edition.ts";
 import type { MuonError } from "../model/errors.ts";
@@ -96,7 +96,7 @@ export interface MeshOptions {
    *
    * @default {"memory" with the registry `memory`; "sqlite" with `file`, if the runtime has SQLite; else "http"}
    */
-  readonly broker?: string | ConfiguredPlugin<"broker"> | Broker | LegacyBroker;
+  readonly broker?: string | ConfiguredPlugin<"broker"> | Broker;
   /** Address of the broker's server, or the path of its file. */
   readonly brokerAddress?: string;
   /**

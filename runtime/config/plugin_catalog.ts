@@ -60,11 +60,6 @@ export interface BuiltIn {
    */
   readonly reserved?: Readonly<Partial<Record<PluginKind, readonly string[]>>>;
   /**
-   * Loaders for deprecated names, which still work but are not listed as choices. A program's plugin with the same name
-   * takes precedence. @default {none}
-   */
-  readonly deprecated?: Readonly<Partial<Record<PluginKind, Readonly<Record<string, PluginLoader>>>>>;
-  /**
    * Functions that load the client package of a broker without connecting, for each broker that external topics can
    * use. @default {none}
    */
@@ -221,8 +216,6 @@ export class PluginCatalog {
   ): Promise<PluginDefinition> {
     const addedPlugin = this.#plugins.find((plugin) => plugin.kind === kind && plugin.name === name);
     if (addedPlugin !== undefined) return addedPlugin;
-    const deprecatedPlugins = this.#builtIn.deprecated?.[kind] ?? {};
-    if (Object.hasOwn(deprecatedPlugins, name)) return await loadPlugin(deprecatedPlugins[name]!);
     const isPath = PATH_PATTERN.test(name);
     if (name === "https" || (!isPath && !PACKAGE_PATTERN.test(name))) {
       throw unknownPluginError(kind, { name, from, names: names() });

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Broker, LegacyBroker } from "../broker/broker.ts";
+import type { Broker } from "../broker/broker.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { ConfiguredPlugin, PluginDefinition } from "../plugin/plugin.ts";
@@ -74,7 +74,7 @@ export interface EdgeOptions extends
    *
    * @default {"muon": the broker of `muon os`}
    */
-  readonly broker?: Broker | LegacyBroker | ConfiguredPlugin<"broker"> | string;
+  readonly broker?: Broker | ConfiguredPlugin<"broker"> | string;
   /** Load balancing: `random`, `roundrobin`, `leastconn`, `p2c`, or your own strategy. @default {"random"} */
   readonly selector?: string | Strategy;
   /** Public URL of this service, such as `https://greeter.example.com`. @default {none: it is not registered} */

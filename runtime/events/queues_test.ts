@@ -60,7 +60,7 @@ test("each method of a queue gets every event, also in two classes, and only the
     await the.clock.advance(1_000);
   }
   assert.deepEqual(ran, ["mail 1", "invoice 1", "invoice 1", "mail 2", "invoice 2"]);
-  assert.deepEqual([...the.broker.deadLetters].map(({ reason }) => reason), ["no address"]);
+  assert.deepEqual(the.broker.deadLetters.list().map(({ reason }) => reason), ["no address"]);
   assert.deepEqual((await the.broker.queues()).map(({ queue, members }) => [queue, members]), [["shop", 1]]);
   assert.equal((await service.metrics()).match(/^muon_event_redeliveries_total/gm).length, 1);
 });
@@ -84,7 +84,7 @@ test("an outbox remembers the events of each method of a queue", async () => {
     firsts.push(ctx.use(events).first(sql, ctx.eventId));
     sql.exec("COMMIT");
   };
-  const queue = { queue: "shop" };
+  const queue = { queue: "shop", durable: false };
   const service = await the.start((it) => it.subscribe("t", handle, queue).subscribe("t", handle, queue), {
     uses: [events],
   });
@@ -110,7 +110,7 @@ for (const version of ["1.0.0", "1.1.0"]) {
     await node("1.0.0", ["card"]);
     await old.publish("paid", "cash");
     await the.clock.advance(10_000);
-    assert.deepEqual([...the.broker.deadLetters].map(({ attempts }) => attempts), [1]);
+    assert.deepEqual(the.broker.deadLetters.list().map(({ attempts }) => attempts), [1]);
 
     await node(version, ["card", "cash"]);
     for (let n = 0; n < 6; n++) await old.publish("paid", "cash");

@@ -85,8 +85,6 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   streams: Map<number, Http2Stream> = new Map();
   /** Whether the peer is muon, with no proxy in between that speaks HTTP/2 itself. */
   peerIsMuon = false;
-  /** Whether the peer is a release of muon that understands trace seeds that end in `MIXED`. */
-  peerMixesTraces = false;
   /** Highest stream id that the client has used. */
   protected lastId = 0;
   /** Highest id of the peer's streams that this side may have processed. */
@@ -235,7 +233,6 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     this.floodGuard.spend("SETTINGS frames", SETTINGS_FLOOD_COST);
     const { flow, writer } = this;
     this.peerIsMuon ||= settings.has(Setting.MUON);
-    this.peerMixesTraces ||= (settings.get(Setting.MUON) ?? 0) >= 2;
     writer.encoder.limitTable(settings.get(Setting.HEADER_TABLE_SIZE) ?? Infinity);
     const windowChange = (settings.get(Setting.INITIAL_WINDOW_SIZE) ?? flow.initialWindow) -
       flow.initialWindow;

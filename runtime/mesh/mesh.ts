@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { DeadLetters, LegacyDeadLetters } from "../broker/broker.ts";
+import type { DeadLetters } from "../broker/broker.ts";
 import type { Caller } from "../model/context.ts";
 import type { Registry } from "../registry/registry.ts";
 
@@ -32,7 +32,7 @@ export interface Mesh extends Caller, AsyncDisposable {
    * for await (const letter of mesh.deadLetters) await mesh.deadLetters.redrive(letter);
    * ```
    */
-  readonly deadLetters: DeadLetters & LegacyDeadLetters;
+  readonly deadLetters: DeadLetters;
   /**
    * Returns metrics of the calls and events that this process sends, in Prometheus' text format. Use it to serve
    * `/metrics` in a program that is not a service.

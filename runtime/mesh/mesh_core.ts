@@ -12,7 +12,7 @@ import type {
   Receipt,
   UntypedCall,
 } from "../model/call.ts";
-import type { Broker, DeadLetters, LegacyDeadLetters } from "../broker/broker.ts";
+import type { Broker, DeadLetters } from "../broker/broker.ts";
 import { RpcClient } from "../client/client.ts";
 import { clientMetrics } from "../client/metrics.ts";
 import { callDefaults, withDefaults } from "../client/client_options.ts";
@@ -181,9 +181,9 @@ export class MeshCore implements Mesh, Outgoing {
     return this.#components.broker;
   }
 
-  get deadLetters(): DeadLetters & LegacyDeadLetters {
+  get deadLetters(): DeadLetters {
     const { broker } = this.#components;
-    if (broker.deadLetters !== undefined) return broker.deadLetters as DeadLetters & LegacyDeadLetters;
+    if (broker.deadLetters !== undefined) return broker.deadLetters;
     throw new MuonError(
       "unimplemented",
       `The broker "${broker.name}" keeps no dead letters that this process can read`,

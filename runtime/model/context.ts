@@ -256,8 +256,6 @@ export interface Context extends Caller {
   setHttpStatus(status: number): void;
   /** Adds trailers to the response. The caller reads them from `trailer` of the call or of its error. */
   setTrailer(metadata: MetadataInit): void;
-  /** @deprecated Use {@link Context.setTrailer}. */
-  trail(metadata: MetadataInit): void;
 }
 
 /** Kinds of plugins that resources choose by URL: `--kv redis://10.0.0.2`. */

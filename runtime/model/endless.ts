@@ -6,7 +6,7 @@
  */
 
 import { ENDLESS_ID } from "./call.ts";
-import { givenReason, MuonError, withReason } from "./errors.ts";
+import { errorReason, MuonError, withReason } from "./errors.ts";
 
 /** The key in an endpoint's metadata whose value is `true` if the method has the option `endless`. */
 export const ENDLESS = "muon_endless";
@@ -48,7 +48,7 @@ export function cutStream(): MuonError {
 
 /** Whether a thrown value is an error of {@link cutStream} in this process, or a copy of one. */
 export function isCutStream(thrown: unknown): boolean {
-  return thrown instanceof MuonError && !thrown.answered && givenReason(thrown) === "reader_stopped";
+  return thrown instanceof MuonError && !thrown.answered && errorReason(thrown) === "reader_stopped";
 }
 
 /** Key of the method of {@link IgnoresCutStreams}. */

@@ -7,7 +7,6 @@
 import { declaredOf } from "./declared_detail.ts";
 import type { ErrorReason } from "./error_reason.ts";
 import { Metadata } from "./metadata.ts";
-import { reasonInOldText } from "./deprecated/old_error_texts.ts";
 import { codeOf, type Status, STATUSES } from "./status.ts";
 
 export { codeOf, type Status, STATUSES, statusOf } from "./status.ts";
@@ -60,8 +59,6 @@ export interface MuonErrorOptions {
    * @default {false}
    */
   readonly notProcessed?: boolean;
-  /** @deprecated Use `notProcessed`. */
-  readonly notRun?: boolean;
   /** Whether the called node sent this error itself, which shows that the node is running. @default {false} */
   readonly answered?: boolean;
   /** The original error. It is never sent to other processes. */
@@ -129,16 +126,11 @@ export class MuonError extends Error {
     this.detail = detail;
     this.details = options.details;
     this.where = where;
-    this.notProcessed = options.notProcessed ?? options.notRun ?? false;
+    this.notProcessed = options.notProcessed ?? false;
     this.answered = options.answered ?? false;
     Object.defineProperty(this, BRAND, { value: true });
     // `type` and `data`, which `safe` and `isDeclared` make known to the compiler.
     if (options.details !== undefined) Object.assign(this, declaredOf(options));
-  }
-
-  /** @deprecated Use {@link MuonError.notProcessed}. */
-  get notRun(): boolean {
-    return this.notProcessed;
   }
 
   static {
@@ -190,7 +182,7 @@ export class MuonError extends Error {
       cause: this.cause,
       ...(this.details === undefined ? {} : { details: this.details }),
     });
-    withReason(copy, givenReason(this));
+    withReason(copy, errorReason(this));
     if (Object.hasOwn(this, "header")) setMetadata(copy, this);
     stackFrom(copy, () => this.stack?.replace(this.message, () => copy.message));
     return isOfCall(this) ? ofCall(copy) : copy;
@@ -283,14 +275,9 @@ export function withReceivedReason<E extends Error>(error: E, sent: unknown): E 
   return typeof sent === "string" && REASON_NAME.test(sent) ? withReason(error, sent as ErrorReason) : error;
 }
 
-/** Returns the reason that a thrown value was given, to copy or to send it. */
-export function givenReason(thrown: unknown): ErrorReason | undefined {
-  return Object(thrown)[REASON];
-}
-
-/** Returns the reason to decide by. An error without a given reason may come from an earlier release. */
+/** Returns the reason of a thrown value, to decide by it, to copy it or to send it. */
 export function errorReason(thrown: unknown): ErrorReason | undefined {
-  return givenReason(thrown) ?? reasonInOldText(Object(thrown));
+  return Object(thrown)[REASON];
 }
 
 /**

@@ -9,7 +9,7 @@
  */
 
 import {
-  givenReason,
+  errorReason,
   isError,
   isOfCall,
   MuonError,
@@ -38,7 +38,7 @@ export function ownError(status: Status, detail: string, options?: MuonErrorOpti
 /** Whether muon or an engine has raised an error, in this process or in a called service. */
 export function isRaisedByMuon(error: MuonError): boolean {
   const { id, answered, notProcessed } = error;
-  if (givenReason(error) !== undefined || (notProcessed && isOfCall(error))) return true;
+  if (errorReason(error) !== undefined || (notProcessed && isOfCall(error))) return true;
   return id.startsWith("muon.") && !(answered && FOREIGN_ERROR_IDS.includes(id));
 }
 
@@ -49,12 +49,12 @@ export function isRaisedByMuon(error: MuonError): boolean {
  */
 export function isDeliberateRefusal(error: MuonError): boolean {
   return REFUSAL_STATUSES.includes(error.status) &&
-    (givenReason(error) === "limit_of_key" || !isRaisedByMuon(error));
+    (errorReason(error) === "limit_of_key" || !isRaisedByMuon(error));
 }
 
 /** Marks an error that replaces `original` as raised by muon, if muon has raised `original`. The reason is copied, too. */
 export function withOriginOf(original: MuonError, error: MuonError): MuonError {
-  return withReason(error, givenReason(original) ?? (isRaisedByMuon(original) ? "refused" : undefined));
+  return withReason(error, errorReason(original) ?? (isRaisedByMuon(original) ? "refused" : undefined));
 }
 
 /**
@@ -70,9 +70,9 @@ export function hasUnknownOutcome(thrown: unknown): boolean {
 }
 
 function isRefusedRepeat(thrown: Error): boolean {
-  const reason = givenReason(thrown);
+  const reason = errorReason(thrown);
   if (reason !== undefined) return reason === "outcome_unknown" || reason === "inner_outcome_unknown";
-  // Fall back to the id and the status, because earlier releases send no reason.
+  // Fall back to the id and the status, because the journals of old runs have errors without a reason.
   return thrown instanceof MuonError && thrown.id === "muon.once" && thrown.status === "aborted";
 }
 

@@ -154,17 +154,11 @@ export function newTraceparent(entropy: Entropy): string {
 }
 
 /**
- * The suffix of a connection's trace seed if both peers derive trace ids by hashing the seed with the stream id.
- * Earlier releases only append the stream id, but samplers need a trace id whose right half is evenly distributed.
- */
-export const MIXED = "m";
-
-/**
  * Derives the `traceparent` of a call that was sent without one. Client and server compute the same value, and only
  * when they need it, so it does not have to be sent. The trace is not sampled, because a sampled trace always sends its
  * `traceparent`.
  *
- * @param seed The connection's trace seed: 8 bytes in hex, with or without the suffix {@link MIXED}.
+ * @param seed The connection's trace seed: 8 bytes in hex. Further characters are ignored.
  * @param stream Id of the call's stream.
  */
 export function callTraceparent(seed: string, stream: number): string {
@@ -189,14 +183,14 @@ export function traceOfEvent(
 export function writeCallTrace(seed: string, stream: number, into: Uint8Array): void {
   const firstSeedWord = wordOf(seed, 0);
   const secondSeedWord = wordOf(seed, 8);
-  const isMixed = seed.endsWith(MIXED);
-  const lowWord = isMixed ? mixBits(stream ^ secondSeedWord) : stream;
-  const highWord = isMixed ? mixBits(stream / 2 ** 32 ^ firstSeedWord ^ lowWord) : stream / 2 ** 32;
+  // Hash the stream id, because samplers need a trace id whose right half is evenly distributed.
+  const lowWord = mixBits(stream ^ secondSeedWord);
+  const highWord = mixBits(stream / 2 ** 32 ^ firstSeedWord ^ lowWord);
   writeWord(firstSeedWord, into, 0);
   writeWord(secondSeedWord, into, 4);
   writeWord(highWord, into, 8);
   writeWord(lowWord, into, 12);
-  writeWord(isMixed ? SYNTHETIC_PARENT_WORD : highWord, into, 16);
+  writeWord(SYNTHETIC_PARENT_WORD, into, 16);
   writeWord(lowWord, into, 20);
   into[24] = 0;
 }

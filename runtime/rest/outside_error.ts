@@ -4,7 +4,7 @@
  * @module
  */
 
-import { errorReason, givenReason, MuonError, type Status, withReason } from "../model/errors.ts";
+import { errorReason, MuonError, type Status, withReason } from "../model/errors.ts";
 import { redactForCaller } from "../system/redact.ts";
 import { refusal } from "./errors.ts";
 import { withoutAddresses } from "./without_addresses.ts";
@@ -76,7 +76,7 @@ export function redactedError(thrown: unknown): MuonError {
     where: { ...where, ...attempts && { attempts } },
     ...details && { details },
   };
-  return Object.defineProperties(withReason(new MuonError(status, detail, options), givenReason(error)), {
+  return Object.defineProperties(withReason(new MuonError(status, detail, options), errorReason(error)), {
     header: { value: error.header },
     trailer: { value: error.trailer },
   });

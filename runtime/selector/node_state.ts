@@ -4,7 +4,7 @@
  * @module
  */
 
-import { givenReason, isMisdirected, isRefused, type MuonError, type Status } from "../model/errors.ts";
+import { errorReason, isMisdirected, isRefused, type MuonError, type Status } from "../model/errors.ts";
 import { UNREADY } from "../model/record/readiness.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 import type { Clock } from "../system/clock.ts";
@@ -247,7 +247,7 @@ export class NodeState implements Candidate {
     }
     if (error.status === "canceled") return;
     if (isFailure) {
-      this.#isStopping ||= stops === true || givenReason(error) === "stopping";
+      this.#isStopping ||= stops === true || errorReason(error) === "stopping";
       return this.#recordFailure({ error, duration, endpoint }, probe);
     }
     this.failing = !CALLER_ERRORS.has(error.status);

@@ -88,14 +88,6 @@ export function serverMetrics({ services, unknown, debug, ready }: Scraped): str
         Array.from(stats.refusals, ([status, value]) => ({ labels: { ...labels, status }, value }))
       ),
     ),
-    counter(
-      { name: "muon_server_errors_total", help: "Deprecated. Calls that failed, including canceled ones." },
-      rows.map(({ labels, stats }) => ({ labels, value: stats.errors })),
-    ),
-    counter(
-      { name: "muon_server_canceled_total", help: "Deprecated. Calls whose caller gave up." },
-      rows.map(({ labels, stats }) => ({ labels, value: stats.canceled })),
-    ),
     gauge(
       { name: "muon_server_inflight_requests", help: "Calls whose handler has not ended." },
       rows.map(({ labels, stats }) => ({ labels, value: stats.inflight })),

@@ -66,8 +66,6 @@ test("a scrape is Prometheus' text format, line by line", () => {
     "muon_service_ready gauge",
     "process_start_time_seconds gauge",
     "muon_server_requests_total counter",
-    "muon_server_errors_total counter",
-    "muon_server_canceled_total counter",
     "muon_server_inflight_requests gauge",
     "muon_server_request_duration_seconds histogram",
   ]);

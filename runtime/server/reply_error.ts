@@ -9,7 +9,7 @@ import { typeOf } from "../codec/codec.ts";
 import { DECLARED_ERROR_DETAIL, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
 import { nameOfDeclaredErrorWithoutData, shortDetails } from "../model/declared_without_data.ts";
 import { setDetailEncoder } from "../model/detail_types.ts";
-import { errorReason, givenReason, isError, isOfCall, MuonError, withReason } from "../model/errors.ts";
+import { errorReason, isError, isOfCall, MuonError, withReason } from "../model/errors.ts";
 import { hasUnknownOutcome, ownError, withOriginOf } from "../model/own_errors.ts";
 import { declaredError, UNBOUND_DECLARED_ERROR_ID } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
@@ -62,7 +62,7 @@ export function asReply(
   try {
     const passedOnError = errorToPassOn(thrown, entry);
     if (passedOnError !== undefined) return passedOnError;
-    if (!(thrown instanceof MuonError) && givenReason(thrown) === "invalid_key") {
+    if (!(thrown instanceof MuonError) && errorReason(thrown) === "invalid_key") {
       return ownError("invalid_argument", INVALID_KEY_MESSAGE, { id: service, cause: thrown });
     }
     innerCallStatus = declaredOf(thrown) === undefined ? innerStatus(thrown, over) : "internal";
@@ -89,7 +89,7 @@ export function asReply(
     cause: error,
     ...(error.details === undefined ? {} : { details: error.details }),
   });
-  return withReason(replyError, givenReason(error));
+  return withReason(replyError, errorReason(error));
 }
 
 /** Lets transports send the details of an error as the messages that the endpoint's `.proto` files declare. */

@@ -449,10 +449,6 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     this.#trailer = this.#trailer.with(metadata);
   }
 
-  trail(metadata: MetadataInit): void {
-    this.setTrailer(metadata);
-  }
-
   client<T>(service: string | ServiceDefinition<T>, options?: ClientOptions): Client<T> {
     return this.#host.outgoing.clientFrom<T>(this, { service, options });
   }

@@ -6,7 +6,6 @@
 
 import { MuonError } from "../model/errors.ts";
 import { keepContextForImports } from "../system/async_context.ts";
-import type { StoppingHost } from "../system/hand_over.ts";
 import type { Host, Protocol } from "../system/host.ts";
 import { routesOf } from "../model/http_route.ts";
 import { connectionTimesOf } from "../system/connection_times.ts";
@@ -25,7 +24,6 @@ import { createRoutes, routesFirst } from "./routes.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { OPEN_DOOR, type SiteEntryPoint, type SiteEntryPointOptions } from "../rest/web.ts";
 import { withSharedTimers } from "../util/timer_wheel.ts";
-import type { RuntimeHost } from "../system/native_server.ts";
 import { StartError } from "../system/start_error.ts";
 import { scoped } from "../system/scopes.ts";
 
@@ -69,7 +67,7 @@ export class Ports {
   #site: SiteEntryPoint | undefined;
   readonly #whenStarted = Promise.withResolvers<void>();
   #host: Host | undefined;
-  #publicHost: StoppingHost | undefined;
+  #publicHost: Host | undefined;
   #address: string | undefined;
 
   constructor(options: PortsOptions) {
@@ -195,7 +193,7 @@ export class Ports {
       });
       this.#host = await until(signal, serve, dispose);
       closeLater(this.#host);
-      if ((this.#host as RuntimeHost).hasServeAddress) log.warn(EXPOSED_PORT_WARNING);
+      if (this.#host.hasServeAddress) log.warn(EXPOSED_PORT_WARNING);
       for (const protocol of mountedProtocols.flatMap((candidate) => routesFirst(candidate, appProtocol))) {
         this.#host.mount(protocol);
       }

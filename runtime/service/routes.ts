@@ -10,7 +10,6 @@ import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
 import { notFoundLogger } from "../server/not_found.ts";
-import { keepHono4Members } from "./deprecated/hono_4.ts";
 import type { RunInContext } from "../system/platform.ts";
 import { scoped } from "../system/scopes.ts";
 
@@ -81,7 +80,6 @@ export async function createRoutes(
   const { Hono } = await import("hono");
   const { logErrors, LOG, middlewareFor, pathsOf } = await import("../rest/hono_app.ts");
   const own: App = new Hono<RouteEnv>();
-  if (routes.some((route) => typeof route === "function")) await keepHono4Members(own);
   logErrors(own, new Hono());
   /** The handlers that stand for an application which lists its routes itself. */
   const listed = new Set<unknown>();

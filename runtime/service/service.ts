@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { DeadLetters, LegacyDeadLetters } from "../broker/broker.ts";
+import type { DeadLetters } from "../broker/broker.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import type { Context, Topic } from "../model/context.ts";
 import type { ImplementedBy } from "../model/definition.ts";
@@ -137,7 +137,7 @@ export interface Service extends Mesh {
    *
    * @throws {MuonError} `failed_precondition` before the start; `unimplemented` if the broker keeps none.
    */
-  readonly deadLetters: DeadLetters & LegacyDeadLetters;
+  readonly deadLetters: DeadLetters;
 }
 
 /** What the server in front of a {@link FetchHandler} knows about a request. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Broker, DeadLetters, LegacyDeadLetters } from "../broker/broker.ts";
+import type { Broker, DeadLetters } from "../broker/broker.ts";
 import type {
   CallOptions,
   Client,
@@ -189,7 +189,7 @@ export class ServiceCore implements Service {
     return this.#parts().metrics();
   }
 
-  get deadLetters(): DeadLetters & LegacyDeadLetters {
+  get deadLetters(): DeadLetters {
     // Not #parts(): dead letters can still be read after the service has stopped.
     return (this.#life.parts ?? this.#parts()).mesh.deadLetters;
   }

@@ -9,14 +9,11 @@ import type { Components } from "../mesh/components.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { deadlineIn } from "../mesh/phases.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
 import { type JobDefinition, storedNameOf } from "../model/job.ts";
-import type { Node } from "../model/record/record.ts";
 import type { Candidate } from "../model/selection.ts";
 import { NO_RESPONSE } from "../selector/readiness_probes.ts";
 import { brokerNameOf } from "../events/broker_name.ts";
 import { rankOf } from "../selector/rendezvous.ts";
-import type { Description } from "../server/debug.ts";
 
 /** The timeout for looking up the other nodes in the registry, in ms. */
 const LOOKUP_TIMEOUT = 2_000;
@@ -32,8 +29,6 @@ export interface SharedWork {
   readonly service: string;
   /** The key that identifies the work in the response of `Debug.Work`. All releases must compute the same key. */
   readonly key: string;
-  /** Whether a node has this work according to its description. This is the fallback for releases without `Debug.Work`. */
-  isIn(description: Description, node: Node): boolean;
 }
 
 /** Describes a queue as shared work. A queue with the same name at another broker counts as different work. */
@@ -46,23 +41,14 @@ export function queueWork(
   return {
     service,
     key: `queue ${brokerHash} ${topic} ${queue}`,
-    isIn: ({ subscriptions }, { metadata }) =>
-      (metadata.broker ?? broker.name) === broker.name &&
-      subscriptions.some((other) => other.topic === topic && other.queue === queue),
   };
 }
 
 /** Describes a job as shared work. */
 export function jobWork(definition: ServiceDefinition, ownJob: JobDefinition): SharedWork {
-  const { scheduler } = ownJob;
   return {
     service: definition.name,
     key: `job ${storedNameOf(ownJob)}`,
-    // A description lists only the schedules of jobs, not their names. So count the jobs with this schedule: a node
-    // that has fewer of them may lack this job.
-    isIn: ({ uses = [] }) =>
-      uses.filter((name) => name === scheduler.name).length >=
-        definition.jobs!.filter((job) => job.scheduler.name === scheduler.name).length,
   };
 }
 
@@ -124,15 +110,6 @@ async function workTakenByPeer(
   serviceWork: readonly SharedWork[],
   { mesh }: PeerAccess,
 ): Promise<readonly SharedWork[]> {
-  try {
-    const { work } = await mesh.askNode<{ readonly work: readonly string[] }>(peer, "Debug.Work");
-    return serviceWork.filter(({ key }) => work.includes(key));
-  } catch (error) {
-    const { status } = MuonError.from(error);
-    if (status !== "unimplemented" && status !== "not_found") throw error;
-  }
-  const { failing } = await mesh.askNode<{ readonly failing: object }>(peer, "Debug.Ready");
-  if (Object.keys(failing).length > 0) return [];
-  const description = await mesh.askNode<Description>(peer, "Debug.Describe");
-  return serviceWork.filter((item) => item.isIn(description, peer.node));
+  const { work } = await mesh.askNode<{ readonly work: readonly string[] }>(peer, "Debug.Work");
+  return serviceWork.filter(({ key }) => work.includes(key));
 }

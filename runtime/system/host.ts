@@ -14,11 +14,12 @@ export interface Peer {
   readonly address: string;
   /** Verified identity: the subject of the client certificate; `undefined` without one. */
   readonly identity?: string | undefined;
-}
-
-/** A peer of a server that closes the connection if a pipelined request arrives before the last response is complete. */
-export interface PipeliningPeer extends Peer {
-  /** Whether the client may have sent its next request already. @default {false} */
+  /**
+   * Whether the client may have sent its next request already. Only a server sets this that closes the connection if a
+   * pipelined request arrives before the last response is complete.
+   *
+   * @default {false}
+   */
   readonly mayPipeline?: boolean;
 }
 
@@ -260,20 +261,6 @@ export interface Protocol {
   upgrade?(request: BareRequest, peer: Peer): Promise<ProxyAnswer>;
   /** Handles an HTTP/2 request instead of `fetch`, on a host with {@link HostOptions.http2}. */
   stream?(stream: HttpStream, peer: Peer): Promise<void> | undefined;
-  /**
-   * Takes a whole connection whose first request matches. The own servers of Deno and Bun cannot do that.
-   *
-   * @deprecated Use {@link Protocol.stream} or {@link Protocol.upgrade}.
-   */
-  connection?(stream: ByteStream, peer: Peer): void;
-}
-
-/** Both directions of a connection, for {@link Protocol.connection}. */
-export interface ByteStream {
-  /** Bytes that arrive, from the first request on. */
-  readonly readable: ReadableStream<Uint8Array>;
-  /** Sends bytes. */
-  readonly writable: WritableStream<Uint8Array>;
 }
 
 /** Where and how a {@link Host} listens. */
@@ -334,13 +321,18 @@ export interface Host extends AsyncDisposable {
    * there is no such work.
    */
   started?(): void;
+  /** Whether the host listens on the address from Deno's `DENO_SERVE_ADDRESS`, as far as muon can tell. @default {false} */
+  readonly hasServeAddress?: boolean;
   /** Uses other keys and certificates for new connections. Missing if `renewable` was not set. */
   renew?(tls: TlsOptions): void;
   /**
    * Sends clients to other processes: closes each connection after its next response, and stops listening if that leaves
    * the connections open. It refuses no request. Resolves when the clients have had time to move, or at the signal.
+   *
+   * @param isBrief Whether clients get only `LAST_REQUESTS` ms to move, after which the port closes if it can. The host
+   *   measures that time itself, from the first response that could close its connection.
    */
-  handOver?(signal: AbortSignal): Promise<void>;
+  handOver?(signal: AbortSignal, isBrief?: boolean): Promise<void>;
   /** Tells HTTP/2 clients to use other nodes. Resolves when their requests in transit have arrived, within a second. */
   goAway?(): Promise<void>;
   /**

@@ -5,7 +5,7 @@
  */
 
 import type { Limits } from "../model/policy.ts";
-import type { Host, HostOptions, MessageSocket } from "./host.ts";
+import type { HostOptions, MessageSocket } from "./host.ts";
 import { StartError } from "./start_error.ts";
 
 /** The settings that a site passes to the runtime's server. */
@@ -30,12 +30,6 @@ export interface SiteHostOptions extends HostOptions {
    * @default {false}
    */
   readonly keepsContext?: boolean;
-}
-
-/** A host on the runtime's own server. */
-export interface RuntimeHost extends Host {
-  /** Whether the host listens on the address from Deno's `DENO_SERVE_ADDRESS`, as far as muon can tell. @default {false} */
-  readonly hasServeAddress?: boolean;
 }
 
 /** Options for accepting the WebSocket of a method. The socket's messages are text. */

@@ -223,8 +223,6 @@ export interface Platform {
    * directory.
    */
   readonly runtimeDirectory: string;
-  /** Where earlier releases have that directory, if elsewhere. The `file` registry reads it, too. @default {none} */
-  readonly formerRuntimeDirectory?: string | undefined;
   /**
    * Directory for files that this user's programs keep permanently: `XDG_STATE_HOME`, or the system's equivalent.
    * @default {there is none}

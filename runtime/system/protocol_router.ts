@@ -61,11 +61,8 @@ export interface Refusal {
 export class ProtocolRouter {
   #protocols: readonly (Protocol & AdvisingProtocol)[] = [];
   readonly #onUnserved: HostOptions["onUnserved"];
-  readonly #raw: boolean;
 
-  /** @param options `raw`: whether the host supports {@link Protocol.connection}. */
-  constructor(options: Pick<HostOptions, "onUnserved"> & { readonly raw?: boolean }) {
-    this.#raw = options.raw ?? false;
+  constructor(options: Pick<HostOptions, "onUnserved">) {
     this.#onUnserved = options.onUnserved;
   }
 
@@ -82,10 +79,9 @@ export class ProtocolRouter {
       );
     }
     if (
-      protocol.fetch === undefined && protocol.socket === undefined && !(this.#raw && protocol.connection)
+      protocol.fetch === undefined && protocol.socket === undefined
     ) {
-      const hint = protocol.connection ? ', and "connection" needs the net host (option "http2")' : "";
-      throw new TypeError(`Cannot mount protocol "${name}": it has none of "fetch", "socket"${hint}`);
+      throw new TypeError(`Cannot mount protocol "${name}": it has none of "fetch", "socket"`);
     }
     this.#protocols = [...this.#protocols, protocol];
     return {
@@ -94,11 +90,6 @@ export class ProtocolRouter {
         if (at >= 0) this.#protocols = this.#protocols.toSpliced(at, 1);
       },
     };
-  }
-
-  /** The protocols that take whole connections. */
-  get raw(): readonly Protocol[] {
-    return this.#protocols.filter((protocol) => protocol.connection !== undefined);
   }
 
   /** Returns the protocol that handles this HTTP request. */

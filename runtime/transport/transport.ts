@@ -47,7 +47,7 @@ export interface RequestHeader {
  * Receives the response to a call with one input. Either `reply` or `fail` is called, once, after
  * {@link Connection.unary} has returned. It is an object instead of a promise so that a call allocates less.
  */
-export interface ReplySink extends Lender {
+export interface ReplySink {
   /** Trace of the call, if {@link Connection.derivesTrace} is set and its metadata has none. */
   readonly trace?: Traced | undefined;
   /** Deadline of the response, in ms on the steady clock. @default {none} */
@@ -213,7 +213,7 @@ export interface IncomingCall {
   /**
    * Sends a single value, and ends the call. Do not change the bytes after that: they may still wait to be sent.
    */
-  reply(body: Uint8Array, trailer?: Metadata, lender?: Lender): void;
+  reply(body: Uint8Array, trailer?: Metadata): void;
   /** The same with text, if the transport sends text. */
   replyText?(body: string, trailer?: Metadata): void;
   /** Tells the caller that the output is a stream, before its first message. Gets the headers that are set so far. */
@@ -363,12 +363,4 @@ export interface Transport {
   protocol?(accept: CallHandler): ServedProtocol;
   /** Listens on an address of its own. */
   listen?(accept: CallHandler, options?: ListenOptions): Promise<Listener>;
-}
-
-/** @deprecated muon reuses buffers by itself, and ignores a lender. */
-export interface Lender {
-  /** @deprecated muon does not call it. */
-  reclaim?(bytes: Uint8Array): void;
-  /** @deprecated muon does not call it. */
-  front?(bytes: Uint8Array): number;
 }

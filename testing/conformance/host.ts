@@ -25,8 +25,6 @@ export interface HostSubject {
   readonly duplex?: boolean;
   /** Whether the host keeps a connection open if a request's body arrived after its headers. @default {true} */
   readonly keeps?: boolean;
-  /** @deprecated It has no effect. */
-  readonly raw?: boolean;
 }
 
 /** Records the events of one end of a WebSocket. */

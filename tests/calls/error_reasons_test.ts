@@ -3,11 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { EngineError } from "../../runtime/engine_support/errors.ts";
-import { errorReason, givenReason, withReason } from "../../runtime/model/errors.ts";
+import { errorReason, withReason } from "../../runtime/model/errors.ts";
 import { errorForOutside } from "../../runtime/rest/outside_error.ts";
 import { parseError, stringifyError } from "../../runtime/transport/requests/errors.ts";
 import { failureOf } from "../../toolkit/cli/errors.ts";
-import { whenPortIsFree } from "../../toolkit/cli/api/handover.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 
@@ -73,7 +72,7 @@ async function start(stack, transport, more = {}) {
 }
 
 const errorOf = (call) => call.then(() => assert.fail("the call has succeeded"), (error) => error);
-const reasonOf = async (call) => givenReason(await errorOf(call));
+const reasonOf = async (call) => errorReason(await errorOf(call));
 
 for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
   test(`a reason travels with its error over ${transport}`, async () => {
@@ -105,9 +104,9 @@ for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
 }
 
 test("a reason travels in the text for other transports, which has no room for a false one", () => {
-  assert.equal(givenReason(parseError(stringifyError(reworded()))), "output_too_large");
+  assert.equal(errorReason(parseError(stringifyError(reworded()))), "output_too_large");
   for (const muonReason of [["hidden"], "", "a\nb", "a".repeat(65)]) {
-    assert.equal(givenReason(parseError(JSON.stringify({ status: "aborted", muonReason }))), undefined);
+    assert.equal(errorReason(parseError(JSON.stringify({ status: "aborted", muonReason }))), undefined);
   }
 });
 
@@ -137,15 +136,6 @@ test("callers without muon get no reason", async () => {
     assert.match(whole, /Other( |%20)words/);
     assert.doesNotMatch(whole, /reason|too_large/i);
   }
-});
-
-test("a port is tried again only for the reason that it is in use", async () => {
-  await using stack = new AsyncDisposableStack();
-  const { service } = await start(stack, "http", { web: defineWeb(), publicAddress: "127.0.0.1:0" });
-  const taken = await errorOf(start(stack, "http", { address: service.publicAddress }));
-  taken.message = "Other words";
-  const errors = [taken, new Error("the key is in use")];
-  await assert.rejects(whenPortIsFree(() => Promise.reject(errors.shift())), /the key is in use/);
 });
 
 test("an unknown flag leads to the help of its command, whatever the wording", async () => {

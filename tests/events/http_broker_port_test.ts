@@ -57,7 +57,7 @@ testBroker({
       there: processes[1]!.broker,
       other: processes[2]!.broker,
       advance: (ms) => sleep(system.clock, Math.min(ms, 50)),
-      deadLetters: () => processes.flatMap(({ broker }) => [...broker.deadLetters]),
+      deadLetters: () => processes.flatMap(({ broker }) => broker.deadLetters.list()),
       async [Symbol.asyncDispose]() {
         for (const process of processes) await process[Symbol.asyncDispose]();
       },

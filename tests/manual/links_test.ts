@@ -16,7 +16,6 @@ import { pathsIn } from "../../tools/files.ts";
 const SOURCE_FOLDERS = [
   "adapters",
   "decorators",
-  "deprecated",
   "engines",
   "os",
   "protobuf",

@@ -13,7 +13,8 @@ import { blockWith, Project } from "../support/project.ts";
 const TSC = join(ROOT, "node_modules", "typescript", "bin", "tsc");
 
 const PROGRAM = `
-import { type Context, createService, jsonLogger, Method, type RouteEnv, Service } from "@muon/muon";
+import { type Context, createService, jsonLogger, Method, Service } from "@muon/muon";
+import type { RouteEnv } from "@muon/muon/inferred";
 import { edge } from "@muon/muon/edge";
 import { createClient } from "@muon/muon/browser";
 import { browserCalls, defineWeb } from "@muon/muon/web";
@@ -88,35 +89,6 @@ for (const token of ["staff", "guest"]) {
 await site.stop();
 `;
 
-/** Uses the members that Hono 5 has removed. */
-const FOR_HONO_4 = `
-import { createService, SILENT } from "@muon/muon";
-
-const legacy = (request, extra) => new Response(new URL(request.url).pathname + " " + typeof extra);
-let fired;
-const service = createService({ name: "site", registry: "memory", broker: "memory", address: "127.0.0.1:0", log: SILENT })
-  .app((app) => {
-    app.mount("/old", legacy).mount("/slash/", legacy, () => 7);
-    app.basePath("/v1").mount("/old", legacy);
-    app.use("/items/*", (_, next) => next());
-    app.get("/items/:id", ({ req }) => new Response(req.routePath + " " + req.matchedRoutes.map(({ path }) => path)));
-    app.notFound((context) => context.json(context.req.matchedRoutes, 404));
-    const { addEventListener } = globalThis;
-    globalThis.addEventListener = (_, listener) => fired = listener;
-    app.fire();
-    globalThis.addEventListener = addEventListener;
-  });
-await service.start();
-for (const path of ["/old/a", "/old", "/slash/", "/v1/old/b", "/items/7", "/missing"]) {
-  console.log(await (await fetch("http://" + service.address + path)).text());
-}
-const response = await new Promise((respondWith) => fired({ request: new Request("http://localhost/old/c"), respondWith }));
-console.log(await response.text());
-await service.stop();
-`;
-const OF_HONO_4 =
-  "/a object\n/ object\n/ number\n/b object\n/items/:id /items/*,/items/:id\n[]\n/c undefined\n";
-
 /** Methods as routes of the application. The helper `routePath` came with Hono 4.8. */
 const AS_ROUTES = `
 import { createService, Method, MuonError, Service, SILENT } from "@muon/muon";
@@ -177,8 +149,6 @@ for (
     assert.equal(await project.sh(`${run} routes.ts`), EXPECTED);
     await project.write("as_routes.ts", AS_ROUTES);
     assert.equal(await project.sh(`${run} as_routes.ts`), OF_AS_ROUTES);
-    await project.write("for_hono_4.mjs", FOR_HONO_4);
-    assert.equal(await project.sh(`${run} for_hono_4.mjs`), OF_HONO_4);
     if (version === "5") {
       await project.sh("bun build --target=bun routes.ts --outfile=../bundle.js");
       assert.equal(await project.sh("bun --no-install ../bundle.js"), EXPECTED);

@@ -45,7 +45,7 @@ const DEFAULTS = [
 ];
 
 test("a service that uses the defaults loads no code of other registries and brokers, of Go Micro's protocol, or of HTTP/2", async () => {
-  const loaded = await loadedWith(DEFAULTS, "deprecated/mod.ts");
+  const loaded = await loadedWith(DEFAULTS);
   assert.ok(loaded.has("runtime/transport/http/server.ts"));
   const others = [...loaded].filter((file) =>
     /^engines|^toolkit|^web|protobuf\/|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|runtime\/http2|(mucp|grpc)\/(server|connection)/
@@ -95,16 +95,6 @@ test("a bundle for the edge has no packed CBOR", async () => {
   const bundled = [...await loadedWith(["edge.ts"], undefined, ALL_IMPORTS)];
   assert.ok(bundled.includes("runtime/codec/cbor/cbor.ts"));
   assert.deepEqual(bundled.filter((file) => file.startsWith("runtime/codec/packed/")), []);
-});
-
-test("the deprecated exports add only code that cannot be loaded later", async () => {
-  const current = await loadedWith(DEFAULTS, "deprecated/mod.ts");
-  const needed =
-    /^deprecated\/(edge|registries)|\/memory(\b|_schedule)|broker\/(http\/|inbox|fair_loop|envelope|dead_letters)|registry\/cache|log_tape/;
-  assert.deepEqual(
-    [...await loadedWith(DEFAULTS)].filter((file) => !current.has(file) && !needed.test(file)),
-    [],
-  );
 });
 
 test("the test entry loads the default plugins, as a virtual clock does not wait for an import", async () => {

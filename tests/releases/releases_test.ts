@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import semver from "semver";
 import manifest from "../../package.json" with { type: "json" };
-import { connect, createKvRegistry, createService, MuonError, SILENT } from "../../mod.ts";
 import { Method, Service } from "../../edge.ts";
+import { connect, createService, MuonError, SILENT } from "../../mod.ts";
 import { FLAGS } from "../../runtime/config/flag_table.ts";
 import { helpText } from "../../runtime/config/help.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
@@ -14,14 +14,11 @@ import type { DenoKvKey, DenoKvStore } from "../../runtime/system/kv_store.ts";
 import { errorOfBody } from "../../runtime/transport/http/errors.ts";
 import { readEnd } from "../../runtime/transport/http/stream_end.ts";
 import { CONNECT_STREAM } from "../../runtime/transport/http/stream_protocol.ts";
-import * as frames from "../../runtime/transport/muon_v1/frames.ts";
-import { Reader } from "../../runtime/transport/muon_v1/reader.ts";
 import { looseText, utf8 } from "../../runtime/util/bytes.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { main } from "../../toolkit/cli/main.ts";
 import first from "../fixtures/releases/216e56d.json" with { type: "json" };
 import second from "../fixtures/releases/d510b07.json" with { type: "json" };
-import { frame, HEAD, hex, type TestEnd, testHead, TestPair } from "../support/worlds/muon_v1.ts";
 import { openEdge } from "../support/edge.ts";
 
 const { record } = first;
@@ -56,43 +53,23 @@ describe("registry records", () => {
     };
   }
 
-  for (
-    const [format, release, createKv] of [[1, first, createKvRegistry], [
-      2,
-      second,
-      createDenoKvRegistry,
-    ]] as const
-  ) {
-    test(`format ${format} is read whole, from files and from Deno KV, until it expires`, async () => {
-      const { system, clock, directory } = await machine(release.files);
-      await using file = createFileRegistry({ system, directory });
-      await using kv = createKv({ system, kv: kvWith(release.kv) });
-      for (const registry of [file, kv]) {
-        assert.deepEqual(await registry.getService("greeter"), [release.record]);
-      }
-      await clock.advance(ttl);
-      for (const registry of [file, kv]) assert.deepEqual(await registry.getService("greeter"), []);
-    });
+  test("are read whole, from files and from Deno KV, until they expire", async () => {
+    const { system, clock, directory } = await machine(second.files);
+    await using file = createFileRegistry({ system, directory });
+    await using kv = createDenoKvRegistry({ system, kv: kvWith(second.kv) });
+    for (const registry of [file, kv]) {
+      assert.deepEqual(await registry.getService("greeter"), [second.record]);
+    }
+    await clock.advance(ttl);
+    for (const registry of [file, kv]) assert.deepEqual(await registry.getService("greeter"), []);
+  });
 
-    test(`format ${format} is written to Deno KV as its release did`, async () => {
-      const { system } = await machine({});
-      const entries: typeof first.kv = [];
-      await using registry = createKv({ system, kv: kvWith(entries) });
-      await registry.register(record, { ttl });
-      assert.deepEqual(entries, release.kv);
-    });
-  }
-
-  test("the former default directory is read, and a node in the current one wins", async () => {
-    const { system } = await machine(first.files, "/session/muon/registry");
-    Object.assign(system.platform, { formerRuntimeDirectory: "/session" });
-    await using registry = createFileRegistry({ system });
-    assert.deepEqual(await registry.getService("greeter"), [record]);
-    await using named = createFileRegistry({ system, directory: "/named" });
-    assert.deepEqual(await named.listServices(), []);
-    const upgraded = { ...record, nodes: [{ ...record.nodes[0]!, address: "127.0.0.1:4001" }] };
-    await registry.register(upgraded, { ttl });
-    assert.deepEqual(await registry.getService("greeter"), [upgraded]);
+  test("are written to Deno KV in the recorded format", async () => {
+    const { system } = await machine({});
+    const entries: typeof second.kv = [];
+    await using registry = createDenoKvRegistry({ system, kv: kvWith(entries) });
+    await registry.register(record, { ttl });
+    assert.deepEqual(entries, second.kv);
   });
 
   test("a newer format is reported, and stays as it is", async () => {
@@ -126,80 +103,6 @@ describe("registry records", () => {
     await sweeper.sweep();
     for (const [name, text] of newer) assert.deepEqual(await files.read(`${directory}/${name}`), utf8(text!));
   });
-});
-
-describe("muon.v1 with a legacy peer", () => {
-  const WINDOW = 262_144;
-  const FRAGMENT = 16_384;
-  const part = new Uint8Array(WINDOW / 2);
-
-  function greeted(side: "dialler" | "listener") {
-    const end = new TestPair({ listener: { fragment: part.length }, dialler: { fragment: FRAGMENT } })[side];
-    end.session.receive(hex(first.hello));
-    end.take();
-    return end;
-  }
-
-  /** Returns the payloads of the frames of one type that an end has sent. */
-  function sent(end: TestEnd, type: number) {
-    const found = [];
-    for (let batches = end.take(); batches.length > 0; batches = end.take()) {
-      for (let bytes of batches) {
-        while (bytes.length > 0) {
-          const length = 4 + (bytes[1]! << 16 | bytes[2]! << 8 | bytes[3]!);
-          if ((bytes[0]! & ~frames.MORE) === type) found.push(bytes.subarray(5, length));
-          bytes = bytes.subarray(length);
-        }
-      }
-    }
-    return found;
-  }
-  const credits = (end: TestEnd) => sent(end, frames.CREDIT).map((payload) => new Reader(payload).varint());
-
-  test("the parts of its input get credit", () => {
-    const end = greeted("listener");
-    end.session.receive(frame(frames.CALL | frames.MORE, 1, HEAD));
-    end.session.receive(frame(frames.DATA | frames.MORE, 1, part));
-    assert.deepEqual(credits(end), [64 + part.length + 64]);
-  });
-
-  test("the parts of its item get credit once the items before it are read", async () => {
-    const end = greeted("listener");
-    end.session.receive(frame(frames.CALL | frames.STREAM, 1, HEAD));
-    end.session.receive(frame(frames.DATA, 1, "01"));
-    end.session.receive(frame(frames.DATA | frames.MORE, 1, part));
-    assert.deepEqual(credits(end), []);
-    await end.calls[0]!.messages[Symbol.asyncIterator]().next();
-    assert.deepEqual(credits(end), [65 + part.length + 64]);
-  });
-
-  test("parts wait for its credit, and an item that waits stops no other call", () => {
-    const end = greeted("dialler");
-    end.open().send(new Uint8Array(4_000_000));
-    assert.equal(sent(end, frames.DATA).length, WINDOW / FRAGMENT);
-    end.call(new Uint8Array(4_000_000));
-    assert.equal(sent(end, frames.DATA).length, WINDOW / FRAGMENT);
-    end.session.receive(frame(frames.CREDIT, 3, "808001"));
-    assert.equal(sent(end, frames.DATA).length, 1);
-  });
-
-  test("it gets a trace as metadata, also before its HELLO", () => {
-    const traceparent = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;
-    for (const end of [greeted("dialler"), new TestPair().dialler]) {
-      end.session.unary(testHead(), hex(""), { trace: { traceparent }, reply() {}, fail() {} });
-      assert.deepEqual(sent(end, frames.CALL).map((call) => looseText(call).endsWith(traceparent)), [true]);
-    }
-  });
-});
-
-test("with a peer that does not announce mixed traces, both sides derive a trace as its release does", () => {
-  const counted = "00-01020304050607080000000000000001-0000000000000001-00";
-  const { dialler, listener } = new TestPair();
-  dialler.session.receive(frame(frames.HELLO, 0, "0c 01 00"));
-  assert.equal(dialler.session.unary(testHead(), hex(""), { reply() {}, fail() {} }).traceparent, counted);
-  listener.session.receive(frame(frames.HELLO, 0, "0d 08 0102030405060708 0c 01 00"));
-  listener.session.receive(frame(frames.CALL, 1, HEAD));
-  assert.equal(listener.calls[0]!.traceparent, counted);
 });
 
 describe("a flag that came after a release", () => {

@@ -68,8 +68,7 @@ export class Explainer {
     switch (kind & 15) {
       case frames.HELLO: {
         const trace = frames.readHelloTrace(reader);
-        const { legacy: _, ...fields } = frames.readHello(reader);
-        const hello = Object.entries({ trace, ...fields });
+        const hello = Object.entries({ trace, ...frames.readHello(reader) });
         return hello.filter(([, value]) => String(value) !== "").map(([name, value]) => `${name}=${value}`);
       }
       case frames.CALL: {

@@ -4,10 +4,9 @@
  * @module
  */
 
-import { givenReason, MuonError, withReason } from "../../runtime/model/errors.ts";
+import { errorReason, MuonError, withReason } from "../../runtime/model/errors.ts";
 import { listenTls } from "../../runtime/service/tls.ts";
 import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
-import type { StoppingHost } from "../../runtime/system/hand_over.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { Peer } from "../../mod.ts";
@@ -133,7 +132,7 @@ export async function serveGuarded(
     }),
     ...(tls === undefined ? {} : { tls }),
   };
-  const host: StoppingHost = await platform.serve(hostOptions)
+  const host = await platform.serve(hostOptions)
     .catch(
       (cause) => {
         if (!(cause instanceof StartError)) throw cause;
@@ -141,7 +140,7 @@ export async function serveGuarded(
           cause.message.replaceAll("--server_address", addressFlag ?? `--${name}_address`),
           { cause },
         );
-        throw withReason(error, givenReason(cause));
+        throw withReason(error, errorReason(cause));
       },
     );
   // Warn only if the server has flags. A server without an authentication flag, such as those of `muon dev`, has no TLS

@@ -17,8 +17,6 @@ export const EDGE_EXPORTS =
 
 /** Modules that get chunks of their own, so that a bundler can leave out what a program does not import. */
 export const EDGE_CHUNKS: readonly string[] = [
-  "deprecated/registries.js",
-  "deprecated/mod.js",
   "os/auth/allow.js",
   "os/config/config.js",
   "os/db/table.js",

@@ -8,7 +8,7 @@
  * | 6 | `web/` |
  * | 5 | `os/`, `protobuf/` |
  * | 4 | `mod.ts`, `preset.ts`, `assembler.ts`, `plugin.ts`, `edge.ts`, `testing.ts`: the entry files; `testing/` |
- * | 3 | `decorators/`, `deprecated/` |
+ * | 3 | `decorators/` |
  * | 2 | the folders of `runtime/` that make a mesh or a service from the concepts: {@link COMPOSITION} |
  * | 1 | `runtime/registry`, `selector`, `transport`, `broker`, `codec`, `plugin`: the concepts |
  * | 0 | `runtime/model`, `runtime/system`, `runtime/util`, `runtime/http2`, `runtime/engine_support` |
@@ -117,7 +117,7 @@ export function placeOf(file: string): Place {
   }
   if (ENTRIES.has(file) || top === "testing") return { floor: 4 };
   if (top === "adapters") return { floor: "leaf" };
-  if (top === "decorators" || top === "deprecated") return { floor: 3 };
+  if (top === "decorators") return { floor: 3 };
   if (top === "os" || top === "protobuf") return { floor: 5 };
   if (top === "web" && (second === "inferred.ts" || WEB.flat().includes(`web/${second}`))) {
     return { floor: 6 };

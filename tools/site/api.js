@@ -17,8 +17,7 @@ const INTRODUCTION = `# API reference
 
 These pages are generated from the doc comments of the source. Most applications import only from
 \`@muon/muon\`, \`@muon/muon/os\` and \`@muon/muon/testing\`. An interface under "${SUPPORTING}" is part of a
-signature, and its page says from where you can import it, if at all.
-[Older programs](../docs/reference/older_programs.md#deprecated-names) lists the deprecated names.`;
+signature, and its page says from where you can import it, if at all.`;
 
 const [root, out] = process.argv.slice(2);
 const navigationJson = join(out, "navigation.json");
@@ -74,22 +73,12 @@ const modules = JSON.parse(await readFile(navigationJson, "utf8"));
 await writeFile(join(out, "sidebar.json"), JSON.stringify(sidebarsOf(modules)));
 process.exit(app.logger.hasErrors() ? 1 : 0);
 
-/**
- * Returns the exports of `deno.json`, with empty files in `deprecated/`. TypeDoc would otherwise describe a name at the
- * entry point where it is deprecated, and not at the one to which it has moved.
- */
+/** Returns the exports of `deno.json`. */
 function entryPoints() {
   const read = (file) => ts.readConfigFile(join(root, file), ts.sys.readFile).config;
   const { name, exports } = read("deno.json");
   const { options } = ts.convertCompilerOptionsFromJson(read("tsconfig.json").compilerOptions, root);
-  const host = {
-    ...ts.createCompilerHost(options),
-    getSourceFile(file, version) {
-      const isDeprecated = /^deprecated[\\/]/.test(relative(root, file));
-      return ts.createSourceFile(file, isDeprecated ? "export {};" : ts.sys.readFile(file), version, true);
-    },
-  };
-  const program = ts.createProgram(Object.values(exports).map((file) => join(root, file)), options, host);
+  const program = ts.createProgram(Object.values(exports).map((file) => join(root, file)), options);
   return Object.entries(exports).map(([path, file]) => ({
     path,
     displayName: name + path.slice(1),
@@ -120,12 +109,10 @@ function showImports(context) {
     for (const type of module.children) {
       const found = all.filter(({ symbol }) => symbol === context.getSymbolFromReflection(type));
       const best = found.find(({ entry }) => entry.path === companion) ?? found[0];
-      const note = best === undefined
-        ? { kind: "text", text: "No entry point exports this type, or only under a deprecated name." }
-        : {
-          kind: "code",
-          text: `\`\`\`ts\nimport type { ${best.name} } from "${best.entry.displayName}";\n\`\`\``,
-        };
+      const note = best === undefined ? { kind: "text", text: "No entry point exports this type." } : {
+        kind: "code",
+        text: `\`\`\`ts\nimport type { ${best.name} } from "${best.entry.displayName}";\n\`\`\``,
+      };
       type.comment ??= new Comment();
       type.comment.summary.push({ kind: "text", text: "\n\n" }, note);
     }

@@ -42,12 +42,10 @@ const FILES = {
   "namesake.ts": "export interface Hidden { other: 1 }",
   "mod.ts": `
     import type * as types from "./types.ts";
-    export type * from "./deprecated/mod.ts";
-    export function run(a: types.Described, b: types.Undescribed, c: types.Renamed, e: types.Hidden, f: types.Old) {}`,
+    export function run(a: types.Described, b: types.Undescribed, c: types.Renamed, e: types.Hidden) {}`,
   "os.ts": `
     import type { Shared } from "./types.ts";
     export function open(d: Shared) {}`,
-  "deprecated/mod.ts": 'export type { Old } from "../types.ts";',
   "inferred.ts": `
     export type { Described, Renamed as NewName, Shared } from "./types.ts";
     export type { Hidden } from "./namesake.ts";`,
@@ -109,14 +107,9 @@ describe("the page of a type that only a signature names", () => {
     );
   });
 
-  test("offers neither another type of the same name nor a deprecated export", async () => {
-    for (const name of ["Hidden", "Old"]) {
-      const page = await pageOf(name);
-      assert.doesNotMatch(page, /import type/);
-      assert.match(
-        page,
-        /No entry point exports this type, or only under a deprecated name\./,
-      );
-    }
+  test("does not offer another type of the same name", async () => {
+    const page = await pageOf("Hidden");
+    assert.doesNotMatch(page, /import type/);
+    assert.match(page, /No entry point exports this type\./);
   });
 });

@@ -38,7 +38,7 @@ testBuiltInBroker({
       counts: false,
       minute: 100,
       advance: (ms) => sleep(system.clock, ms),
-      deadLetters: () => [...there.deadLetters, ...other.deadLetters],
+      deadLetters: () => [...there.deadLetters.list(), ...other.deadLetters.list()],
       async [Symbol.asyncDispose]() {
         for (const broker of [here, there, other]) await broker[Symbol.asyncDispose]();
       },

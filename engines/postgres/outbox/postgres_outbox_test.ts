@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import postgres from "postgres";
 import { connect, SILENT } from "../../../mod.ts";
-import { givenReason } from "../../../runtime/model/errors.ts";
+import { errorReason } from "../../../runtime/model/errors.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
@@ -108,7 +108,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
     const events = mesh.use(postgresEvents);
     const first = (key) => mesh.use(sql).begin((open) => events.first(open, { key, scope: "a" }));
     const publish = (key) => mesh.use(sql).begin((open) => events.publish(open, "a", 1, { key }));
-    const isInvalidKey = (error) => error instanceof TypeError && givenReason(error) === "invalid_key";
+    const isInvalidKey = (error) => error instanceof TypeError && errorReason(error) === "invalid_key";
     const random = (bytes) => randomBytes(bytes / 2).toString("hex");
     for (const key of ["a\0", random(3_000), random(20_000)]) await assert.rejects(first(key), isInvalidKey);
     await assert.rejects(publish("a\0"), isInvalidKey);

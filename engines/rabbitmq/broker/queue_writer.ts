@@ -7,7 +7,7 @@
 import type { Options, Replies } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
-import { givenReason, MuonError, withReason } from "../../../runtime/model/errors.ts";
+import { errorReason, MuonError, withReason } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { AMQP_REPLY_CODES, type RabbitMq, replyCodeOf } from "../client/rabbitmq.ts";
 import type { OutgoingAmqpMessage } from "./message.ts";
@@ -116,6 +116,6 @@ function adviceFor(failure: EngineFailure | undefined, queue: string): string | 
 function withAdvice(error: MuonError, advice: string): MuonError {
   return withReason(
     new MuonError(error.status, `${error.detail}. ${advice}`, { id: error.id, cause: error }),
-    givenReason(error),
+    errorReason(error),
   );
 }

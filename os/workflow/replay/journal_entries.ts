@@ -7,7 +7,7 @@
 import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
 import type { ErrorReason } from "../../../runtime/model/error_reason.ts";
 import {
-  givenReason,
+  errorReason,
   isOfCall,
   messageOf,
   MuonError,
@@ -166,7 +166,7 @@ export function encodeError(error: MuonError): Uint8Array {
     answered,
     notProcessed,
     inner: isOfCall(error),
-    ...givenReason(error) && { reason: givenReason(error)! },
+    ...errorReason(error) && { reason: errorReason(error)! },
   };
   try {
     return encodeValue(storedError, "error");

@@ -40,7 +40,7 @@ testBuiltInBroker({
       there,
       other,
       advance: (ms) => at.clock.advance(ms),
-      deadLetters: () => brokers.flatMap(({ deadLetters }) => [...deadLetters]),
+      deadLetters: () => brokers.flatMap(({ deadLetters }) => deadLetters.list()),
       async [Symbol.asyncDispose]() {
         for (const broker of brokers) await broker[Symbol.asyncDispose]();
         await at.clock.advance(0);
@@ -631,7 +631,7 @@ describe("http broker that hands over", () => {
     await post(there, id, {});
     await at.clock.advance(1_000);
     assert.equal(got, 1);
-    assert.deepEqual([...there.deadLetters], []);
+    assert.deepEqual(there.deadLetters.list(), []);
   });
 
   test("a dead queue member is skipped, and one in the same process is reached without a request", async () => {
@@ -644,7 +644,7 @@ describe("http broker that hands over", () => {
     const own = (await recordsOf(there))[0]!.nodes.find(({ address }) => address === "10.0.0.2:1")!.id;
     await post(there, own, {});
     await at.clock.advance(1_000);
-    assert.deepEqual([...there.deadLetters].map(({ attempts, reason }) => [attempts, reason]), [[
+    assert.deepEqual(there.deadLetters.list().map(({ attempts, reason }) => [attempts, reason]), [[
       3,
       "no disk",
     ]]);
@@ -672,7 +672,7 @@ describe("http broker that hands over", () => {
     await brokers[0]!.publish("t", messageOf("1"));
     await at.clock.advance(60_000);
     assert.equal(deliveries, 9);
-    const letters = brokers.flatMap(({ deadLetters }) => [...deadLetters]);
+    const letters = brokers.flatMap(({ deadLetters }) => deadLetters.list());
     assert.deepEqual(letters.map(({ attempts, queue }) => [attempts, queue]), [[9, "q"]]);
     for (const broker of brokers) await broker[Symbol.asyncDispose]();
   });
@@ -728,7 +728,7 @@ describe("http broker that hands over", () => {
     await closing[Symbol.asyncDispose]();
     await at.clock.advance(0);
     assert.deepEqual(got, [2]);
-    assert.deepEqual([...there.deadLetters], []);
+    assert.deepEqual(there.deadLetters.list(), []);
   });
 
   test("a queue member that does not respond delays a closing subscription for at most 5 s", async () => {
@@ -750,8 +750,8 @@ describe("http broker that hands over", () => {
     assert.equal(closed, false);
     await at.clock.advance(100);
     await end;
-    assert.deepEqual([...there.deadLetters].map(({ message }) => message.id).toSorted(), ["2", "3"]);
-    assert.match([...there.deadLetters][0]!.reason, /closed before it was delivered \(and no other member/);
+    assert.deepEqual(there.deadLetters.list().map(({ message }) => message.id).toSorted(), ["2", "3"]);
+    assert.match(there.deadLetters.list()[0]!.reason, /closed before it was delivered \(and no other member/);
     await other[Symbol.asyncDispose]();
   });
 

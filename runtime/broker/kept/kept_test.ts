@@ -41,7 +41,7 @@ const suite: BrokerSuite = {
       wall: () => clock.wall(),
       // Some handlers of the suite wait for real timers.
       advance: (ms) => realSleep(0).then(() => clock.advance(ms)),
-      deadLetters: () => brokers.flatMap((broker) => [...broker.deadLetters]),
+      deadLetters: () => brokers.flatMap((broker) => broker.deadLetters.list()),
       async [Symbol.asyncDispose]() {
         for (const broker of brokers) await broker[Symbol.asyncDispose]();
         assert.equal(clock.pending, 0, "a timer was left");

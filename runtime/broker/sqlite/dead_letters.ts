@@ -9,19 +9,12 @@ import type { LetterStore, StoredLetter } from "../stored_letters.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 
 /**
- * Limits on the number and total size of the dead letters that are cached in memory when the file closes. Only cached
- * dead letters can then be read without `await`.
- */
-const CACHE_LIMITS = { letters: 1_000, bytes: 67_108_864 };
-
-/**
  * The dead letters that are stored in the file. A dead letter's id consists of the number of the open file and the dead
  * letter's row id.
  */
 export class SqliteDeadLetters implements LetterStore {
   readonly #file: EventsFile;
   readonly #clock: Clock;
-  #cache: { readonly letters: StoredLetter[]; complete: boolean } | undefined;
 
   constructor(file: EventsFile, clock: Clock) {
     this.#file = file;
@@ -54,39 +47,6 @@ export class SqliteDeadLetters implements LetterStore {
     for (const page of this.#readPages(await this.#file.open())) {
       yield* page;
       await this.#file.nextTick();
-    }
-  }
-
-  *listNow(): Generator<StoredLetter, void> {
-    const { opened } = this.#file;
-    if (opened !== undefined) {
-      for (const page of this.#readPages(opened)) yield* page;
-      return;
-    }
-    yield* this.#cache?.letters ?? [];
-    if (this.#cache?.complete === false) {
-      throw new TypeError('The events file is closed and has more dead letters: read them with "for await"');
-    }
-  }
-
-  /**
-   * Caches the dead letters in memory. Call this method before the file is closed, so that `afterStop` can read the
-   * dead letters without `await`.
-   */
-  cacheBeforeClose(): void {
-    if (this.#file.opened === undefined) return;
-    const letters: StoredLetter[] = [];
-    this.#cache = { letters, complete: false };
-    let bytes = 0;
-    try {
-      for (const storedLetter of this.listNow()) {
-        bytes += storedLetter.letter.message.body.length;
-        if (letters.length === CACHE_LIMITS.letters || bytes > CACHE_LIMITS.bytes) return;
-        letters.push(storedLetter);
-      }
-      this.#cache.complete = true;
-    } catch {
-      // Ignore the error: the cache stays marked as incomplete, so `listNow` reports that dead letters are missing.
     }
   }
 

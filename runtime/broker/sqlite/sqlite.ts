@@ -12,7 +12,7 @@ import type { Platform, System } from "../../system/platform.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
 import { unsharedFilesOf } from "../../system/unshared_files.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
-import type { Broker, DeadLetters, LegacyDeadLetters, RetryPolicy } from "../broker.ts";
+import type { Broker, DeadLetters, RetryPolicy } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { checkSequencePosition } from "../position.ts";
@@ -52,7 +52,7 @@ export interface SqliteBrokerOptions {
 /** A broker that stores events in a file. */
 export interface SqliteBroker extends Broker {
   /** The dead letters of all processes that use the file. */
-  readonly deadLetters: DeadLetters & LegacyDeadLetters;
+  readonly deadLetters: DeadLetters;
 }
 
 /**
@@ -145,7 +145,6 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     deleteQueue: (topic, queue) => file.writeDurably(({ store }) => store.deleteQueue(topic, queue)),
 
     async [Symbol.asyncDispose]() {
-      if (broker.deadLetters.total > 0) deadLetters.cacheBeforeClose();
       await file[Symbol.asyncDispose]();
     },
   }, { system, log, retry, limits: { maxMessage } }) as SqliteBroker;

@@ -62,8 +62,9 @@ export function parseStored(schema: AnySchema, stored: Decoded): ValidationResul
 
 /**
  * Validates a value that a bucket is about to store, and then the alternative representations that the bucket could
- * store instead. Releases up to commit e686ddfc convert no dates. So if they can read the original value, an
- * alternative that needs a date conversion is accepted only if it adds a date as a default.
+ * store instead. If the original value needs no date conversion, an alternative that needs one is accepted only if it
+ * adds a date as a default. Stored rows have this representation, and a unique field finds its duplicates only among
+ * rows that have the same.
  */
 export class StoredValueValidator {
   #original: Decoded | undefined;
@@ -94,8 +95,7 @@ export class StoredValueValidator {
         run,
         isWrite: true,
       });
-    // Convert an alternative only if the schema rejects it unconverted, as the release 1fa12b9b does when it reads.
-    // Otherwise that release would lose a date in a union or a `catch`, and the fields next to that date.
+    // Convert an alternative only if the schema rejects it unconverted.
     const result = candidate === original || this.#hasDates ? validateConverted(candidate.value) : andThen(
       run(this.#schema, candidate.value),
       (first) =>

@@ -73,7 +73,7 @@ class DenoKvRecordStore implements RecordStore {
   readonly #prefix: readonly string[];
 
   constructor(options: DenoKvRegistryOptions) {
-    ({ address: this.address, access: this.#access } = accessOf(options, { name: this.name }));
+    ({ address: this.address, access: this.#access } = accessOf(options, this.name));
     this.#prefix = [nameIn(options.namespace, PREFIX[0]), PREFIX[1]];
   }
 

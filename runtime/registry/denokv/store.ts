@@ -45,21 +45,13 @@ export interface DenoKvRegistryOptions {
   readonly log?: Logger;
 }
 
-/** Determines the location of a registry's default file. */
-interface DefaultLocation {
-  /** Name of the registry. */
-  readonly name: string;
-  /** A parent directory to use instead of the platform's runtime directory. */
-  readonly parentDirectory?: string | undefined;
-}
-
 /** Returns the object through which a registry accesses its store, and the store's address for messages. */
 export function accessOf(
   options: DenoKvRegistryOptions,
-  defaultLocation: DefaultLocation,
+  name: string,
 ): { readonly address: string; readonly access: KvAccess } {
   const { system, kv, timeout, log = SILENT } = options;
-  const { address, prepare, identify } = locateStore(options, { ...defaultLocation, log });
+  const { address, prepare, identify } = locateStore(options, { name, log });
   const access = new KvAccess({
     system,
     address,
@@ -81,7 +73,7 @@ export function accessOf(
 /** Returns the address of the store, and what must be done before the store is opened. */
 function locateStore(
   { system: { platform }, kv, address }: DenoKvRegistryOptions,
-  { name, parentDirectory, log }: DefaultLocation & { readonly log: Logger },
+  { name, log }: { readonly name: string; readonly log: Logger },
 ): Pick<KvAccessOptions, "address" | "identify"> & { readonly prepare?: () => Promise<unknown> } {
   const { inodeOf } = platform as Inodes;
   // Detect replaced files only for the platform's own open function and an absolute path. A user's function is called
@@ -94,8 +86,7 @@ function locateStore(
     return { address, identify: () => Promise.all(SQLITE_FILE_SUFFIXES.map(identityOf)) };
   }
   if (address !== undefined || typeof kv !== "function") return { address: address ?? "(given)" };
-  const { files, uid } = platform;
-  const runtimeDirectory = parentDirectory ?? platform.runtimeDirectory;
+  const { files, uid, runtimeDirectory } = platform;
   if (files === undefined) {
     throw new TypeError(
       `The ${name} registry wants an address here: ${platform.runtime} has no files, so give the URL of a remote KV`,

@@ -15,7 +15,6 @@ import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
 import type { SeesNamespaces } from "../../system/namespace.ts";
 import { hasRecordsBeside, RecordDirectory } from "./directory.ts";
-import { withFormerDirectory } from "./deprecated/former_directory.ts";
 
 /** Options of {@link createFileRegistry}. */
 export interface FileRegistryOptions {
@@ -78,16 +77,10 @@ export function createFileRegistry(options: FileRegistryOptions): Registry {
     const store = new RecordDirectory({ ...place, files, uid, clock, log, watchOpensFiles });
     return new StoredRecords({ store, clock, platform, processes, log });
   };
-  const recordsBelow = (runtimeDirectory: string): StoredRecords =>
-    recordsIn(registryDirectory({ runtimeDirectory }), [runtimeDirectory, `${runtimeDirectory}/muon`]);
   const records = directory === undefined
-    ? recordsBelow(platform.runtimeDirectory)
+    ? recordsIn(registryDirectory(platform), [platform.runtimeDirectory, `${platform.runtimeDirectory}/muon`])
     : recordsIn(directory, []);
-  const former = (directory ?? namespace) === undefined ? platform.formerRuntimeDirectory : undefined;
-  const registry = createPolledRegistry(
-    former ? withFormerDirectory(records, { former: recordsBelow(former), files, log }) : records,
-    { namespace, clock, poll, log },
-  );
+  const registry = createPolledRegistry(records, { namespace, clock, poll, log });
   const root = directory ?? registryDirectory(platform);
   const sees: SeesNamespaces = { hasOtherNamespaces: () => hasRecordsBeside(namespace, { root, files }) };
   return Object.assign(registry, sees);

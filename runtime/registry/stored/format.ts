@@ -3,8 +3,6 @@
  * registers. A renewal is written every few seconds. A list of endpoints is written once, and shared by all nodes that
  * have the same endpoints.
  *
- * In format 1, a record contains its endpoints, and the whole record is rewritten instead of a renewal.
- *
  * @module
  */
 
@@ -34,10 +32,10 @@ export interface Renewal {
 
 /** What a stored record holds. */
 export interface StoredRecord extends Renewal {
-  /** One version of a service, with exactly one node. The endpoints are included only in format 1. */
+  /** One version of a service, with exactly one node. It has no endpoints. */
   readonly service: ServiceRecord;
-  /** The name under which the record's list of endpoints is stored; `undefined` in format 1. */
-  readonly endpoints: string | undefined;
+  /** The name under which the record's list of endpoints is stored. */
+  readonly endpoints: string;
   /** Id of the process that wrote the record, if the machine provides process ids. */
   readonly process: string | undefined;
 }
@@ -95,7 +93,7 @@ export function groupOfName(name: string): string {
 }
 
 /**
- * Encodes a record. Format 1 is used if the record does not refer to a separate list of endpoints.
+ * Encodes a record.
  *
  * @throws {RangeError} If the record is larger than {@link MAX_RECORD}.
  */
@@ -104,24 +102,21 @@ export function encodeRecord(
   { pid, hostname, process }: WritingProcess,
 ): Uint8Array {
   const { name, version, metadata, nodes } = service;
-  const hasInlineEndpoints = endpoints === undefined;
   const bytes = utf8(
     JSON.stringify({
-      "muon.registry": hasInlineEndpoints ? 1 : CURRENT_FORMAT,
+      "muon.registry": CURRENT_FORMAT,
       written,
       ttl,
       pid,
       host: hostname,
       process,
-      service: hasInlineEndpoints ? service : { name, version, metadata, nodes },
+      service: { name, version, metadata, nodes },
       endpoints,
     }),
   );
   if (bytes.length > MAX_RECORD) {
     throw new RangeError(
-      `Record of service "${name}" must fit into ${MAX_RECORD} bytes ${
-        hasInlineEndpoints ? "with" : "without"
-      } its endpoints: ` +
+      `Record of service "${name}" must fit into ${MAX_RECORD} bytes without its endpoints: ` +
         `it has ${bytes.length}; shorten its metadata`,
     );
   }
@@ -140,8 +135,8 @@ export function decodeRecord(name: string, bytes: Uint8Array): StoredRecord {
   if (typeof value !== "object" || value === null) throw new TypeError("it holds no JSON object");
   const format = value["muon.registry"];
   if (typeof format === "number" && format > CURRENT_FORMAT) throw new NewerFormatError(format);
-  if (format !== 1 && format !== CURRENT_FORMAT) {
-    throw new TypeError(`it is not of format 1 or ${CURRENT_FORMAT}`);
+  if (format !== CURRENT_FORMAT) {
+    throw new TypeError(`it is not of format ${CURRENT_FORMAT}`);
   }
   const { written, ttl, endpoints, process } = value;
   if (!isTime(written) || !isTime(ttl) || ttl === 0) throw new TypeError("its times are invalid");
@@ -153,7 +148,7 @@ export function decodeRecord(name: string, bytes: Uint8Array): StoredRecord {
   if (service.name === "" || node.id === "" || node.address === "") {
     throw new TypeError("its service has no name, or its node no id or address");
   }
-  if (format !== 1 && (typeof endpoints !== "string" || !/^[0-9a-f]+$/.test(endpoints))) {
+  if (typeof endpoints !== "string" || !/^[0-9a-f]+$/.test(endpoints)) {
     throw new TypeError("it names no list of endpoints");
   }
   const expectedName = recordName(service.name, service.version, node.id);
@@ -163,7 +158,7 @@ export function decodeRecord(name: string, bytes: Uint8Array): StoredRecord {
     written,
     ttl,
     registered: written,
-    endpoints: format === 1 ? undefined : endpoints as string,
+    endpoints,
     process: typeof process === "string" ? process : undefined,
   };
 }

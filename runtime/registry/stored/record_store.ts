@@ -26,8 +26,6 @@ export interface RecordStore {
   readonly name: string;
   /** Where the store is, for messages. */
   readonly address: string;
-  /** Whether records are written in format 1, without renewals and lists of endpoints. @default {false} */
-  readonly recordsOnly?: boolean;
   /**
    * Returns a value that changes whenever a record is written or removed. The call must be cheap, because watchers make
    * it every second. If it returns `undefined`, the records must be listed to detect changes.

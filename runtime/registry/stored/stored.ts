@@ -202,18 +202,18 @@ export class StoredRecords implements PolledBackend {
   ): Promise<void> {
     const { clock, platform: { pid, hostname }, processes } = this.#options;
     const writtenAt = clock.wall();
-    const endpoints = this.#store.recordsOnly ? undefined : encodeEndpoints(record);
+    const endpoints = encodeEndpoints(record);
     const writer = { pid, hostname, process: detached ? undefined : processes?.own };
     const values = record.nodes.map((node) => ({
       node,
       name: recordName(record.name, record.version, node.id),
       bytes: encodeRecord(
-        { service: { ...record, nodes: [node] }, endpoints: endpoints?.name, written: writtenAt, ttl },
+        { service: { ...record, nodes: [node] }, endpoints: endpoints.name, written: writtenAt, ttl },
         writer,
       ),
     }));
     // Write the list of endpoints first, because the records refer to it.
-    if (endpoints !== undefined) await this.#store.write("endpoints", { ...endpoints, ttl });
+    await this.#store.write("endpoints", { ...endpoints, ttl });
     for (const { name, bytes, node } of values) {
       await this.#checkNotNewer(name);
       const address = await this.#warnIfIdIsShared(record, { name, node });
@@ -231,7 +231,6 @@ export class StoredRecords implements PolledBackend {
   }
 
   async renew(record: ServiceRecord, ttl: number): Promise<boolean> {
-    if (this.#store.recordsOnly) return false;
     const { clock } = this.#options;
     const now = clock.now();
     const writtenAt = clock.wall();
@@ -404,8 +403,7 @@ export class StoredRecords implements PolledBackend {
     });
   }
 
-  async #endpointsOf({ endpoints: name, service }: StoredRecord): Promise<readonly EndpointRecord[]> {
-    if (name === undefined) return service.endpoints;
+  async #endpointsOf({ endpoints: name }: StoredRecord): Promise<readonly EndpointRecord[]> {
     const cached = this.#endpointsByName.get(name);
     if (cached !== undefined) return cached;
     const bytes = await this.#store.read("endpoints", name);

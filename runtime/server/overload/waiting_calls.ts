@@ -12,7 +12,7 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
-import type { PipeliningPeer } from "../../system/host.ts";
+import type { Peer } from "../../system/host.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
 import { LinkedList, type ListNode } from "../../util/linked_list.ts";
 import {
@@ -31,7 +31,7 @@ export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | 
   /** The request header, for the call's timeout. */
   readonly head: Pick<IncomingCall["head"], "timeout">;
   /** The caller, if it is known. All calls of one connection have the same object. */
-  readonly peer?: PipeliningPeer;
+  readonly peer?: Peer;
   /**
    * Whether this call is over but still blocks the later calls of its connection, until it has been settled.
    * @default {false}

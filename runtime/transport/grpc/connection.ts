@@ -20,7 +20,6 @@ import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { SilentTimeouts } from "../silent_timeouts.ts";
 import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
-import { MIXED } from "../../model/trace.ts";
 import { TRACE_SEED } from "./headers.ts";
 import { MessageReader } from "./messages.ts";
 import { type CallCarrier, OutboundCall } from "./outbound.ts";
@@ -208,7 +207,8 @@ export class GrpcConnection implements Connection, CallCarrier {
       // Derive traces from stream ids only if the peer is muon itself, because a proxy would change the stream ids.
       if (this.#http2.peerIsMuon) {
         const seed = toHex(this.context.entropy.fill(new Uint8Array(8)));
-        this.traceSeed = indexedField(TRACE_SEED, this.#http2.peerMixesTraces ? seed + MIXED : seed);
+        // Without the suffix, a node of 0.1.0 would derive other trace ids.
+        this.traceSeed = indexedField(TRACE_SEED, `${seed}m`);
       }
       this.#whenReady.resolve();
     }

@@ -6,7 +6,7 @@
 
 import { ErrorCode } from "../../http2/errors.ts";
 import { indexedField } from "../../http2/fields.ts";
-import { givenReason, MuonError, withReason } from "../../model/errors.ts";
+import { errorReason, MuonError, withReason } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { callTraceparent, TRACEPARENT } from "../../model/trace.ts";
 import type { HeaderField, HttpStream, HttpStreamEvents, Peer } from "../../system/host.ts";
@@ -170,7 +170,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   readFailed(error: MuonError): MuonError {
     // Create a new error without `notProcessed`, because the handler is already running.
     this.stop(
-      withReason(new MuonError(error.status, error.detail, { id: GRPC_ERROR_ID }), givenReason(error)),
+      withReason(new MuonError(error.status, error.detail, { id: GRPC_ERROR_ID }), errorReason(error)),
     );
     return this.#abortError ?? error;
   }
@@ -222,7 +222,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     const status = client === "go-micro"
       ? statusFields(new MuonError(error.status, writeError(error)), 4 * MAX_ERROR_LENGTH)
       : client === "muon"
-      ? statusFields(error, MAX_ERROR_LENGTH, givenReason(error))
+      ? statusFields(error, MAX_ERROR_LENGTH, errorReason(error))
       : statusFields(this.head.mentionsMuon ? error : withProtobufDetails(error), MAX_ERROR_LENGTH);
     if (this.#header.size > 0) this.#sendHeaders(standardResponseHeaders);
     const fields = appendPairs(this.#headersSent ? [] : [...standardResponseHeaders], status);

@@ -6,7 +6,7 @@
 
 import { readBody, tooLarge } from "../../util/body.ts";
 import type { Clock } from "../../system/clock.ts";
-import { givenReason, MuonError, type Where, withReason } from "../../model/errors.ts";
+import { errorReason, MuonError, type Where, withReason } from "../../model/errors.ts";
 import { neverConnected, whyFetchFailed } from "../../system/fetch.ts";
 import type { Peer } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
@@ -122,7 +122,7 @@ export class HttpConnection implements Connection, OutboundHost {
       const body = await readBody(response, ERROR_BODY);
       const said = errorOfBody(body, response, where);
       const error = new MuonError("unavailable", said.detail, { id: said.id, where, notProcessed: true });
-      throw withReason(error, givenReason(said));
+      throw withReason(error, errorReason(said));
     }
     await response.body?.cancel();
     const limit = (name: string) => {

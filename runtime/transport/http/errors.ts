@@ -12,7 +12,7 @@ import type { ErrorReason } from "../../model/error_reason.ts";
 import {
   codeOf,
   type ErrorDetail,
-  givenReason,
+  errorReason,
   MuonError,
   type MuonErrorOptions,
   type Status,
@@ -156,7 +156,7 @@ export function errorJsonForConnect(error: MuonError): string {
 
 /** As {@link errorJsonWithFields}, with the reason of the error. */
 export function errorJsonForMuon(error: MuonError): string {
-  return errorJsonWithFields(error, givenReason(error));
+  return errorJsonWithFields(error, errorReason(error));
 }
 
 /** As {@link errorJson}, with the fields of `muon-error` in the body, where earlier clients of muon read them. */

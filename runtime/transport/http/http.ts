@@ -51,8 +51,6 @@ export interface HttpOptions {
    * @default {[]}
    */
   readonly cors?: readonly string[];
-  /** @deprecated Use `cors`. */
-  readonly origins?: readonly string[];
   /** `host:port` under which others reach this process. Pages from there are its own. @default {none} */
   readonly advertised?: () => string | undefined;
   /**
@@ -78,7 +76,7 @@ export interface HttpOptions {
  */
 export function createHttpTransport(options: HttpOptions): Transport {
   warnOfNames(options, {
-    names: ["system", "limits", "contentTypes", "cors", "origins", "advertised", "tls", "fetch"],
+    names: ["system", "limits", "contentTypes", "cors", "advertised", "tls", "fetch"],
     of: "createHttpTransport",
     takesMore: true,
   });
@@ -128,7 +126,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
         accept,
         limits,
         contentTypes: options.contentTypes ?? CONTENT_TYPES,
-        origins: options.cors ?? options.origins ?? [],
+        origins: options.cors ?? [],
         advertised: options.advertised,
         notFoundHint: "; the path of a method is /SERVICE.Handler/Method, as in POST /greeter.Greeter/Hello",
       }),

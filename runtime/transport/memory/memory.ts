@@ -82,7 +82,6 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
       "node",
       "agent",
       "onConnection",
-      "onLink",
     ],
     of: "createMemoryTransport",
     takesMore: true,
@@ -125,7 +124,7 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
     async listen(accept, { address } = {}) {
       const connections = new ServerConnections(maker, {
         accept,
-        onConnection: options.onConnection ?? options.onLink,
+        onConnection: options.onConnection,
       });
       return listener(
         connections,

@@ -6,7 +6,7 @@
 
 import { readBody } from "../../util/body.ts";
 import {
-  givenReason,
+  errorReason,
   isError,
   MuonError,
   textOf,
@@ -301,7 +301,7 @@ function saidError(
 function notProcessed(error: MuonError): MuonError {
   return withReason(
     new MuonError(error.status, error.detail, { id: error.id, notProcessed: true }),
-    givenReason(error),
+    errorReason(error),
   );
 }
 

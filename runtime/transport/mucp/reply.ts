@@ -4,7 +4,7 @@
  * @module
  */
 
-import { givenReason, type MuonError } from "../../model/errors.ts";
+import { errorReason, type MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { EMPTY, utf8 } from "../../util/bytes.ts";
 import { headersRefusal } from "../metadata_limit.ts";
@@ -55,7 +55,7 @@ export class Reply {
     const errorText = writeError(error);
     headers[ERROR] = errorText;
     headers[`x-${ERROR}`] = errorText;
-    const reason = givenReason(error);
+    const reason = errorReason(error);
     if (reason !== undefined) headers[REASON] = reason;
     const body = this.envelope?.writeFailure(this.call, errorText) ?? EMPTY;
     headers["content-length"] = String(body.length);

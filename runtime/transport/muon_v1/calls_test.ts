@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { concat } from "../../util/bytes.ts";
 import { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
-import { callTraceparent, MIXED, type Traced } from "../../model/trace.ts";
+import { callTraceparent, type Traced } from "../../model/trace.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import type { IncomingCall } from "../transport.ts";
 import * as frames from "./frames.ts";
@@ -70,7 +70,7 @@ describe("calls", () => {
     ];
     await pair.settle();
     const { calls } = pair.listener;
-    const derived = (id: string) => callTraceparent(`0102030405060708${MIXED}`, Number(id));
+    const derived = (id: string) => callTraceparent(`0102030405060708`, Number(id));
     assert.deepEqual(said.slice(0, 2), [derived("001"), given]);
     assert.deepEqual(calls.map(({ traceparent }) => traceparent), [derived("001"), given, derived("005")]);
     // What a handler passes on to its own calls is written as it came, or derived.

@@ -27,18 +27,13 @@ export interface MuonOptions {
   /** Keepalive, and the maximum age of the connections that clients open. @default {none is set} */
   readonly connectionTimes?: ConnectionTimes | undefined;
   /** Further options of muon.v1, mainly for benchmarks. @default {WIRE} */
-  readonly wire?: Partial<WireOptions> & {
-    /** @deprecated Use `maxConnections`. */
-    readonly maxLinks?: number;
-  };
+  readonly wire?: Partial<WireOptions>;
   /** Id of this process's node, sent to the peer. @default {""} */
   readonly node?: string;
   /** Name of the program, sent to the peer for people to read. @default {"muon (<runtime> <version>)"} */
   readonly agent?: string;
   /** Called with each connection that a client opened. Use it to make calls to the client. */
   readonly onConnection?: (connection: Connection) => void;
-  /** @deprecated Use `onConnection`. */
-  readonly onLink?: (connection: Connection) => void;
 }
 
 /** Creates the connections of one transport. They share a timer wheel. */
@@ -65,7 +60,6 @@ export class ConnectionFactory {
     const { keepaliveTime, keepaliveTimeout, maxConnectionAge } = from.connectionTimes ?? {};
     const given = {
       ...from.limits,
-      maxConnections: from.wire?.maxLinks,
       ...keepaliveTime !== undefined && { ping: Math.ceil(keepaliveTime), pingTimeout: WIRE.pingTimeout },
       ...keepaliveTimeout !== undefined && { pingTimeout: Math.ceil(keepaliveTimeout) },
       ...Object.fromEntries(wire),

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { givenReason, MuonError, type Status, type Where, withReason } from "../../model/errors.ts";
+import { errorReason, MuonError, type Status, type Where, withReason } from "../../model/errors.ts";
 import { isRenewal } from "../../model/renewal.ts";
 
 /** Error text for callers of a stream that ends because the service stops. */
@@ -67,7 +67,7 @@ export function unrun(error: MuonError, where?: Where): MuonError {
     notProcessed: true,
     ...(where === undefined ? {} : { where }),
   });
-  return withReason(copy, givenReason(error));
+  return withReason(copy, errorReason(error));
 }
 
 function failure(status: Status, detail: string): MuonError {

@@ -96,11 +96,6 @@ export interface Hello extends
   readonly namespace?: string | undefined;
   /** Features that the peer supports beyond version 1. */
   readonly features: readonly string[];
-  /**
-   * Whether HELLO lacks field 12. Such a peer counts credit for each frame with a body, and cannot read TRACED.
-   * `undefined` until its HELLO arrives.
-   */
-  readonly legacy?: boolean;
 }
 
 const REASSEMBLY = 12;
@@ -195,7 +190,6 @@ function parseHello(reader: Reader): Hello {
     agent: "",
     node: "",
     features: NONE,
-    legacy: true,
   };
   let version = VERSION;
   while (reader.at < reader.end) {
@@ -204,7 +198,6 @@ function parseHello(reader: Reader): Hello {
     if (field === 1) version = value.varint();
     for (const [number, name] of NUMBERS) if (number === field) hello[name] = value.varint();
     for (const [number, name] of TEXTS) if (number === field) hello[name] = looseText(value.rest());
-    if (field === REASSEMBLY) hello.legacy = false;
     if (field === FEATURES) hello.features = looseText(value.rest()).split(",");
   }
   if (version !== VERSION) {

@@ -168,8 +168,6 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   #spent = 0;
   /** Credit to give back that was not sent yet. */
   #owed = 0;
-  /** Credit for parts from a legacy peer that is held back until the messages before them are read. */
-  #deferred = 0;
   /** Created with the first credit to a distant peer. */
   #growth: WindowGrowth | undefined;
   /** Parts of an incomplete message. */
@@ -199,8 +197,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   push(body: Uint8Array, more: boolean): MuonError | undefined {
     // The reader has stopped. Ignore messages that were still on their way.
     if (this.#closed) return undefined;
-    const { legacy } = this.#context.sender.peer;
-    if (this.#parts === undefined || legacy) {
+    if (this.#parts === undefined) {
       const window = this.#context.options.window + (this.#growth?.bytes ?? 0);
       if (this.#spent >= window) return exhausted(`the peer sent beyond its credit of ${window} bytes`);
       this.#spent += OVERHEAD;
@@ -208,8 +205,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     this.#spent += body.length;
     const whole = this.gather(body, more);
     if (!(whole instanceof Uint8Array)) return whole;
-    const cost = (legacy ? this.#deferred + body.length : whole.length) + OVERHEAD;
-    this.#deferred = 0;
+    const cost = whole.length + OVERHEAD;
     const waiter = this.#waiter;
     if (waiter !== undefined) {
       this.#waiter = undefined;
@@ -244,10 +240,6 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
       const refusal = holdings.gather(body.length);
       if (refusal !== undefined) return refusal;
       (this.#parts ??= new Reassembly()).add(body);
-      if (this.#context.sender.peer.legacy) {
-        this.#deferred += body.length + OVERHEAD;
-        this.#giveDeferred();
-      }
       return undefined;
     }
     const parts = this.#parts!;
@@ -299,7 +291,6 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     else if (this.#head === COMPACT) this.#forget();
     this.#release(value.length);
     this.#give(cost);
-    this.#giveDeferred();
     return value;
   }
 
@@ -380,13 +371,6 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     this.#costs = [];
     this.#head = 0;
     this.#forgo();
-  }
-
-  #giveDeferred(): void {
-    const cost = this.#deferred;
-    if (cost === 0 || this.#queue.length > 0) return;
-    this.#deferred = 0;
-    this.#give(cost);
   }
 
   #give(cost: number): void {

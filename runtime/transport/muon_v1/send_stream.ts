@@ -12,10 +12,7 @@ import { OVERHEAD } from "./limits.ts";
 import type { Large } from "./admission.ts";
 import type { Sendable, Sender } from "./sender.ts";
 
-/**
- * Something that waits to be sent, in order. Only an `item`, which is a stream message, needs credit; for a legacy peer,
- * each part of any body does.
- */
+/** Something that waits to be sent, in order. Only an `item`, which is a stream message, needs credit. */
 type Chunk =
   | { readonly kind: "item" | "input"; readonly body: Uint8Array }
   | { readonly kind: "reply"; readonly body: Uint8Array; readonly trailer: Metadata }
@@ -71,7 +68,6 @@ export class Outbox implements Large, Sendable {
   get waiting(): boolean {
     const first = this.#chunks[0];
     if (first === undefined || this.#held || this.#barred) return false;
-    if (this.#sender.peer.legacy) return this.#credit > 0 || !("body" in first);
     return first.kind !== "item" || this.#credit > 0 || this.#at > 0;
   }
 
@@ -110,8 +106,6 @@ export class Outbox implements Large, Sendable {
 
   /** Sends the single input. */
   input(body: Uint8Array): void {
-    // What a legacy peer counts for the CALL.
-    this.#credit -= OVERHEAD;
     this.#push({ kind: "input", body });
   }
 
@@ -166,11 +160,7 @@ export class Outbox implements Large, Sendable {
       written = sender.portion(body.length - from);
       const more = from + written < body.length;
       if (from === 0 && more && !this.#begins(body.length)) return 0;
-      if (sender.peer.legacy) {
-        this.#credit -= written + OVERHEAD;
-        // A slow reader can stop an item halfway, which must not stop other calls.
-        if (chunk.kind === "item") this.#admit();
-      } else if (from === 0 && chunk.kind === "item") this.#credit -= body.length + OVERHEAD;
+      if (from === 0 && chunk.kind === "item") this.#credit -= body.length + OVERHEAD;
       const part = body.subarray(from, from + written);
       this.#at = more ? from + written : 0;
       if (!more) this.#shift(body.length);

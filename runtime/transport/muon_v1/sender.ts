@@ -5,9 +5,9 @@
  * @module
  */
 
-import { givenReason, type MuonError } from "../../model/errors.ts";
+import { errorReason, type MuonError } from "../../model/errors.ts";
 import type { Metadata } from "../../model/metadata.ts";
-import { TRACE_BYTES, TRACEPARENT, writeTrace } from "../../model/trace.ts";
+import { TRACE_BYTES, writeTrace } from "../../model/trace.ts";
 import type { ReplySink, RequestHeader } from "../transport.ts";
 import { giveBack } from "../../util/message_buffer.ts";
 import { tooMuchUnsent } from "./errors.ts";
@@ -238,13 +238,8 @@ export class Sender {
     let kind = head.idempotent ? CALL | IDEMPOTENT : CALL;
     if (body === undefined) kind |= STREAM;
     else if (!whole) kind |= MORE;
-    let { metadata } = head;
-    let trace = sink?.trace;
-    if (trace !== undefined && this.peer.legacy !== false) {
-      const traced = metadata.with({ [TRACEPARENT]: trace.traceparent });
-      if (this.refusal(traced) === undefined) metadata = traced;
-      trace = undefined;
-    }
+    const { metadata } = head;
+    const trace = sink?.trace;
     if (trace !== undefined) kind |= TRACED;
     const room = 8 + TRACE_BYTES + routeRoom(head) + metadataRoom(metadata);
     const frame = writer.begin(kind, id, room + length);
@@ -310,7 +305,7 @@ export class Sender {
   error(id: number, error: MuonError, trailer: Metadata): void {
     const writer = this.#writer;
     const texts = errorTexts(error, this.slice);
-    const reason = givenReason(error);
+    const reason = errorReason(error);
     const kind = ERROR | (error.notProcessed ? NOT_RUN : 0) | (reason === undefined ? 0 : REASON);
     const frame = writer.begin(kind, id, errorRoom(texts) + metadataRoom(trailer) + textRoom(reason ?? ""));
     writeError(writer, error, texts);

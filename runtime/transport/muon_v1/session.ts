@@ -13,7 +13,7 @@ import { renewalError } from "../../model/renewal.ts";
 import type { Backlog, Holder } from "../../util/backlog.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { TimerWheel } from "../../util/timer_wheel.ts";
-import { callTraceparent, MIXED } from "../../model/trace.ts";
+import { callTraceparent } from "../../model/trace.ts";
 import type {
   CallHandle,
   CallHandler,
@@ -154,7 +154,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.#served = new Serving(from.accept, options.maxStreams, this);
     this.#keepalive = new Keepalive(this);
     this.#receiver = new Receiver(this, { served: this.#served, keepalive: this.#keepalive });
-    this.trace = from.trace === undefined ? "" : toHex(from.trace) + MIXED;
+    this.trace = from.trace === undefined ? "" : toHex(from.trace);
     this.sender.hello(
       {
         ...options,
@@ -481,8 +481,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     // Only the side that opened the connection sets the trace. A value from the other side is ignored.
     const trace = frames.readHelloTrace(reader);
     const hello = frames.readHello(reader);
-    const seed = this.trace.slice(0, -MIXED.length) || trace;
-    this.trace = seed !== "" && hello.features.includes(frames.MIXED_TRACES) ? seed + MIXED : seed;
+    this.trace ||= trace;
     this.sender.greet(hello);
     this.greeted = true;
     this.#outgoing?.greet(this.sender.peer.window - before);

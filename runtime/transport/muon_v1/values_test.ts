@@ -266,8 +266,7 @@ describe("HELLO and ERROR", () => {
     const writer = new Writer();
     writeHello(writer, hello);
     const bytes = writer.take();
-    const { legacy, ...read } = readHello(new Reader(new Uint8Array([...bytes.subarray(5), 99, 2, 1, 2])));
-    assert.equal(legacy, false);
+    const read = readHello(new Reader(new Uint8Array([...bytes.subarray(5), 99, 2, 1, 2])));
     for (const [name, value] of Object.entries(read)) {
       assert.deepEqual(value, hello[name as keyof typeof hello], name);
     }

@@ -6,7 +6,7 @@
 
 import { shortDetails } from "../../model/declared_without_data.ts";
 import {
-  givenReason,
+  errorReason,
   MuonError,
   type Status,
   STATUSES,
@@ -45,7 +45,7 @@ export function stringifyError(thrown: unknown): string {
     code,
     ...(error.notProcessed ? { notProcessed: true } : {}),
     ...(header.size + trailer.size === 0 ? {} : { header, trailer }),
-    muonReason: givenReason(error),
+    muonReason: errorReason(error),
   };
   if (details === undefined) return JSON.stringify(fields);
   let omissionReason = `they are longer than ${MAX_DETAILS_LENGTH} characters`;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { givenReason, MuonError, withReason } from "../../model/errors.ts";
+import { errorReason, MuonError, withReason } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Limits } from "../../model/policy.ts";
 import type { Clock } from "../../system/clock.ts";
@@ -78,7 +78,7 @@ export class RequestServer {
         cause: error,
         ...(details === undefined ? {} : { details }),
       });
-      throw withReason(responseError, givenReason(error));
+      throw withReason(responseError, errorReason(error));
     }
   }
 

@@ -33,8 +33,6 @@ export interface WsOptions extends MuonOptions {
    * @default {[]}
    */
   readonly cors?: readonly string[];
-  /** @deprecated Use `cors`. */
-  readonly origins?: readonly string[];
   /** `host:port` under which others reach this process. Pages from there are its own. @default {none} */
   readonly advertised?: () => string | undefined;
   /** TLS options for nodes whose record says `secure`. @default {the system's authorities} */
@@ -63,10 +61,8 @@ export function createWsTransport(options: WsOptions): Transport {
       "node",
       "agent",
       "onConnection",
-      "onLink",
       "headers",
       "cors",
-      "origins",
       "advertised",
       "tls",
       "system",
@@ -101,9 +97,9 @@ export function createWsTransport(options: WsOptions): Transport {
       socket.terminate();
     }),
     protocol: (accept) =>
-      serve(new ServerConnections(maker, { accept, onConnection: options.onConnection ?? options.onLink }), {
+      serve(new ServerConnections(maker, { accept, onConnection: options.onConnection }), {
         cors: new Cors({
-          origins: options.cors ?? options.origins ?? [],
+          origins: options.cors ?? [],
           advertised: options.advertised,
           routesByHost: options.system.platform.routesByHost,
         }),

@@ -4,17 +4,17 @@
  * @module
  */
 
-import type { Broker, Delivery, LegacyBroker, Message } from "../../../runtime/broker/broker.ts";
+import type { Broker, Delivery, Message } from "../../../runtime/broker/broker.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 
 /** Three brokers that share a backend, as if they ran in three processes. Disposing the harness disposes all of them. */
 export interface BrokerHarness extends AsyncDisposable {
   /** The broker that publishes. */
-  readonly here: Broker | LegacyBroker;
+  readonly here: Broker;
   /** A broker that subscribes. */
-  readonly there: Broker | LegacyBroker;
+  readonly there: Broker;
   /** Another broker that subscribes. */
-  readonly other: Broker | LegacyBroker;
+  readonly other: Broker;
   /** Lets `ms` milliseconds pass, on a virtual clock or by waiting, and finishes the I/O that is due by then. */
   advance(ms: number): Promise<void>;
   /**
@@ -123,7 +123,7 @@ export type Run = (
 
 /** Subscribes to a topic, and returns the list to which each delivery is appended. */
 export async function collectDeliveries(
-  broker: Broker | LegacyBroker,
+  broker: Broker,
   topic: string,
   queue?: string,
 ): Promise<Delivery[]> {

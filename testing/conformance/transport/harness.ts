@@ -44,8 +44,6 @@ export interface TransportSuite {
   readonly create: (options: {
     readonly limits: { readonly maxMessage: number };
     readonly onConnection: (connection: Connection) => void;
-    /** @deprecated Use `onConnection`. */
-    readonly onLink: (connection: Connection) => void;
   }) => ConfiguredPlugin<"transport"> | Transport | Promise<Transport>;
   /** Starts a server for the transport. @default {calls the transport's `listen`} */
   readonly serve?: (transport: Transport, accept: CallHandler) => Promise<TransportServer>;
@@ -129,7 +127,7 @@ export async function createTestTransport(
   onConnection: (connection: Connection) => void = () => {},
 ): Promise<Transport> {
   const limits = { maxMessage: MAX_MESSAGE };
-  const transportOrPlugin = await create({ limits, onConnection, onLink: onConnection });
+  const transportOrPlugin = await create({ limits, onConnection });
   if (!isConfigured(transportOrPlugin)) return transportOrPlugin as Transport;
   const { part } = await instantiatePlugin(transportOrPlugin as ConfiguredPlugin<"transport">, {
     system: await assembler.system(),

@@ -216,7 +216,7 @@ export function frame(kind: number, id: number, payload: Uint8Array | string): U
   return writer.take();
 }
 
-/** A HELLO with the defaults of all fields. It has field 12, or the peer would be a legacy one. */
+/** A HELLO with the defaults of all fields. */
 export const HELLO = frame(frames.HELLO, 0, "0c 01 00");
 /** A CALL's payload up to its input: literal route a b c, no timeout, no metadata. */
 export const HEAD = "00 0161 0162 0163 00 00";
