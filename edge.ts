@@ -43,7 +43,6 @@ import {
 import { checkDefaultSite } from "./runtime/edge/site.ts";
 import { type HostWarmUp, WARM_UP, warmUp } from "./runtime/edge/warm_up.ts";
 import { describeService } from "./runtime/server/describe_service.ts";
-import { checkAnswered } from "./runtime/server/edition_rows.ts";
 import { withShortcuts } from "./runtime/server/shortcuts.ts";
 import { keepContextForImports } from "./runtime/system/async_context.ts";
 import type { System } from "./runtime/system/platform.ts";
@@ -198,7 +197,6 @@ function createEdge(
   const served = definitions.map((definition) =>
     withShortcuts({ definition, implementation: {} }, { edge: true }).definition
   );
-  checkAnswered(served);
   keepContextForImports({ captureContext, endsContexts: isWorkerd() });
   // `muon check` creates this list before it imports a Worker.
   const { muonDescribedEdges } = globalThis as { readonly muonDescribedEdges?: (() => unknown)[] };

@@ -5,7 +5,6 @@
  * @module
  */
 
-import type { HasEdition } from "../runtime/model/edition.ts";
 import { valueText } from "../runtime/model/errors.ts";
 import type { RecordOptions } from "../runtime/model/event.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
@@ -80,7 +79,7 @@ export interface WorkflowParts
 }
 
 /** What a workflow needs to know of its service. */
-export interface WorkflowOwner extends HasEdition {
+export interface WorkflowOwner {
   /** Has all jobs of the service once the scan has ended. */
   readonly jobs: readonly JobDefinition[];
 }

@@ -18,13 +18,7 @@ import type { MaybeSchema } from "./types.ts";
 
 /** Options of `@Service`. */
 export interface ServiceOptions {
-  /**
-   * Turns on the safe defaults of the edition's year, and makes the start fail where muon would otherwise have to
-   * guess. Set it in each new service. `muon check` lists what the edition would change for an existing service. A
-   * subclass inherits the edition of its base class.
-   *
-   * @default {none}
-   */
+  /** Has no effect. @default {none} */
   readonly edition?: Edition;
   /** Version of the service. @default {"latest"} */
   readonly version?: string;
@@ -149,7 +143,7 @@ export interface SubscribeTopicOptions {
    */
   readonly queue?: string;
   /**
-   * States explicitly that every node receives every event. If the service sets `edition`, a subscription needs either
+   * States explicitly that every node receives every event. A subscription needs either
    * this option or a `queue`. @default {false}
    */
   readonly everyNode?: boolean;

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Edition, editionProblem } from "../runtime/model/edition.ts";
+import { editionProblem } from "../runtime/model/edition.ts";
 import { messageOf, valueText } from "../runtime/model/errors.ts";
 import {
   checkHandlerName,
@@ -116,7 +116,6 @@ function read(cls: Class, target: object): ServiceDefinition {
   const interceptors: Interceptor[] = [];
   const uses = new Set<AnyResource>();
   let service: ServiceNote | undefined;
-  let edition: Edition | undefined;
   for (const owner of lineage(cls)) {
     const notes = ownNotes(owner);
     if (notes === undefined) continue;
@@ -125,7 +124,6 @@ function read(cls: Class, target: object): ServiceDefinition {
     service = note ?? service;
     if (note !== undefined) {
       for (const problem of note.unknownOptions ?? []) problems.add(`@Service("${note.name}") ${problem}`);
-      edition = note.edition ?? edition;
       const problem = editionProblem(note) ?? interceptorsProblem(note);
       if (problem !== undefined) problems.add(`@Service("${note.name}"): ${problem}`);
       else interceptors.push(...(note.interceptors ?? []).filter((one) => !interceptors.includes(one)));
@@ -193,7 +191,7 @@ function read(cls: Class, target: object): ServiceDefinition {
         jobs.push({ member, ...job });
         uses.add(note.scheduler);
       } else if (note.as === "workflow") {
-        const { methods, ...job } = note.partsOf(member, { jobs, edition });
+        const { methods, ...job } = note.partsOf(member, { jobs });
         jobs.push({ member, ...job });
         uses.add(job.scheduler);
         workflows.set(member, note.options);
@@ -228,7 +226,6 @@ function read(cls: Class, target: object): ServiceDefinition {
     .map(([member, { owner }]) => `${nameOf(owner)}.${member}`);
   const own = {
     ...head,
-    ...(edition === undefined ? {} : { edition }),
     endpoints,
     subscriptions,
     ...(jobs.length === 0 ? {} : { jobs: Object.freeze(jobs) }),

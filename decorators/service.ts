@@ -33,7 +33,7 @@ const OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
  *
  * A subclass without `@Service` is the same service as its base class. A subclass with `@Service` is a service of its
  * own, with the endpoints of both classes. It inherits no options except `interceptors`, so that no authentication is
- * lost, `uses` and `edition`.
+ * lost, and `uses`.
  *
  * @param name Name under which the service is registered and called: `greeter`, `acme.user-ledger`.
  * @param options See {@link ServiceOptions}.

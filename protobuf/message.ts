@@ -15,7 +15,7 @@ import { type Marshal, PROTOBUF, type TypeInfo } from "../runtime/codec/codec.ts
 import { valueText } from "../runtime/model/errors.ts";
 import type { StandardResult, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 import { type Fields, hasFields } from "../runtime/protobuf/message_type.ts";
-import { warnOfNames } from "../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../runtime/util/unknown_options.ts";
 import { binaryMarshal } from "./binary.ts";
 import { detailEncoder } from "./details.ts";
 import { fileOf, registryOf } from "./files.ts";
@@ -55,7 +55,7 @@ export interface MessageSchema<D extends DescMessage>
  */
 export function message<D extends DescMessage>(desc: D, options?: MessageOptions): MessageSchema<D>;
 export function message(desc: DescMessage, options: MessageOptions = {}): MessageSchema<DescMessage> {
-  warnOfNames(options, { names: ["types"], of: "message" });
+  checkOptionNames(options, { names: ["types"], of: "message" });
   if (desc?.kind !== "message") {
     throw new TypeError(
       `message takes a schema from a *_pb.ts file of protobuf-es 2, such as UserSchema: current value is ${

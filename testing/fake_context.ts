@@ -14,7 +14,7 @@ import { isOnlyBound } from "../runtime/model/resource.ts";
 import { BEARER, tokenScheme } from "../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../runtime/model/trace.ts";
 import { SILENT } from "../runtime/system/logger.ts";
-import { warnOfNames } from "../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../runtime/util/unknown_options.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 
 /** Options of {@link fakeContext}. Any member of a `Context` that you pass replaces the fake's default for that member. */
@@ -56,7 +56,7 @@ const DEFAULT_TRACE_METADATA = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repe
 export function fakeContext(
   options: FakeContextOptions = {},
 ): FakeContext & { error(type: string, data?: unknown): MuonError } {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: [
       "metadata",
       "resources",

@@ -7,7 +7,7 @@
 import { system } from "../preset.ts";
 import { messageOf } from "../runtime/model/errors.ts";
 import { sleep } from "../runtime/system/clock.ts";
-import { warnOfNames } from "../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../runtime/util/unknown_options.ts";
 import { Simulation, type SimulationResult, type World } from "./simulation.ts";
 
 /** Options of {@link simulate}. */
@@ -77,7 +77,11 @@ export class SimulationError extends Error {
  * ```
  */
 export async function simulate(world: World, options: SimulateOptions = {}): Promise<SimulationResult[]> {
-  warnOfNames(options, { names: ["seeds", "timeout", "command", "verify"], of: "simulate", takesMore: true });
+  checkOptionNames(options, {
+    names: ["seeds", "timeout", "command", "verify"],
+    of: "simulate",
+    takesMore: true,
+  });
   const { timeout = 3_600_000, verify = true, command } = options;
   const realSystem = await system();
   const run = (seed: number) => new Simulation(seed, realSystem).run(world, timeout);

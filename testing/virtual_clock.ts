@@ -6,7 +6,7 @@
 
 import type { Clock, Timer, TimerOptions } from "../runtime/system/clock.ts";
 import { type HeapTimer, TimerHeap } from "../runtime/util/timer_heap.ts";
-import { warnOfNames } from "../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../runtime/util/unknown_options.ts";
 import { RealWork } from "./real_work.ts";
 import { realTurn } from "./turns.ts";
 
@@ -72,7 +72,7 @@ export class VirtualClock implements Clock {
       readonly waitForHandlers?: boolean;
     } = {},
   ) {
-    warnOfNames(options, {
+    checkOptionNames(options, {
       names: ["start", "settle", "waitForHandlers"],
       of: "VirtualClock",
       takesMore: true,

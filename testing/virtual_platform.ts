@@ -18,7 +18,7 @@ import type {
   System,
 } from "../runtime/system/platform.ts";
 import { type Random, seeded } from "../runtime/system/random.ts";
-import { warnOfNames } from "../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../runtime/util/unknown_options.ts";
 import { EventLoop } from "./event_loop.ts";
 import { VirtualClock } from "./virtual_clock.ts";
 import { MicrotaskTurns } from "./turns.ts";
@@ -64,7 +64,7 @@ export interface VirtualSystem extends System {
  * ```
  */
 export function createVirtualSystem(options: VirtualSystemOptions = {}): VirtualSystem {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["clock", "seed", "network", "files", "env", "args", "hostname", "pid", "terminal"],
     of: "createVirtualSystem",
     takesMore: true,

@@ -13,7 +13,7 @@ import { tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { decodeAccount, eventCredentials } from "../../runtime/events/event_credentials.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import type { AuthorOptions } from "../changes.ts";
 import { recordsOf } from "../nodes/registered_nodes.ts";
 import { deepFreeze } from "../freeze.ts";
@@ -222,15 +222,15 @@ export class Authenticator implements Auth, Disposable {
 
   async issue(input: NewAccount, options?: IssueOptions): Promise<string> {
     const account = takeOptions(input);
-    warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
-    warnOfNames(options, { names: ["ttl"], of: "auth.issue" });
+    checkOptionNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
+    checkOptionNames(options, { names: ["ttl"], of: "auth.issue" });
     const authProvider = await this.#context.use(provider);
     if (authProvider.issue === undefined) throw unsupportedByProvider("issue tokens");
     return await authProvider.issue(account, options);
   }
 
   async revoke(token: string, options?: AuthorOptions): Promise<void> {
-    warnOfNames(options, { names: ["author"], of: "auth.revoke" });
+    checkOptionNames(options, { names: ["author"], of: "auth.revoke" });
     const authProvider = await this.#context.use(provider);
     if (authProvider.revoke === undefined) throw unsupportedByProvider("revoke tokens");
     await authProvider.revoke(token, options);
@@ -260,7 +260,7 @@ export class Authenticator implements Auth, Disposable {
   }
 
   async setRule(input: Rule, options?: AuthorOptions): Promise<void> {
-    warnOfNames(options, { names: ["author"], of: "auth.setRule" });
+    checkOptionNames(options, { names: ["author"], of: "auth.setRule" });
     const rule = parseRule(input);
     await this.rules.change(rule.id, () => rule, options);
     // Warn about the endpoint only if the service is registered, because programs set their rules before they register.
@@ -273,7 +273,7 @@ export class Authenticator implements Auth, Disposable {
   }
 
   async deleteRule(id: string, options?: AuthorOptions): Promise<void> {
-    warnOfNames(options, { names: ["author"], of: "auth.deleteRule" });
+    checkOptionNames(options, { names: ["author"], of: "auth.deleteRule" });
     await this.rules.change(id, (): undefined => undefined, options);
   }
 

@@ -11,7 +11,7 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { createOwnerProver, OWNER_PROOF } from "../../runtime/system/owner_proof.ts";
 import { TokenSource } from "../../runtime/system/token_source.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
 import { provider, unsupportedByProvider } from "./provider.ts";
 
@@ -72,7 +72,7 @@ export interface ServiceTokenOptions {
  * ```
  */
 export function serviceToken(id: string, options: ServiceTokenOptions = {}): Interceptor {
-  warnOfNames(options, { names: ["scopes", "to"], of: "serviceToken" });
+  checkOptionNames(options, { names: ["scopes", "to"], of: "serviceToken" });
   const { scopes = [], to } = options;
   if (typeof id !== "string" || id === "") {
     throw new TypeError(`serviceToken needs the id of an account, as serviceToken("orders")`);

@@ -7,7 +7,7 @@
 import { valueText } from "../../runtime/model/errors.ts";
 import type { GuardDescription } from "../../runtime/model/guard_description.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { checkScopes } from "./auth.ts";
 
 /** OpenAPI allows these characters in the name of a security scheme. */
@@ -35,7 +35,7 @@ export function describeGuard(guard: Interceptor, description: GuardDescription)
         `current value is ${valueText(accepts)}`,
     );
   }
-  warnOfNames(description, { names: ["accepts", "optional", "scopes", "denies"], of: "describeGuard" });
+  checkOptionNames(description, { names: ["accepts", "optional", "scopes", "denies"], of: "describeGuard" });
   checkScopes(scopes);
   // Wrap the guard instead of modifying it, because several descriptions may share one guard.
   const describedGuard: Interceptor = (next) => guard(next);

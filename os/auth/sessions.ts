@@ -8,7 +8,7 @@
 import { valueText } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import type { AuthorOptions } from "../changes.ts";
 import { type Account, invalidToken, type IssueOptions, type NewAccount } from "./auth.ts";
 import { authenticator } from "./authenticator.ts";
@@ -61,8 +61,8 @@ class StoreSessions implements Sessions {
 
   async start(input: NewAccount, options?: IssueOptions): Promise<string> {
     const account = takeOptions(input);
-    warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
-    warnOfNames(options, { names: ["ttl"], of: "sessions.start" });
+    checkOptionNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
+    checkOptionNames(options, { names: ["ttl"], of: "sessions.start" });
     const { clock, entropy } = this.#context.system;
     const signer = await this.#getSigner();
     const sid = newSid(entropy);
@@ -73,7 +73,7 @@ class StoreSessions implements Sessions {
   }
 
   async extend(token: string | undefined, options: ExtendOptions = {}): Promise<string> {
-    warnOfNames(options, { names: ["ttl", "scopes", "claims"], of: "sessions.extend" });
+    checkOptionNames(options, { names: ["ttl", "scopes", "claims"], of: "sessions.extend" });
     const { ttl, scopes, claims } = options;
     const signer = await this.#getSigner();
     if (token === undefined) throw invalidToken("it is missing");
@@ -94,7 +94,7 @@ class StoreSessions implements Sessions {
   }
 
   async end(token: string | undefined, options?: AuthorOptions): Promise<void> {
-    warnOfNames(options, { names: ["author"], of: "sessions.end" });
+    checkOptionNames(options, { names: ["author"], of: "sessions.end" });
     const signer = await this.#getSigner();
     const account = await signer.signedAccount(token);
     if (account === undefined) return;
@@ -104,7 +104,7 @@ class StoreSessions implements Sessions {
   }
 
   async endAll(id: string, options: EndAllOptions = {}): Promise<void> {
-    warnOfNames(options, { names: ["except", "author"], of: "sessions.endAll" });
+    checkOptionNames(options, { names: ["except", "author"], of: "sessions.endAll" });
     const { except, author } = options;
     if (typeof id !== "string" || id === "") {
       throw new TypeError(`endAll needs the id of an account: current value is ${valueText(id)}`);

@@ -12,7 +12,7 @@ import {
   type Resource,
 } from "../../runtime/model/resource.ts";
 import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { checkName } from "../store/names.ts";
 import { LiveConfig } from "./live.ts";
 
@@ -67,7 +67,7 @@ export function config<S extends StandardSchemaV1>(
   schema: S,
   options: ConfigOptions = {},
 ): Resource<Config<S extends StandardSchemaV1<unknown, infer O> ? O : never>> {
-  warnOfNames(options, { names: ["secrets"], of: "config" });
+  checkOptionNames(options, { names: ["secrets"], of: "config" });
   const { secrets = [] } = options;
   checkName("config", name);
   const problem = schemaProblem({ schema }, "schema");

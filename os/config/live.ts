@@ -10,7 +10,7 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { isSecret, redact, REDACTED } from "../../runtime/system/redact.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { isPlainObject } from "../freeze.ts";
 import { stores } from "../kv/stores.ts";
 import { isUnavailable } from "../store/kv.ts";
@@ -112,8 +112,9 @@ export class LiveConfig implements Disposable {
     return this.#currentSettings!.sources;
   }
 
-  async *watch({ signal, ...others }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<unknown, void> {
-    warnOfNames(others, { names: ["signal"], of: "config.watch" });
+  async *watch(options: { readonly signal?: AbortSignal } = {}): AsyncGenerator<unknown, void> {
+    checkOptionNames(options, { names: ["signal"], of: "config.watch" });
+    const { signal } = options;
     let changeWaiter = Promise.withResolvers<void>();
     const wake = () => changeWaiter.resolve();
     await this.get();

@@ -9,7 +9,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { event } from "../outbox/waiting_event.ts";
 import { isPlainObject } from "../freeze.ts";
 import { JsonDocuments } from "../kv/documents.ts";
@@ -213,7 +213,7 @@ class KvConfigStore implements ConfigStore {
   }
 
   search(options: Parameters<ConfigStore["search"]>[0] = {}): Promise<StoredConfig[]> {
-    warnOfNames(options, { names: ["prefix", "after", "limit"], of: "configStore.search" });
+    checkOptionNames(options, { names: ["prefix", "after", "limit"], of: "configStore.search" });
     const { limit = DEFAULT_PAGE_SIZE, ...range } = options;
     return this.#configs.list({ ...range, limit, keep: ({ values }) => !isEqual(values, {}) });
   }
@@ -222,7 +222,7 @@ class KvConfigStore implements ConfigStore {
     name: string,
     options: Parameters<ConfigStore["auditLog"]>[1] = {},
   ): Promise<AuditEntry[]> {
-    warnOfNames(options, { names: ["before", "limit"], of: "configStore.auditLog" });
+    checkOptionNames(options, { names: ["before", "limit"], of: "configStore.auditLog" });
     const { before, limit = DEFAULT_PAGE_SIZE } = options;
     checkLayerName(name);
     return await this.#auditLog.list({
@@ -234,9 +234,10 @@ class KvConfigStore implements ConfigStore {
 
   async *watch(
     name: string,
-    { signal, ...others }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<StoredConfig, void> {
-    warnOfNames(others, { names: ["signal"], of: "configStore.watch" });
+    checkOptionNames(options, { names: ["signal"], of: "configStore.watch" });
+    const { signal } = options;
     checkLayerName(name);
     const key = `${CONFIG_BUCKET}/${name}`;
     const kv = await this.#store.use((kv) => Promise.resolve(kv));
@@ -255,7 +256,7 @@ class KvConfigStore implements ConfigStore {
     options: ChangeOptions,
     edit: (oldValues: Tree) => Tree,
   ): Promise<StoredConfig> {
-    warnOfNames(options, { names: ["author", "comment", "version"], of: "a change of a config" });
+    checkOptionNames(options, { names: ["author", "comment", "version"], of: "a change of a config" });
     const { author, comment = "", version: expectedVersion } = options;
     checkLayerName(name);
     return await this.#store.keyMutexes.run(`${CONFIG_BUCKET}/${name}`, async () => {

@@ -7,7 +7,7 @@
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { type BucketCore, bucketCoreOf, parseEntryValue } from "../kv/bucket.ts";
 import type { Bucket, InvalidEntry } from "../kv/bucket_types.ts";
 import {
@@ -93,7 +93,7 @@ export async function rewrite<Stored = Record<string, unknown>>(
   if (misspeltOption !== undefined && !options.dryRun) {
     throw new TypeError(`rewrite has no option ${misspeltOption[0]}: write dryRun`);
   }
-  warnOfNames(options, { names: ["onProgress", "onInvalid", "dryRun"], of: "rewrite" });
+  checkOptionNames(options, { names: ["onProgress", "onInvalid", "dryRun"], of: "rewrite" });
   if (convert !== undefined && typeof convert !== "function") {
     throw new TypeError(
       "The second argument of rewrite must be a function. Without one, write rewrite(bucket, undefined, options)",

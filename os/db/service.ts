@@ -160,7 +160,8 @@ export const dbService: DbMethods = {
       );
     }, ctx.signal);
   },
-  delete: (input, ctx) => tableOf(input, ctx).delete(checkedKey(input), checkedWriteOptions(input)),
+  delete: (input, ctx) =>
+    tableOf(input, ctx).delete(checkedKey(input), checkedWriteOptions({ revision: input.revision })),
   async search(input, ctx) {
     const table = tableOf(input, ctx);
     const { limit = 100, ...query } = queryOf(input);

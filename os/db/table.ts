@@ -11,7 +11,7 @@ import type { AnyResource, BuiltInResource, Resource, ResourceFact } from "../..
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import {
   type Bucket,
   BucketCore,
@@ -101,7 +101,7 @@ export function table<T extends object>(
   schema: StandardSchemaV1<unknown, T>,
   options: TableOptions<NoInfer<T>> = {},
 ): Resource<Table<T>> {
-  warnOfNames(options, { names: ["index", "unique"], of: "table" });
+  checkOptionNames(options, { names: ["index", "unique"], of: "table" });
   const { index = [], unique = [] } = options;
   checkName("table", name);
   checkBucketSchema(name, schema);
@@ -273,9 +273,10 @@ export class TableCore extends BucketCore {
 
   async *find(
     query: AnyQuery = {},
-    { onInvalid, ...unknownOptions }: ScanOptions = {},
+    options: ScanOptions = {},
   ): AsyncGenerator<Row<unknown>, void> {
-    warnOfNames(unknownOptions, { names: ["onInvalid"], of: "table.find" });
+    checkOptionNames(options, { names: ["onInvalid"], of: "table.find" });
+    const { onInvalid } = options;
     const compiledQuery = await this.compile(query);
     let { limit } = compiledQuery;
     for await (

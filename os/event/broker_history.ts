@@ -13,7 +13,7 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { traceIdOf, TRACEPARENT } from "../../runtime/model/trace.ts";
 import { withoutCredentials } from "../../runtime/events/event_credentials.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import {
   checked,
   fields,
@@ -94,7 +94,7 @@ export class BrokerHistory implements EventHistory {
     key: EventKey,
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<EventRecord | undefined> {
-    warnOfNames(options, { names: ["signal"], of: "eventHistory.read" });
+    checkOptionNames(options, { names: ["signal"], of: "eventHistory.read" });
     const { signal } = options;
     const { id, ...filter } = checked(EVENT_KEY, key, "key");
     for await (const record of this.#scanEvents(filter, { follow: false, signal })) {
@@ -106,9 +106,10 @@ export class BrokerHistory implements EventHistory {
 
   async *search(
     query: EventQuery | EventSetQuery,
-    { signal, ...others }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<EventRecord, void> {
-    warnOfNames(others, { names: ["signal"], of: "eventHistory.search" });
+    checkOptionNames(options, { names: ["signal"], of: "eventHistory.search" });
+    const { signal } = options;
     const { limit = Infinity, ...filter } = checked(EVENT_QUERY, query, "query");
     let count = 0;
     for await (const record of this.#findEvents(filter, { follow: false, signal })) {
@@ -119,9 +120,10 @@ export class BrokerHistory implements EventHistory {
 
   async *stream(
     filter: EventFilter | EventSetFilter,
-    { signal, ...others }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<EventRecord, void> {
-    warnOfNames(others, { names: ["signal"], of: "eventHistory.stream" });
+    checkOptionNames(options, { names: ["signal"], of: "eventHistory.stream" });
+    const { signal } = options;
     yield* this.#findEvents(checked(EVENT_FILTER, filter, "filter"), { follow: true, signal });
   }
 

@@ -19,7 +19,7 @@ import { parseStored } from "../../runtime/model/schema/converted_json.ts";
 import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { type CapturedEvent, checkEvent, topicOf } from "../outbox/waiting_event.ts";
 import type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
 import { type BucketOptions, commitWrite, fencesFor, isRevisionConflict } from "./bucket_writes.ts";
@@ -148,7 +148,10 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   set(key: string, value: unknown, options: WriteOptions = {}): Promise<Entry<unknown>> {
-    warnOfNames(options, { names: ["ttl", "keepTtl", "revision", "lease", "publish"], of: "bucket.set" });
+    checkOptionNames(options, {
+      names: ["ttl", "keepTtl", "revision", "lease", "publish"],
+      of: "bucket.set",
+    });
     return this.#startWrite(options, (write) => this.#set({ key, value, isUpdate: false }, write));
   }
 
@@ -157,7 +160,7 @@ export class BucketCore implements Bucket<unknown> {
     change: (value: never) => unknown,
     options: Omit<WriteOptions, "revision"> = {},
   ): Promise<unknown> {
-    warnOfNames(options, { names: ["ttl", "keepTtl", "lease", "publish"], of: "bucket.update" });
+    checkOptionNames(options, { names: ["ttl", "keepTtl", "lease", "publish"], of: "bucket.update" });
     return await this.#startWrite(
       options,
       (write) => this.#updateValue(key, change, { taken: write, given: options }),
@@ -313,7 +316,7 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async delete(key: string, options: Omit<WriteOptions, "ttl"> = {}): Promise<void> {
-    warnOfNames(options, { names: ["revision", "keepTtl", "lease", "publish"], of: "bucket.delete" });
+    checkOptionNames(options, { names: ["revision", "keepTtl", "lease", "publish"], of: "bucket.delete" });
     await this.#startWrite(options, (write) => this.#delete(key, write));
   }
 
@@ -333,15 +336,16 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async *list(
-    { prefix = "", after, onInvalid, ...unknownOptions }: ScanOptions & {
+    options: ScanOptions & {
       readonly prefix?: string;
       readonly after?: string;
     } = {},
   ): AsyncGenerator<Entry<unknown>, void> {
-    warnOfNames(unknownOptions, { names: ["prefix", "after", "onInvalid"], of: "bucket.list" });
+    checkOptionNames(options, { names: ["prefix", "after", "onInvalid"], of: "bucket.list" });
+    const { prefix = "", after, onInvalid } = options;
     const { name, store } = this.#options;
-    const options = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
-    for await (const entry of store.list(this.#storePrefixOf(prefix), options)) {
+    const listOptions = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
+    for await (const entry of store.list(this.#storePrefixOf(prefix), listOptions)) {
       const decodedEntry = await this.decodeOrSkip(entry, onInvalid);
       if (decodedEntry !== undefined) yield decodedEntry;
     }
@@ -349,10 +353,10 @@ export class BucketCore implements Bucket<unknown> {
 
   async *watch(
     which: string | { readonly prefix: string },
-    { signal: watchSignal, onInvalid, ...unknownOptions }: ScanOptions & { readonly signal?: AbortSignal } =
-      {},
+    options: ScanOptions & { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Change<unknown>, void> {
-    warnOfNames(unknownOptions, { names: ["signal", "onInvalid"], of: "bucket.watch" });
+    checkOptionNames(options, { names: ["signal", "onInvalid"], of: "bucket.watch" });
+    const { signal: watchSignal, onInvalid } = options;
     const { store } = this.#options;
     const exactKey = typeof which === "string" ? this.#storeKeyOf(which) : undefined;
     const prefix = typeof which === "string" ? exactKey! : this.#storePrefixOf(which?.prefix);

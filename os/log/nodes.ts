@@ -9,7 +9,7 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecordedLine } from "../../runtime/model/span.ts";
 import { LOG_LEVELS } from "../../runtime/system/logger.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { followLines } from "../nodes/follow_lines.ts";
 import { nodeNameOf, recordsOf } from "../nodes/registered_nodes.ts";
 import {
@@ -51,9 +51,10 @@ export class NodeLogs implements Logs {
 
   async *read(
     input?: LogQuery,
-    { signal, ...others }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<LogBatch, void> {
-    warnOfNames(others, { names: ["signal"], of: "logs.read" });
+    checkOptionNames(options, { names: ["signal"], of: "logs.read" });
+    const { signal } = options;
     const query = checked(LOG_QUERY, input, "query");
     const { service, trace } = query;
     const findRecords = () => recordsOf(this.#context.registry, { service, signal });

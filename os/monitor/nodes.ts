@@ -12,7 +12,7 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import type { Timer } from "../../runtime/system/clock.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import {
   nodeNameOf,
   queryEachNode,
@@ -97,9 +97,10 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   }
 
   async *watch(
-    { service, signal, ...others }: { readonly service?: string; readonly signal?: AbortSignal } = {},
+    options: { readonly service?: string; readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<NodeChange, void> {
-    warnOfNames(others, { names: ["service", "signal"], of: "monitor.watch" });
+    checkOptionNames(options, { names: ["service", "signal"], of: "monitor.watch" });
+    const { service, signal } = options;
     await this.#startWatching();
     const changes = new PushIterator<NodeChange>({
       limit: 100_000,

@@ -28,7 +28,7 @@ import { outboxes } from "../../runtime/events/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { sharedBy } from "../../runtime/util/shared.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
 import { claimOf, type FirstOptions } from "./first.ts";
 import type {
@@ -188,7 +188,7 @@ export function outbox(
   database: Resource<unknown>,
   options?: Partial<PostgresLayer<never>> & OutboxOptions,
 ): Resource<unknown> {
-  warnOfNames(options, { names: ["lane", "run", "orm"], of: "outbox" });
+  checkOptionNames(options, { names: ["lane", "run", "orm"], of: "outbox" });
   const settings = settingsOf(options);
   const resource: Resource<DatabaseOutboxImpl> & BuiltInResource = {
     name: "outbox",

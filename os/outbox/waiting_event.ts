@@ -31,7 +31,7 @@ import { recordFormOf } from "../../runtime/events/record_options.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { headersOfRecordFormat, type StoredRecordFormat } from "./record_format.ts";
 
 /**
@@ -190,7 +190,7 @@ export function encodeWaitingEvent(
   },
 ): WaitingEvent {
   checkSingleTopic(topic.name);
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["id", "metadata", "key", "delay", "at", "headers", "raw", "tombstone"],
     of: "an event in an outbox",
   });

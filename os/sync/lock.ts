@@ -15,7 +15,7 @@ import type {
 } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { type Fence, fencesOf, LOCKS_BUCKET } from "../store/fence.ts";
 import { checkName, fullKeyOf } from "../store/names.ts";
 import type { StoreCall } from "../kv/stores.ts";
@@ -52,7 +52,7 @@ export interface LockOptions {
  * ```
  */
 export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
-  warnOfNames(options, { names: ["ttl"], of: "lock" });
+  checkOptionNames(options, { names: ["ttl"], of: "lock" });
   const { ttl = LOCK_TTL.default } = options;
   checkName("lock", name);
   if (typeof ttl !== "number" || !(ttl >= LOCK_TTL.min && ttl <= LOCK_TTL.max)) {
@@ -112,7 +112,7 @@ class DistributedLock implements Lock {
   }
 
   async acquire(options: WaitOptions = {}): Promise<SelfRenewingLease> {
-    warnOfNames(options, { names: ["signal"], of: "lock.acquire" });
+    checkOptionNames(options, { names: ["signal"], of: "lock.acquire" });
     const { signal } = options;
     const inheritedFences = fencesOf(this.#lockRequest.call);
     return this.#createLease(
@@ -133,7 +133,7 @@ class DistributedLock implements Lock {
   }
 
   async lead(work: (term: Lease) => unknown, options: WaitOptions = {}): Promise<void> {
-    warnOfNames(options, { names: ["signal"], of: "lock.lead" });
+    checkOptionNames(options, { names: ["signal"], of: "lock.lead" });
     if (typeof work !== "function") {
       throw new TypeError(`lead needs a function: current value is ${valueText(work)}`);
     }

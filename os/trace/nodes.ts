@@ -7,7 +7,7 @@
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecentRequest, Span } from "../../runtime/model/span.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { nodeNameOf, recordsOf } from "../nodes/registered_nodes.ts";
 import {
   linesOf,
@@ -46,7 +46,7 @@ export class NodeTraces implements Traces {
   }
 
   async read(id: string, options: { readonly signal?: AbortSignal } = {}): Promise<Trace> {
-    warnOfNames(options, { names: ["signal"], of: "traces.read" });
+    checkOptionNames(options, { names: ["signal"], of: "traces.read" });
     const { signal } = options;
     checked(TRACE_KEY, { id }, "trace");
     const recordings: Recording[] = [];
@@ -62,7 +62,7 @@ export class NodeTraces implements Traces {
   }
 
   async search(input?: TraceQuery, options: { readonly signal?: AbortSignal } = {}): Promise<FoundTraces> {
-    warnOfNames(options, { names: ["signal"], of: "traces.search" });
+    checkOptionNames(options, { names: ["signal"], of: "traces.search" });
     const { signal } = options;
     const { limit = 20, ...query } = checked(TRACE_QUERY, input, "query");
     let newestSpans: readonly NodeSpan[] = [];

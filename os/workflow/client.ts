@@ -17,7 +17,7 @@ import { Metadata } from "../../runtime/model/metadata.ts";
 import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
 import { importApart } from "../../runtime/system/async_context.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { workflowEndpointsOf } from "./contract.ts";
 import { operationMemberName } from "./endpoints.ts";
@@ -211,9 +211,10 @@ export function workflows<T>(
   const runOf = (
     workflow: string,
     id: string,
-    { account, ...otherOptions }: RunOptions = {},
+    runOptions: RunOptions = {},
   ): WorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
-    warnOfNames(otherOptions, { names: ["account"], of: "a run" });
+    checkOptionNames(runOptions, { names: ["account"], of: "a run" });
+    const { account } = runOptions;
     const callOperation = async (
       operation: WorkflowOperation,
       fields: object,
@@ -227,7 +228,7 @@ export function workflows<T>(
       request: Pick<OperatorRunChange, "action" | "noEffect">,
       options?: Pick<CallOptions, "signal" | "timeout">,
     ): Promise<void> => {
-      warnOfNames(options, { names: ["signal", "timeout"], of: request.action });
+      checkOptionNames(options, { names: ["signal", "timeout"], of: request.action });
       const { changeAsOperator } = await importApart(
         () => import("./inspect/operator_call.ts"),
         caller.use(clockOfCaller),

@@ -9,7 +9,7 @@ import { MuonError } from "../model/errors.ts";
 import { importApart } from "../system/async_context.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 import { BROKER_ABILITIES } from "./abilities.ts";
 import type {
   Broker,
@@ -215,7 +215,7 @@ export interface MemoryBroker extends Broker {
  * ```
  */
 export function createMemoryBroker(options: MemoryBrokerOptions): MemoryBroker {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["system", "bus", "log", "policy", "maxMessage"],
     of: "createMemoryBroker",
     takesMore: true,

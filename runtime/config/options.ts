@@ -245,7 +245,7 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    * the process has only one.
    */
   readonly name?: string;
-  /** The edition of a service without a class, and of its functions. A class has its own, in `@Service`. @default {none} */
+  /** Has no effect. @default {none} */
   readonly edition?: Edition;
   /** Version of services that set none themselves. @default {"latest"} */
   readonly version?: string;

@@ -7,7 +7,7 @@
 
 import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
-import { warnOfMistakes } from "../server/edition_rows.ts";
+import { warnOfMistakes } from "../server/likely_mistakes.ts";
 import { ORIGINAL_PEER, setDestination, type WatchedPeer } from "../server/shortcuts.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";

@@ -16,7 +16,7 @@ import type { ReadOptions, RecordOptions, StoredEvent } from "../model/event.ts"
 import { validateEvent } from "../model/schema/converted_json.ts";
 import { type AnySchema, schemaProblem } from "../model/schema/schema.ts";
 import { textOfBytes } from "../util/binary_text.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 import { withoutNull } from "../util/without_null.ts";
 import { metadataOf, readEvent } from "./event_codec.ts";
 
@@ -49,7 +49,10 @@ export function readEvents(
   rawOptions: ReadOptions & RecordOptions,
   dependencies: Pick<ReadContext, "broker" | "codecs">,
 ): AsyncIterable<StoredEvent<never>> {
-  warnOfNames(rawOptions, { names: ["from", "until", "follow", "signal", "tombstones", "raw"], of: "read" });
+  checkOptionNames(rawOptions, {
+    names: ["from", "until", "follow", "signal", "tombstones", "raw"],
+    of: "read",
+  });
   const options = withoutNull(rawOptions);
   const name = typeof topic === "string" ? topic : topic?.name;
   checkTopicName(name);

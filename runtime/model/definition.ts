@@ -5,7 +5,6 @@
  * @module
  */
 
-import { type Edition, editionProblem, namesEdition } from "./edition.ts";
 import type { RecordOptions } from "./event.ts";
 import type { Context } from "./context.ts";
 import type { Endpoint, Kind, ServiceContract } from "./endpoint.ts";
@@ -72,8 +71,6 @@ export interface SubscriptionDefinition extends RecordOptions {
 export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   /** Version of the service. */
   readonly version: string;
-  /** The edition whose defaults it has. @default {none} */
-  readonly edition?: Edition | undefined;
   /** First part of its endpoints' names: `Greeter`. */
   readonly handler: string;
   /** Full name of the service in its `.proto` file: `acme.shop.v1.Shop`. @default {it has no such file} */
@@ -180,8 +177,7 @@ export function checkDefinition(definition: ServiceDefinition): void {
       `The contract of "${name}" has the workflow "${workflow}": serve it with a class that has @Service and @Workflow`,
     );
   }
-  const problem = usesProblem(definition) ??
-    (namesEdition(definition) ? editionProblem(definition) : undefined);
+  const problem = usesProblem(definition);
   if (problem !== undefined) throw new TypeError(`The definition of service "${name}": ${problem}`);
   const parts = { endpoints: ["name", "member"], subscriptions: ["topic", "member"] } as const;
   for (const [list, texts] of Object.entries(parts)) {

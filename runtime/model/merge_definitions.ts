@@ -31,9 +31,6 @@ function conflictOf(definition: ServiceDefinition, other: ServiceDefinition): st
     return "; put its methods into one class, or give each class a service name of its own";
   }
   const handlerNamesSuffix = `: ${other.handler} and ${definition.handler}`;
-  if (definition.edition !== other.edition) {
-    return `${handlerNamesSuffix} have different editions. Give both the same`;
-  }
   for (const [key, value] of Object.entries(definition.metadata)) {
     if ((other.metadata[key] ?? value) !== value) {
       return `${handlerNamesSuffix} have different values for the metadata "${key}"`;
@@ -70,7 +67,7 @@ export function mergeDefinitions(definitions: readonly ServiceDefinition[]): Ser
 
 function merge(definitions: readonly ServiceDefinition[]): ServiceDefinition {
   if (definitions.length === 1) return definitions[0]!;
-  const { name, version, edition, handler } = definitions[0]!;
+  const { name, version, handler } = definitions[0]!;
   const endpointsByMember = Map.groupBy(
     definitions.flatMap(({ endpoints }) => endpoints),
     ({ member }) => member,
@@ -79,7 +76,6 @@ function merge(definitions: readonly ServiceDefinition[]): ServiceDefinition {
   return {
     name,
     version,
-    ...(edition === undefined ? {} : { edition }),
     handler,
     metadata: Object.fromEntries(definitions.flatMap(({ metadata }) => Object.entries(metadata))),
     forward: [],

@@ -19,7 +19,7 @@ import type { Registry } from "../registry/registry.ts";
 import type { Strategy } from "../selector/selector.ts";
 import type { Transport } from "../transport/transport.ts";
 import { type OwnFlags, type OwnFlagValues, typeOfFlag } from "../model/custom_flags.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 
 /** What a plugin of each kind creates. */
 export interface PluginKinds {
@@ -182,7 +182,7 @@ export interface Plugin<K extends PluginKind = PluginKind, F extends OwnFlags = 
 export function definePlugin<const K extends PluginKind, const F extends OwnFlags = Record<never, never>>(
   definition: PluginDefinition<K, F>,
 ): Plugin<K, F> {
-  warnOfNames(definition, {
+  checkOptionNames(definition, {
     names: ["kind", "name", "flags", "takesAddress", "namespaces", "can", "create"],
     of: "definePlugin",
   });

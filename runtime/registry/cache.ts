@@ -10,7 +10,7 @@ import { type Logger, SILENT } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { RecordWatch } from "../model/record/record_watch.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 import { RecordHub } from "./hub.ts";
 import {
   type ExpiredRecords,
@@ -54,7 +54,11 @@ export interface CachedRegistry extends Registry {
  * ```
  */
 export function createCachedRegistry(options: CachedRegistryOptions): CachedRegistry {
-  warnOfNames(options, { names: ["registry", "system", "log"], of: "createCachedRegistry", takesMore: true });
+  checkOptionNames(options, {
+    names: ["registry", "system", "log"],
+    of: "createCachedRegistry",
+    takesMore: true,
+  });
   return new Cache(options);
 }
 

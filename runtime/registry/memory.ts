@@ -10,7 +10,7 @@ import { type Logger, SILENT } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { hasSameHead, mergeRecords, sameNode } from "../model/record/record_set.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 import { RecordHub } from "./hub.ts";
 import { checkDeregistration, checkRegistration, SHARED_ID } from "./registration.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "./registry.ts";
@@ -201,7 +201,11 @@ export interface MemoryRegistryOptions {
  * ```
  */
 export function createMemoryRegistry(options: MemoryRegistryOptions): Registry {
-  warnOfNames(options, { names: ["system", "store", "log"], of: "createMemoryRegistry", takesMore: true });
+  checkOptionNames(options, {
+    names: ["system", "store", "log"],
+    of: "createMemoryRegistry",
+    takesMore: true,
+  });
   const { system, store = new MemoryRegistryStore(system.clock), log = SILENT } = options;
   return new MemoryRegistry(store, log);
 }

@@ -12,7 +12,7 @@ import { type Logger, SILENT } from "../system/log.ts";
 import { usableRecords } from "../model/record/validate_records.ts";
 import { mergeRecords } from "../model/record/record_set.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 import { RecordHub } from "./hub.ts";
 import { checkDeregistration, checkRegistration } from "./registration.ts";
 import type { ExpiredRecords, RegisterOptions, Registry, RegistryEvent, WatchOptions } from "./registry.ts";
@@ -88,7 +88,7 @@ export interface PolledRegistryOptions {
  * ```
  */
 export function createPolledRegistry(backend: PolledBackend, options: PolledRegistryOptions): Registry {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["namespace", "clock", "poll", "log"],
     of: "createPolledRegistry",
     takesMore: true,

@@ -14,7 +14,7 @@ import type { Platform, RunInContext, System } from "../system/platform.ts";
 import { below } from "../system/random.ts";
 import { BROKER_SERVICE } from "../model/record/record.ts";
 import { type Registry, waitsForMissing } from "../registry/registry.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 import { ejectionOf, type EjectionPolicy } from "./ejection.ts";
 import {
   decided,
@@ -95,7 +95,7 @@ export interface SelectorOptions {
  * ```
  */
 export function createSelector(options: SelectorOptions): Selector {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["registry", "system", "strategy", "filters", "weights", "ejection", "subset", "idle", "log"],
     of: "createSelector",
     takesMore: true,

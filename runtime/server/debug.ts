@@ -22,7 +22,6 @@ import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import { REREAD } from "../model/workflow.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
 import { describeService } from "./describe_service.ts";
-import type { Concern } from "./edition_rows.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
 import type { Intercepted } from "./interceptor_needs.ts";
 
@@ -67,8 +66,6 @@ export interface DebugInfo {
   recent?(service: ServiceEntry): RecentStats;
   /** Returns the counts of the process's site, for only one of its services. @default {it has no site} */
   site?(service: ServiceEntry): SiteReport | undefined;
-  /** Returns {@link Description.editionRows} of a service. @default {none} */
-  editionRows?(service: string): readonly Concern[];
   /** The interceptors of the whole process. @default {none} */
   readonly interceptors?: Intercepted["interceptors"];
   /** Returns the routes of `service.app`, as `GET /path`. @default {there are none} */
@@ -269,7 +266,6 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     Describe: () => ({
       ...describeService(service.definition, {
         buckets,
-        editionRows: info.editionRows?.(service.definition.name),
         interceptors: info.interceptors,
       }),
       node: nodeId(service, info),

@@ -5,7 +5,7 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import { namesEdition } from "../model/edition.ts";
+import { EDITION } from "../model/edition.ts";
 import { storedNameOf } from "../model/job.ts";
 import {
   type BucketDescription,
@@ -16,7 +16,6 @@ import { describeEndpoint, type EndpointDescription } from "../model/schema/desc
 import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
 import { storedSchema } from "../model/schema/stored_schema.ts";
 import type { WorkflowDescription } from "../model/workflow.ts";
-import type { Concern } from "./edition_rows.ts";
 import { describeGuards, ignoresToken } from "./guards.ts";
 import type { Intercepted } from "./interceptor_needs.ts";
 
@@ -26,13 +25,8 @@ export interface Description {
   readonly name: string;
   /** Version of the service. */
   readonly version: string;
-  /** The edition that the service has chosen. @default {none} */
+  /** Always {@link EDITION}, for gateways of 0.1.0. */
   readonly edition?: number;
-  /**
-   * The edition's changes (rows) that the service still has to deal with. `at` names the part of the service that each
-   * change concerns. @default {none}
-   */
-  readonly editionRows?: readonly { readonly row: string; readonly at: string }[];
   /** Id of the node that responds, as in its record. */
   readonly node: string;
   /** The endpoints of the service. */
@@ -46,8 +40,7 @@ export interface Description {
   /** Names of the resources in the service's `uses`. @default {none} */
   readonly uses?: readonly string[];
   /**
-   * The buckets and tables that the service's process had declared when it started. Missing if an earlier release of
-   * muon responds.
+   * The buckets and tables that the service's process had declared when it started.
    */
   readonly buckets?: readonly BucketDescription[];
   /** The workflows of the service. @default {none} */
@@ -58,21 +51,18 @@ export interface Description {
 export interface DescribeOptions extends Intercepted {
   /** The buckets to list. @default {those in `uses`} */
   readonly buckets?: readonly DeclaredBucket[];
-  /** The value of {@link Description.editionRows}. @default {none} */
-  readonly editionRows?: readonly Concern[] | undefined;
 }
 
 /** Describes a service as `Debug.Describe` does, without a node. */
 export function describeService(
   definition: ServiceDefinition,
-  { buckets = declaredBuckets(definition.uses), editionRows = [], interceptors }: DescribeOptions = {},
+  { buckets = declaredBuckets(definition.uses), interceptors }: DescribeOptions = {},
 ): Omit<Description, "node"> {
   const workflows = describeWorkflows(definition);
   return {
     name: definition.name,
     version: definition.version,
-    ...namesEdition(definition) && { edition: definition.edition },
-    ...editionRows.length > 0 && { editionRows },
+    edition: EDITION,
     endpoints: definition.endpoints.map((endpoint) => {
       const guards = describeGuards([{ interceptors }, definition, endpoint]);
       return {

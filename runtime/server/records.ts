@@ -11,7 +11,7 @@ import {
   type ServiceDefinition,
   type SubscriptionDefinition,
 } from "../model/definition.ts";
-import { EDITION, namesEdition } from "../model/edition.ts";
+import { EDITION } from "../model/edition.ts";
 import { GUARDS } from "../model/guard_description.ts";
 import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record/record.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../model/record/value_record.ts";
@@ -127,6 +127,6 @@ export function endpointMetadata(
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(timeout === undefined ? {} : { timeout: String(timeout) }),
     ...([service, endpoint].some(ignoresToken) ? { [IGNORES_TOKEN]: "true" } : {}),
-    ...(namesEdition(service) ? { [EDITION]: String(service.edition) } : {}),
+    muon_edition: String(EDITION),
   };
 }

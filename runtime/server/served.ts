@@ -55,8 +55,7 @@ export function servesNothing({ endpoints, subscriptions, jobs = [] }: ServiceDe
  * @param given The arguments of `handle` and `subscribe`.
  * @param options `name` and `version` are for services that set none themselves. `named` is the value of
  * `--server_name`, which overrides the name of a class. `origins` says which flag or variable set it.
- * @throws {TypeError} If there is nothing to serve, `named` is set and there are several services, or `edition` is invalid or
- * would have no effect.
+ * @throws {TypeError} If there is nothing to serve, `named` is set and there are several services, or `edition` is invalid.
  */
 export function servedBy(
   given: { readonly handled: readonly Handled[]; readonly subscribed: readonly Subscribed[] },
@@ -73,14 +72,6 @@ export function servedBy(
       : { ...definition, version },
     implementation,
   }));
-  for (const one of handled) {
-    // Handlers in a plain object have no class that could name an edition.
-    const hasClass =
-      Object.getPrototypeOf(Object.getPrototypeOf(one.implementation) ?? Object.prototype) !== null;
-    if (options.edition !== undefined && one.definition.edition === undefined && !hasClass) {
-      one.definition = { ...one.definition, edition: options.edition };
-    }
-  }
   if (named !== undefined && handled.length > 0) {
     if (handled.some(({ definition }) => definition.name !== handled[0]!.definition.name)) {
       throw options.origins.wrong(
@@ -95,10 +86,7 @@ export function servedBy(
   const problem = editionProblem(options);
   if (problem !== undefined) throw new TypeError(`The option ${problem}`);
   if (given.subscribed.length === 0) {
-    if (handled.length > 0) {
-      for (const { definition } of handled) checkSameEdition(definition, options);
-      return handled;
-    }
+    if (handled.length > 0) return handled;
     if (options.name === undefined) {
       throw new TypeError(
         "The service has nothing to serve: give it a name, or call handle with a decorated class",
@@ -108,21 +96,10 @@ export function servedBy(
   return withSubscriptions(handled, given.subscribed, options);
 }
 
-/** The option `edition` does not reach into a class, so a program must not believe that it does. */
-function checkSameEdition(
-  { name, edition }: ServiceDefinition,
-  options: Pick<ServiceOptions, "edition">,
-): void {
-  if (options.edition === undefined || options.edition === edition) return;
-  throw new TypeError(
-    `The option edition is only for a service without a class: write @Service("${name}", { edition: ${options.edition} })`,
-  );
-}
-
 function withSubscriptions(
   handled: readonly Handled[],
   subscribed: readonly Subscribed[],
-  options: Pick<ServiceOptions, "name" | "edition" | "version">,
+  options: Pick<ServiceOptions, "name" | "version">,
 ): readonly Handled[] {
   const [first] = handled;
   if (options.name === undefined && first === undefined) {
@@ -146,7 +123,6 @@ function withSubscriptions(
       definition: {
         name,
         version: options.version ?? DEFAULT_VERSION,
-        ...(options.edition === undefined ? {} : { edition: options.edition }),
         handler: handlerOf(name),
         metadata: {},
         forward: [],
@@ -156,7 +132,6 @@ function withSubscriptions(
       implementation: members,
     }];
   }
-  checkSameEdition(owner.definition, options);
   // A class has this name already: its record gets these subscriptions, too.
   return handled.map((one) =>
     one === owner

@@ -256,10 +256,6 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     return this;
   }
 
-  get edition(): number | undefined {
-    return this.#service.edition;
-  }
-
   /** When the call arrived, in ms on the steady clock; `undefined`: unknown. */
   get arrived(): number | undefined {
     return this.#carrier.arrived;

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import { warnOfMistakes } from "../server/edition_rows.ts";
+import { warnOfMistakes } from "../server/likely_mistakes.ts";
 import { rethrowWithPermissionAdvice } from "../system/deno_permissions.ts";
 import { formatFor } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";

@@ -6,7 +6,6 @@
 
 import { trafficWithGateways } from "../mesh/gateway_traffic.ts";
 import type { DebugInfo, RecentStats } from "../server/debug.ts";
-import { openRowsOf } from "../server/edition_rows.ts";
 import { type OpsOptions, unready } from "../server/ops.ts";
 import type { ServiceEntry } from "../server/table.ts";
 import { RestrictedDebugEndpoints } from "./debug_records.ts";
@@ -20,7 +19,7 @@ import { jobWork } from "./shared_work.ts";
  */
 export function debugInfoOf(parts: ServiceParts): DebugInfo {
   const { how: runtimeOptions, mesh, components: { log, recorder } } = parts;
-  const { system, options, handled } = runtimeOptions;
+  const { system, options } = runtimeOptions;
   const { clock } = system;
   return {
     node: parts.id,
@@ -35,7 +34,6 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
     work: (service) => sharedWorkOf(parts, service),
     routes: () => parts.ports.appRoutes,
     interceptors: options.interceptors,
-    editionRows: (service) => openRowsOf(service, handled, options),
     deaf: () => parts.subscriptions.problems,
     warnings: () => parts.subscriptions.warnings,
     stalled: () => parts.backlog.stalled,

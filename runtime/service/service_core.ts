@@ -21,7 +21,6 @@ import type { Context, Topic } from "../model/context.ts";
 import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
-import { openRowsOf } from "../server/edition_rows.ts";
 import { importApart } from "../system/async_context.ts";
 import { type Logger, loggerFor } from "../system/log.ts";
 import type { ModuleLoading, System } from "../system/platform.ts";
@@ -283,12 +282,7 @@ export class ServiceCore implements Service {
         { ...this.#options, named: undefined, origins: new Origins() },
       );
       const services = mergeDefinitions(served.map(({ definition }) => definition))
-        .map((definition) =>
-          describeService(definition, {
-            editionRows: openRowsOf(definition.name, served, this.#options),
-            interceptors: this.#options.interceptors,
-          })
-        );
+        .map((definition) => describeService(definition, { interceptors: this.#options.interceptors }));
       platform.write(`${JSON.stringify(services)}\n`);
       return platform.exit(0);
     }

@@ -5,7 +5,6 @@
  * @module
  */
 
-import { checkAnswered } from "../server/edition_rows.ts";
 import { type HostPort, parseAddress } from "../system/host_port.ts";
 import { type Settings, withSettings } from "../config/flags.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
@@ -120,7 +119,6 @@ export function startOptions(
   checkTimes(options, origins);
   const warnings = checkTls(system, { tls: options.tls, origins });
   const handled = servedBy(declared, { ...options, named: settings.options.name, origins });
-  checkAnswered(handled.map(({ definition }) => definition));
   checkNotWaitingForSelf(options, { services: handled.map(({ definition }) => definition.name), origins });
   return {
     runtimeOptions: {

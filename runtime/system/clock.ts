@@ -4,7 +4,7 @@
  * @module
  */
 
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 
 /** The longest delay that a timer takes, in ms: almost 25 days. */
 export const MAX_DELAY: number = 2 ** 31 - 1;
@@ -117,7 +117,7 @@ export function sleep(
   ms: number,
   options: TimerOptions & { readonly signal?: AbortSignal | undefined } = {},
 ): Promise<void> {
-  warnOfNames(options, { names: ["background", "routine", "signal"], of: "sleep", takesMore: true });
+  checkOptionNames(options, { names: ["background", "routine", "signal"], of: "sleep", takesMore: true });
   const { signal, background = false, routine } = options;
   return untilTimer(
     (done) => clock.after(ms, done, routine ? { background, routine } : { background }),

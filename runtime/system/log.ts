@@ -6,7 +6,7 @@
 
 import { isError, messageOf, textOf } from "../model/errors.ts";
 import { isoTime } from "../util/iso_time.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
 import { lineOf, type LogArguments, mergeFields } from "./log_fields.ts";
 import { guardLogger, type LogLine } from "./log_guard.ts";
 import {
@@ -85,7 +85,7 @@ export interface LoggerOptions {
  * ```
  */
 export function lineLogger(write: (line: string) => void, options: LoggerOptions = {}): Logger {
-  warnOfNames(options, { names: ["level", "fields", "time", "now"], of: "lineLogger" });
+  checkOptionNames(options, { names: ["level", "fields", "time", "now"], of: "lineLogger" });
   return logger(options, (line) => write(textLine(line, options)));
 }
 
@@ -102,7 +102,7 @@ export function lineLogger(write: (line: string) => void, options: LoggerOptions
  * ```
  */
 export function jsonLogger(write: (line: string) => void, options: LoggerOptions = {}): Logger {
-  warnOfNames(options, { names: ["level", "fields", "time", "now"], of: "jsonLogger" });
+  checkOptionNames(options, { names: ["level", "fields", "time", "now"], of: "jsonLogger" });
   return logger(options, (line) => write(jsonLine(line, options)));
 }
 

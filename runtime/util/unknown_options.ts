@@ -1,19 +1,10 @@
 /**
- * Warns of unknown options of decorators and functions. These options cannot simply be refused, because existing
- * programs may pass extra options of their own. A new function should refuse unknown options with `checkNames` instead.
+ * Refuses the unknown options of functions, so that a misspelt option cannot pass.
  *
  * @module
  */
 
-import { distance } from "./suggest.ts";
-
-/** An option that muon does not know. */
-export interface UnknownOption {
-  /** The name of the unknown option. */
-  readonly option: string;
-  /** The similar known name that the user has probably meant. @default {none is close} */
-  readonly meant?: string | undefined;
-}
+import { distance, unknownName } from "./suggest.ts";
 
 /** The options that a function knows. */
 export interface KnownOptions<Name> {
@@ -22,8 +13,7 @@ export interface KnownOptions<Name> {
   /** The names of all options of the function. */
   readonly names: readonly Name[];
   /**
-   * Whether correct code may pass objects with further properties. If so, only a name that is similar to a known name
-   * counts as a mistake. @default {false}
+   * Whether correct code may pass objects with further properties. If so, no name is refused, and a name that is similar to a known name gets a warning. @default {false}
    */
   readonly takesMore?: boolean;
 }
@@ -38,54 +28,42 @@ type RequireAllNames<T, Name> = [keyof T & string] extends [Name] ? unknown
  */
 const MAX_SEEN_OPTIONS = 1_000;
 const seenOptions = new Set<string>();
-/**
- * The withheld warnings about names that are not similar to any known name. If `undefined`, such warnings are written
- * immediately.
- */
-let withheldWarnings: string[] | undefined = [];
-
-/** Returns the unknown option names in an object, each with a similar known name if there is one. */
-export function unknownOptionsOf(given: object, names: readonly string[]): UnknownOption[] {
-  return Object.keys(given).filter((key) => !names.includes(key))
-    .map((option) => ({
-      option,
-      meant: names.find((name) => isSimilar(option.toLowerCase(), name.toLowerCase())),
-    }));
-}
 
 /**
- * Warns once about each unknown option of a function that is similar to a known option. The warning goes to the
- * console, because most of these functions run before there is a logger.
+ * Checks the names of a function's options.
  *
- * @param given The options. An instance of a class is not checked, because a context may be passed in place of `{
- *   signal }`.
+ * @param given The options. A context is not checked, because it may be passed in place of `{ signal }`. Nor is any other
+ *   instance of a class.
+ * @throws {TypeError} If a name is unknown, and `takesMore` is not set.
  */
-export function warnOfNames<T extends object, const Name extends string>(
+export function checkOptionNames<T extends object, const Name extends string>(
   given: T | undefined,
-  { of, names, takesMore = false }: KnownOptions<Name> & RequireAllNames<T, NoInfer<Name>>,
+  known: KnownOptions<Name> & RequireAllNames<T, NoInfer<Name>>,
 ): void {
   if (typeof given !== "object" || given === null || given.constructor?.name !== "Object") return;
-  for (const key of Object.keys(given)) {
-    if (
-      names.includes(key as Name) || seenOptions.size >= MAX_SEEN_OPTIONS || seenOptions.has(`${of} ${key}`)
-    ) continue;
-    seenOptions.add(`${of} ${key}`);
-    const { meant } = unknownOptionsOf({ [key]: true }, names)[0]!;
-    const warning = `muon: the unknown option ${JSON.stringify(key)} of ${of} has no effect`;
-    if (meant !== undefined) console.warn(`${warning}; did you mean "${meant}"?`);
-    else if (takesMore) continue;
-    else if (withheldWarnings === undefined) console.warn(warning);
-    else withheldWarnings.push(warning);
-  }
+  if (known.takesMore) return warnOfSimilarNames(given, known);
+  const unknown = unknownName(given, known);
+  if (unknown !== undefined && !isContext(given)) throw new TypeError(`Unknown option ${unknown}`);
 }
 
-/**
- * Makes {@link warnOfNames} also warn about names that are not similar to any known name, including the names that it
- * has already seen.
- */
-export function warnOfAllNames(): void {
-  for (const warning of withheldWarnings ?? []) console.warn(warning);
-  withheldWarnings = undefined;
+/** Whether a plain object is a context, such as the result of `fakeContext`. */
+function isContext(given: object): boolean {
+  return "signal" in given && typeof Reflect.get(given, "use") === "function";
+}
+
+/** Warns once of each name. The warning goes to the console, because most functions run before there is a logger. */
+function warnOfSimilarNames(given: object, { of, names }: KnownOptions<string>): void {
+  for (const key of Object.keys(given)) {
+    if (names.includes(key) || seenOptions.size >= MAX_SEEN_OPTIONS || seenOptions.has(`${of} ${key}`)) {
+      continue;
+    }
+    seenOptions.add(`${of} ${key}`);
+    const meant = names.find((name) => isSimilar(key.toLowerCase(), name.toLowerCase()));
+    if (meant === undefined) continue;
+    console.warn(
+      `muon: the unknown option ${JSON.stringify(key)} of ${of} has no effect; did you mean "${meant}"?`,
+    );
+  }
 }
 
 /**

@@ -25,9 +25,7 @@ const PROPERTIES_WITH_USER_KEYS: readonly string[] = ["properties", "$defs", "si
  */
 export function toStableFormat(services: readonly SavedService[]): SavedService[] {
   const nameOf = ({ name }: { readonly name: string }): string => name;
-  return sortedByKey(services, ({ name, version }) => `${name} ${version}`).map((
-    { editionRows: _, ...service },
-  ) =>
+  return sortedByKey(services, ({ name, version }) => `${name} ${version}`).map((service) =>
     withDefaultPlaceholders({
       ...service,
       endpoints: sortedByKey(service.endpoints, nameOf),

@@ -6,7 +6,7 @@
 
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { type Limits, limitsOf } from "../../runtime/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
@@ -98,7 +98,7 @@ export interface Gateway extends AsyncDisposable {
  * ```
  */
 export async function createGateway(options: GatewayOptions): Promise<Gateway> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: [
       "mesh",
       "web",

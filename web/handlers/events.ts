@@ -8,7 +8,7 @@
 import { randomUUID } from "node:crypto";
 import { type Mesh, MuonError } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/event_credentials.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
@@ -32,7 +32,7 @@ export interface EventsOptions {
  * Publishes `POST /user/login` to the topic `user`, as the event `login`. Responds with 202 when the broker has accepted it.
  */
 export function events(options: EventsOptions): GatewayHandler {
-  warnOfNames(options, { names: ["mesh", "clock", "topics", "namespace"], of: "events" });
+  checkOptionNames(options, { names: ["mesh", "clock", "topics", "namespace"], of: "events" });
   const { mesh, clock, topics, namespace = "" } = options;
   const mayPublish = (topic: string) =>
     topics.some((pattern) =>

@@ -8,7 +8,7 @@
 import { type Logger, MuonError } from "../../mod.ts";
 import { isWebServer } from "../../os/nodes/registered_nodes.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { refuseBodyOfGet } from "../../runtime/rest/body.ts";
 import { ROUTES_ONLY_HEADER } from "../../runtime/rest/rest_server.ts";
 import { importApart } from "../../runtime/system/async_context.ts";
@@ -47,7 +47,7 @@ const MAX_ATTEMPTS = 3;
 export function proxy(
   options: ProxyOptions,
 ): GatewayHandler {
-  warnOfNames(options, { names: ["exposure", "namespace", "strip", "ca", "log"], of: "proxy" });
+  checkOptionNames(options, { names: ["exposure", "namespace", "strip", "ca", "log"], of: "proxy" });
   const { exposure, namespace = "", strip = false, ca, log } = options;
   let rotation = 0;
   const handler: GatewayHandler = async ({ request, path, upgrade, catalog, absences, admit, clock }) => {

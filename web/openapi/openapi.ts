@@ -7,7 +7,7 @@
 import type { Description, EndpointDescription, ServiceRecord } from "../../plugin.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { jsonSchema } from "../../runtime/model/schema/schema.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { fieldsOf, isVoid, type Schema } from "./json_schema.ts";
 import type { HttpRoute } from "../../runtime/model/http_route.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
@@ -268,7 +268,7 @@ function withRootAt(prefix: string, paths: Paths["all"]): Paths["all"] {
 }
 
 function checkOptions(options: OpenApiOptions): void {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["auth", "title", "version", "description", "errors"],
     of: "openApiHandler",
   });
@@ -279,7 +279,7 @@ function checkOptions(options: OpenApiOptions): void {
       `Option "${name}" of openApiHandler must be a string: current value is ${valueText(value)}`,
     );
   }
-  warnOfNames(errors, { names: ["schema", "statuses"], of: "errors of openApiHandler" });
+  checkOptionNames(errors, { names: ["schema", "statuses"], of: "errors of openApiHandler" });
   checkErrorStatuses(errors);
 }
 

@@ -5,7 +5,7 @@
  */
 
 import { bodilessResponse, responseToHead } from "../../runtime/rest/empty_response.ts";
-import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { pathOf } from "../../runtime/rest/entry_checks.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
@@ -60,7 +60,7 @@ export function staticFiles(
   folder: string,
   options: StaticFilesOptions = {},
 ): GatewayHandler {
-  warnOfNames(options, { names: ["fallback", "binding"], of: "staticFiles" });
+  checkOptionNames(options, { names: ["fallback", "binding"], of: "staticFiles" });
   const { fallback, binding = "ASSETS" } = options;
   const isWorkerd = globalThis.navigator?.userAgent === "Cloudflare-Workers";
   const fallbackNames = fallback === undefined ? undefined : segmentsOf(fallback);

@@ -18,7 +18,7 @@ import type { Registry } from "../../../runtime/registry/registry.ts";
 import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { ConsulClient } from "../client/consul.ts";
 import { ConsulWatches } from "../client/watches.ts";
 import { ConsulAgents } from "./agents.ts";
@@ -80,7 +80,7 @@ export interface ConsulRegistryOptions {
  * ```
  */
 export async function createConsulRegistry(options: ConsulRegistryOptions): Promise<Registry> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "tls", "system", "stays", "log"],
     of: "createConsulRegistry",
     takesMore: true,

@@ -17,7 +17,7 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { looseText, utf8 } from "../../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { ETCD_FLAGS, EtcdClient, type EtcdOptions, type EtcdPair } from "../client/etcd.ts";
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
@@ -66,7 +66,7 @@ export interface EtcdRegistryOptions extends EtcdOptions {
  * ```
  */
 export function createEtcdRegistry(options: EtcdRegistryOptions): Registry {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["namespace", "stays", "log", "address", "username", "password", "fetch", "clock"],
     of: "createEtcdRegistry",
     takesMore: true,

@@ -16,7 +16,7 @@ import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { parsePubSubAddress, type PubSubAddress, PubSubNames } from "./address.ts";
 import { PubSubDeadLetters } from "./dead_letters.ts";
 import { GRPC_CODES, ignoreGrpcCodes, PubSubApi, type Subscription } from "./api.ts";
@@ -82,7 +82,7 @@ export interface GooglePubSubBroker extends Broker {
 export async function createGooglePubSubBroker(
   options: GooglePubSubBrokerOptions,
 ): Promise<GooglePubSubBroker> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "system", "log", "retry", "maxMessage", "lease"],
     of: "createGooglePubSubBroker",
     takesMore: true,

@@ -23,7 +23,7 @@ import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { DEFAULT_ADDRESS, type KafkaAddress, parseKafkaAddress } from "./address.ts";
 import { QueueOrigins } from "./queue_origins.ts";
 import { KafkaCluster, type KafkaTopic } from "./cluster.ts";
@@ -119,7 +119,7 @@ export interface KafkaBroker extends Broker {
  * ```
  */
 export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<KafkaBroker> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: [
       "address",
       "namespace",

@@ -22,7 +22,7 @@ import type { Registry } from "../../../runtime/registry/registry.ts";
 import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import {
   KubernetesClient,
   type KubernetesObject,
@@ -85,7 +85,7 @@ export interface KubernetesRegistryOptions {
  * ```
  */
 export async function createKubernetesRegistry(options: KubernetesRegistryOptions): Promise<Registry> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "system", "stays", "log"],
     of: "createKubernetesRegistry",
     takesMore: true,

@@ -17,7 +17,7 @@ import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { waitAtMost } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
 import {
   checkSize,
@@ -67,7 +67,7 @@ export interface NatsBroker extends Broker {
  * ```
  */
 export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["nats", "namespace", "system", "log", "policy"],
     of: "createNatsBroker",
     takesMore: true,

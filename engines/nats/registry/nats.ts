@@ -11,7 +11,7 @@ import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
@@ -64,7 +64,7 @@ export interface NatsRegistryOptions {
  * ```
  */
 export function createNatsRegistry(options: NatsRegistryOptions): Registry {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["nats", "namespace", "clock", "log", "poll"],
     of: "createNatsRegistry",
     takesMore: true,

@@ -32,7 +32,7 @@ import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { loadNsq, type NsqConnectOptions } from "./connection.ts";
 import { NsqDeadLetters } from "./dead_letters.ts";
 import { lookUpAllNsqd, lookUpNsqd, type LookupOptions } from "./lookup.ts";
@@ -110,7 +110,7 @@ export interface NsqBrokerOptions {
  * ```
  */
 export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "tls", "system", "log", "retry", "lease"],
     of: "createNsqBroker",
     takesMore: true,

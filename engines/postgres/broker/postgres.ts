@@ -4,7 +4,7 @@
  * @module
  */
 
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/tables_location.ts";
@@ -99,7 +99,7 @@ type OutgoingEvent = ReturnType<typeof messageColumnsOf> & { readonly topic: str
  * ```
  */
 export async function createPostgresBroker(options: PostgresBrokerOptions): Promise<PostgresBroker> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "tls", "system", "log", "retention", "lease", "retry", "maxMessage"],
     of: "createPostgresBroker",
     takesMore: true,

@@ -25,7 +25,7 @@ import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { connectRabbitMq, heartbeatTimeoutOf, parseRabbitMqAddress } from "../client/rabbitmq.ts";
 import { QueueBrowser } from "./browser.ts";
 import { QueueDirectory } from "./directory.ts";
@@ -98,7 +98,7 @@ export interface RabbitMqBroker extends Broker {
  * ```
  */
 export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Promise<RabbitMqBroker> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "tls", "system", "log", "retry", "maxMessage", "lease"],
     of: "createRabbitMqBroker",
     takesMore: true,

@@ -18,7 +18,7 @@ import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { RedisAddress } from "../client/address.ts";
 import { RedisConnection } from "../client/redis.ts";
 import { readQueueStates } from "./backlog.ts";
@@ -91,7 +91,7 @@ export interface RedisBroker extends Broker {
  * ```
  */
 export async function createRedisBroker(options: RedisBrokerOptions): Promise<RedisBroker> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "tls", "system", "log", "retention", "retry", "maxMessage", "lease"],
     of: "createRedisBroker",
     takesMore: true,

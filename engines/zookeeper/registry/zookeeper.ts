@@ -6,7 +6,7 @@
  */
 
 import { type Address, type AddressFormat, parseAddress } from "../../../runtime/engine_support/address.ts";
-import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import {
   type Ensemble,
   openEnsemble,
@@ -74,7 +74,7 @@ export interface ZooKeeperRegistryOptions {
  * ```
  */
 export async function createZooKeeperRegistry(options: ZooKeeperRegistryOptions): Promise<Registry> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "clock", "log"],
     of: "createZooKeeperRegistry",
     takesMore: true,

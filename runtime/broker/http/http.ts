@@ -10,7 +10,7 @@ import { MuonError } from "../../model/errors.ts";
 import type { Protocol } from "../../system/host.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { LIMITS } from "../../model/policy.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import type {
   Broker,
   Delivery,
@@ -84,7 +84,7 @@ export interface HttpBroker extends Broker {
  * ```
  */
 export function createHttpBroker(options: HttpBrokerOptions): HttpBroker {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: [
       "system",
       "registry",

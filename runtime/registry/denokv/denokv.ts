@@ -8,7 +8,7 @@ import type { ModuleLoading, Platform } from "../../system/platform.ts";
 import { concat } from "../../util/bytes.ts";
 import { SILENT } from "../../system/log.ts";
 import type { DenoKvEntry, DenoKvKey } from "../../system/kv_store.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { createPolledRegistry } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { groupOfName } from "../stored/format.ts";
@@ -50,7 +50,7 @@ export type { DenoKvRegistryOptions };
  * ```
  */
 export function createDenoKvRegistry(options: DenoKvRegistryOptions): Registry {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["system", "kv", "address", "namespace", "poll", "timeout", "log"],
     of: "createDenoKvRegistry",
     takesMore: true,

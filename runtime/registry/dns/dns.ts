@@ -14,7 +14,7 @@ import { type Logger, SILENT } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
 import { looseText } from "../../util/bytes.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { createFollowedRegistry, type FollowedBackend } from "../followed.ts";
 import { foreignRecord } from "../foreign.ts";
 import type { Registry } from "../registry.ts";
@@ -51,7 +51,7 @@ export interface DnsRegistryOptions {
  * ```
  */
 export async function createDnsRegistry(options: DnsRegistryOptions): Promise<Registry> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["address", "namespace", "system", "log"],
     of: "createDnsRegistry",
     takesMore: true,

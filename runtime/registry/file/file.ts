@@ -7,7 +7,7 @@
 import { MuonError } from "../../model/errors.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { createPolledRegistry } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { StoredRecords } from "../stored/stored.ts";
@@ -55,7 +55,7 @@ export interface FileRegistryOptions {
  * ```
  */
 export function createFileRegistry(options: FileRegistryOptions): Registry {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["system", "directory", "namespace", "poll", "log"],
     of: "createFileRegistry",
     takesMore: true,

@@ -19,7 +19,7 @@ import type { Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
 import { fromBase64, utf8 } from "../../util/bytes.ts";
 import { nameIn } from "../../system/namespace.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { LocalRing } from "./local_ring.ts";
 import { type GossipRegistry, RingRegistry } from "./registry.ts";
 import { Envelope } from "./wire/envelope.ts";
@@ -84,7 +84,7 @@ const MAKE_KEY_ADVICE = "create one with: openssl rand -base64 32";
  * ```
  */
 export async function createGossipRegistry(options: GossipRegistryOptions): Promise<GossipRegistry> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["system", "seeds", "address", "advertise", "keys", "label", "namespace", "insecure", "log"],
     of: "createGossipRegistry",
     takesMore: true,

@@ -12,7 +12,7 @@ import type { Datagrams, DatagramSource, System } from "../../system/platform.ts
 import { below } from "../../system/random.ts";
 import { mergeRecords } from "../../model/record/record_set.ts";
 import { sameRecord, type ServiceRecord } from "../../model/record/record.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { RecordHub } from "../hub.ts";
 import { checkDeregistration, checkRegistration, SHARED_ID } from "../registration.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "../registry.ts";
@@ -78,7 +78,7 @@ export interface MdnsRegistryOptions {
  * ```
  */
 export function createMdnsRegistry(options: MdnsRegistryOptions): Registry {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["system", "namespace", "timeout", "poll", "log", "zlib"],
     of: "createMdnsRegistry",
     takesMore: true,

@@ -10,7 +10,7 @@
 import { MuonError } from "../../model/errors.ts";
 import type { ServiceRecord } from "../../model/record/record.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { CHANNEL } from "./channel.ts";
@@ -34,7 +34,7 @@ export interface MuonRegistryOptions extends ServerOptions {
  * ```
  */
 export function createMuonRegistry(options: MuonRegistryOptions): Registry {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["poll", "address", "readers", "system", "namespace", "token", "login", "tls", "log"],
     of: "createMuonRegistry",
     takesMore: true,

@@ -14,7 +14,7 @@ import type { ConnectionTimes } from "../../system/connection_times.ts";
 import type { HttpStream, Peer, RequestHead } from "../../system/host.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { speaksOf } from "../speaks.ts";
 import type { ServedProtocol, Transport } from "../transport.ts";
 import type { GrpcContext } from "./context.ts";
@@ -56,7 +56,7 @@ export interface GrpcOptions {
  * ```
  */
 export function createGrpcTransport(options: GrpcOptions): Transport {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["system", "limits", "connectionTimes", "tls"],
     of: "createGrpcTransport",
     takesMore: true,

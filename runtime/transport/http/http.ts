@@ -10,7 +10,7 @@ import { fetchOf, separateFetchOf } from "../../system/fetch.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { authorityUrlOf } from "../node_authority.ts";
 import { tlsFor } from "../node_tls.ts";
 import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
@@ -75,7 +75,7 @@ export interface HttpOptions {
  * ```
  */
 export function createHttpTransport(options: HttpOptions): Transport {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["system", "limits", "contentTypes", "cors", "advertised", "tls", "fetch"],
     of: "createHttpTransport",
     takesMore: true,

@@ -7,7 +7,7 @@
 import type { Clock, Timer } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { MessageSocket } from "../../system/host.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import type { Listener, Transport } from "../transport.ts";
 import { socketPair } from "./socket_pair.ts";
@@ -71,7 +71,7 @@ export interface MemoryOptions extends MuonOptions {
  * ```
  */
 export function createMemoryTransport(options: MemoryOptions): Transport {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: [
       "network",
       "schedule",

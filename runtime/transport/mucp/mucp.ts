@@ -13,7 +13,7 @@ import type { System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
 import type { Node } from "../../model/record/record.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import type { Transport } from "../transport.ts";
 import { tlsFor } from "../node_tls.ts";
 import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
@@ -55,7 +55,7 @@ export interface MucpOptions {
  * ```
  */
 export function createMucpTransport(options: MucpOptions): Transport {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["system", "limits", "fetch", "fetchFor", "separateFetchFor"],
     of: "createMucpTransport",
     takesMore: true,

@@ -9,7 +9,7 @@ import type { RequestHead } from "../../system/host.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import { asksForSocket } from "../../system/protocol_router.ts";
 import type { DialTlsOptions } from "../../system/platform.ts";
-import { warnOfNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../util/unknown_options.ts";
 import { SLACK } from "../muon_v1/limits.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import { authorityUrlOf } from "../node_authority.ts";
@@ -53,7 +53,7 @@ export interface WsOptions extends MuonOptions {
  * ```
  */
 export function createWsTransport(options: WsOptions): Transport {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: [
       "limits",
       "wire",

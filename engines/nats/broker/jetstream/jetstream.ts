@@ -26,7 +26,7 @@ import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../../runtime/system/log.ts";
-import { warnOfNames } from "../../../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../../../runtime/util/unknown_options.ts";
 import { JETSTREAM_CODES, JetStreamApi } from "../../client/jetstream.ts";
 import { connectNats, type Nats } from "../../client/nats.ts";
 import { checkSize, checkSubject, type OutgoingNatsMessage, writeMessage } from "../message.ts";
@@ -117,7 +117,7 @@ export interface JetStreamBroker extends Broker {
  * ```
  */
 export async function createJetStreamBroker(options: JetStreamBrokerOptions): Promise<JetStreamBroker> {
-  warnOfNames(options, {
+  checkOptionNames(options, {
     names: ["nats", "namespace", "system", "log", "retention", "replicas", "lease", "retry"],
     of: "createJetStreamBroker",
     takesMore: true,

@@ -1,10 +1,10 @@
-/** Functions belong to no class, so they only warn of unknown options. The last test changes the whole process. */
+/** A function refuses an unknown option. If correct code may pass further properties, it warns of similar names. */
 // test: own process
 import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { after, test } from "node:test";
 import * as z from "zod";
-import { connect, createService, jsonLogger, SILENT, system } from "../../mod.ts";
+import { connect, jsonLogger, SILENT, system } from "../../mod.ts";
 import {
   auth,
   config,
@@ -19,7 +19,7 @@ import {
 } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
-import { inMemory, VirtualClock } from "../../testing.ts";
+import { fakeContext, inMemory, VirtualClock } from "../../testing.ts";
 import { createGateway, staticFiles } from "../../web/gateway/mod.ts";
 
 const mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
@@ -44,7 +44,6 @@ async function warningsOf(use) {
 const MISTAKES = {
   "uniqe unique": () => table("users", User, { uniqe: ["email"] }),
   "tlt ttl": () => notes.set("a", "b", { tlt: 1_000 }),
-  "scope scopes in an account": () => mesh.use(auth).issue({ id: "ada", scope: ["a"] }),
   "tll ttl": () => notes.set("a", "b", { tll: 1_000 }),
   "keepTTL keepTtl": () => notes.update("a", () => "c", { keepTTL: true }),
   "revison revision": () => notes.delete("a", { revison: 1 }),
@@ -68,11 +67,43 @@ const MISTAKES = {
   "fallbak fallback": () => staticFiles(".", { fallbak: "index.html" }),
   "exposed expose": async () => await (await createGateway({ mesh, exposed: "shop" }))[Symbol.asyncDispose](),
   "flag flags": () => definePlugin({ kind: "kv", name: "own", flag: {}, create() {} }),
+};
+
+for (const [names, use] of Object.entries(MISTAKES)) {
+  const [option, meant] = names.split(" ");
+  test(`${option} is refused, and the error names ${meant}`, async () => {
+    const message = new RegExp(`^Unknown option "${option}" of .+; there are .*\\b${meant}\\b`);
+    await assert.rejects(async () => await use(), { name: "TypeError", message });
+  });
+}
+
+test("a name that is close to none is refused, too, and nothing is written", async () => {
+  assert.throws(() => table("users", User, { description: "All users" }), /"description" of table/);
+  await assert.rejects(async () => await notes.set("new", "b", { expires: 5 }), /"expires" of bucket.set/);
+  assert.equal(await notes.get("new"), undefined);
+});
+
+test("a context may stand for its signal", async () => {
+  class Caller {
+    metadata = {};
+    signal = AbortSignal.abort();
+  }
+  await (await mesh.use(lock("weekly")).acquire(fakeContext()))[Symbol.asyncDispose]();
+  assert.deepEqual(await Array.fromAsync(notes.watch("none", new Caller())), []);
+  await assert.rejects(
+    async () => await mesh.use(lock("weekly")).acquire({ signal: undefined, wait: 5 }),
+    /"wait"/,
+  );
+  await assert.rejects(async () => await mesh.use(lock("weekly")).acquire({ use() {} }), /"use"/);
+});
+
+const SIMILAR_NAMES = {
+  "scope scopes in an account": () => mesh.use(auth).issue({ id: "ada", scope: ["a"] }),
   "stor store": async () => createMemoryRegistry({ system: await system(), stor: undefined }),
   "strat start": () => new VirtualClock({ strat: 0 }),
 };
 
-for (const [names, use] of Object.entries(MISTAKES)) {
+for (const [names, use] of Object.entries(SIMILAR_NAMES)) {
   const [option, meant] = names.split(" ");
   test(`${option} gets one warning that names ${meant}`, async () => {
     const [warning, ...further] = await warningsOf(use);
@@ -81,28 +112,6 @@ for (const [names, use] of Object.entries(MISTAKES)) {
   });
 }
 
-test("a name that is close to none may be the program's own, and a context may stand for its signal", async () => {
-  class Caller {
-    singal = 1;
-  }
-  const warnings = await warningsOf(async () => {
-    table("users", User, { description: "All users", indices: [] });
-    await using _lease = await mesh.use(lock("weekly")).acquire(new Caller());
-  });
-  assert.deepEqual(warnings, []);
-});
-
-test("once a service with the edition has started, every unknown name gets a warning, also an earlier one", async () => {
-  const warnings = await warningsOf(async () => {
-    await using service = createService({ ...inMemory(), name: "shop", edition: 2027, log: SILENT });
-    await service.start();
-    await notes.set("a", "b", { expires: 5 });
-    await mesh.use(auth).issue({ id: "ada", email: "ada@example.com" }, { expiresIn: 5 });
-  });
-  assert.deepEqual(warnings.map((line) => /"(\w+)" of (\S+)/.exec(line).slice(1).join(" ")), [
-    "description table",
-    "indices table",
-    "expires bucket.set",
-    "expiresIn auth.issue",
-  ]);
+test("an account may have further properties", async () => {
+  assert.deepEqual(await warningsOf(() => mesh.use(auth).issue({ id: "ada", email: "ada@example.com" })), []);
 });

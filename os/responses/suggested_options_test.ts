@@ -1,0 +1,50 @@
+/** The options that the errors of `cached` and `once` suggest are safe to copy. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createService, Method, Service, SILENT } from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
+import { accountOf, allow, auth, cached, once } from "../mod.ts";
+
+/** Returns the function that the error of an incomplete interceptor suggests. */
+function suggestedBy(create) {
+  try {
+    create();
+  } catch ({ message }) {
+    return new Function("accountOf", `return ${/\(ctx\) => .*?(?=\. )/.exec(message)}`)(accountOf);
+  }
+  assert.fail("it is accepted");
+}
+
+test("the suggested lines give no caller the response of another, with allow and with a guard of the program", async () => {
+  const who = (ctx) => accountOf(ctx)?.claims.tenant ?? ctx.metadata.get("user");
+  const guard = (next) => (call) => call.metadata.has("user") ? next(call) : assert.fail();
+  const [by, compare] = [suggestedBy(() => cached({ ttl: 1 })), suggestedBy(() => once())];
+  @Service("shop")
+  class Shop {
+    @Method({ interceptors: [allow("*"), cached({ ttl: 60_000, by })] })
+    tenant(_, ctx) {
+      return who(ctx);
+    }
+
+    @Method({ interceptors: [guard, cached({ ttl: 60_000, by })] })
+    user(_, ctx) {
+      return who(ctx);
+    }
+
+    @Method({ interceptors: [guard, once({ compare })] })
+    pay(_, ctx) {
+      return who(ctx);
+    }
+  }
+  await using service = createService({ ...inMemory({ isolated: true }), log: SILENT }).handle(Shop);
+  await service.start();
+  const shop = service.client("shop");
+  for (const name of ["acme", "globex"]) {
+    const token = await service.use(auth).issue({ id: "1", claims: { tenant: name } });
+    assert.equal(await shop.tenant(undefined, { metadata: { authorization: `Bearer ${token}` } }), name);
+    assert.equal(await shop.user(undefined, { metadata: { user: name } }), name);
+  }
+  const pay = (user) => shop.pay(undefined, { metadata: { user }, idempotencyKey: "one" });
+  assert.equal(await pay("ada"), "ada");
+  await assert.rejects(pay("bob"), { status: "invalid_argument" });
+});
