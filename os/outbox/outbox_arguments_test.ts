@@ -166,17 +166,26 @@ test("with adopt, first records a key for each handler, under the stored names",
   await service.client("shop").pay();
   await service.publish("paid", 1);
   await world.clock.advance(10);
-  assert.deepEqual(await world.column("SELECT handler FROM muon_handled ORDER BY handler"), [
-    "",
-    "copy for ",
-    "copy for shop.",
-    "method Shop.Pay of service shop",
-    "queue mails",
-    "queue mails bill",
-    "service shop",
-    "shop.",
-    "shop.count",
-  ]);
+  assert.deepEqual(
+    await world.column("SELECT handler FROM muon_handled WHERE handler NOT LIKE 'scope %' ORDER BY handler"),
+    [
+      "",
+      "copy for ",
+      "copy for queue mails",
+      "copy for queue mails bill",
+      "copy for shop.",
+      "copy for shop.count",
+      "method Shop.Pay of service shop",
+      "method bill of queue mails",
+      "method count of service shop",
+      "method thank of queue mails",
+      "queue mails",
+      "queue mails bill",
+      "service shop",
+      "shop.",
+      "shop.count",
+    ],
+  );
 });
 
 test("a call whose event does not fit its schema logs a warning with the handler's stack", async () => {

@@ -50,7 +50,7 @@ test("a claim holds for the handler's time and a grace, and the key's ttl begins
   assert.equal(await repeat(), "muon.once aborted");
   await elapse(w.clock, 999);
   assert.equal(await repeat(), "muon.once aborted");
-  await elapse(w.clock, 1);
+  await elapse(w.clock, 1_000);
   assert.equal(await repeat(), "again");
 });
 

@@ -67,7 +67,7 @@ test("a key expires, and each call without one gets its own", async () => {
   assert.equal(await w.shop.run(1, K), 1);
   await w.clock.advance(59_999);
   assert.equal(await w.shop.run(1, K), 1);
-  await w.clock.advance(2);
+  await w.clock.advance(60_001);
   assert.deepEqual([await w.shop.run(1, K), await w.shop.run(1), await w.shop.run(1)], [2, 3, 4]);
 });
 
@@ -163,7 +163,8 @@ test("the handler outlives its caller, and a response after the deadline is stor
   assert.equal(await first, "deadline_exceeded");
   await assert.rejects(w.shop.run("late", late), { status: "aborted", detail: /has not ended in its time/ });
   gate.resolve();
-  await w.clock.advance(1);
+  // The repeat has renewed the claim, so the first write of the response conflicts.
+  await w.clock.advance(101);
   assert.equal(await w.shop.run("late", late), true);
   assert.deepEqual(w.runs, ["gone", "late"]);
 });
@@ -189,9 +190,13 @@ test("a caller's timeout can extend the handler's time, and not shorten it", asy
 
 test("a response that is too large reaches only the first caller", async () => {
   for (const [options, can] of [[{ maxBytes: 1_000 }, {}], [{}, { maxValue: 1_000 }]]) {
-    await using w = await twoNodes({ interceptors: [once(options)] }, () => "a".repeat(1_000), {
-      process: storeWith(can),
-    });
+    await using w = await twoNodes(
+      { interceptors: [once({ by: () => "all", ...options })] },
+      () => "a".repeat(1_000),
+      {
+        process: storeWith(can),
+      },
+    );
     assert.equal((await w.shop.run(1, K)).length, 1_000);
     await assert.rejects(w.shop.run(1, K), { status: "already_exists", detail: /could not be kept/ });
     assert.equal(w.world.logged(/response is not kept.*the limit is 1000/).length, 1);

@@ -59,7 +59,7 @@ for (const [name, create] of Object.entries({ once, cached })) {
   });
 
   test(`${name} repeats the HTTP status that a handler chose, with its headers`, async () => {
-    const options = { http: "POST /orders", interceptors: [create({ ttl: 60_000 })] };
+    const options = { http: "POST /orders", interceptors: [create({ ttl: 60_000, by: () => "all" })] };
     await using w = await twoNodes(options, ({ status }, ctx, run) => {
       ctx.setHttpStatus(status);
       ctx.setHeader({ location: `/orders/${run}` });
@@ -76,7 +76,9 @@ for (const [name, create] of Object.entries({ once, cached })) {
   test(`${name} refuses an input that it cannot compare`, async () => {
     const inputs = { symbol: Symbol("a"), stream: (async function* () {})() };
     const replace = (next) => (call) => next(Object.assign(call, { input: inputs[call.input] }));
-    await using w = await twoNodes({ interceptors: [replace, create({ ttl: 1 })] }, count, { nodes: 1 });
+    await using w = await twoNodes({ interceptors: [replace, create({ ttl: 1, by: () => "all" })] }, count, {
+      nodes: 1,
+    });
     assert.equal(await statusOf(w.shop.run("symbol", K)), "internal");
     assert.equal(await statusOf(w.shop.run("stream", K)), "unimplemented");
     assert.deepEqual(w.runs, []);
@@ -112,7 +114,7 @@ test("a service keeps its own metadata, subscriptions and resources beside those
     shopWith({ interceptors: [interceptor], metadata: { team: "a" } }, { members: [member] }).endpoints[0];
   const shop = shopWith({}, {
     endpoints: [
-      method("buy", once()),
+      method("buy", once({ by: () => "all" })),
       method("list", cached({ ttl: 1_000, by: () => "everyone" })),
       method(
         "price",

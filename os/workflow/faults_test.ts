@@ -56,7 +56,7 @@ describe("a crash before and after each commit of an order", () => {
           await flow.step("review", (_, { key }) => void effects.set(key, "review"));
         };
         const play = async ({ run }) => {
-          await run().start();
+          await run().start(undefined, { idempotencyKey: "start" });
           await world.clock.advance(100);
           if (isDelivered) await run().send("delivered", undefined, { idempotencyKey: "k" });
           return await world.state(run(), 2 * MINUTE);

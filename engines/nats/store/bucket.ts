@@ -10,10 +10,7 @@ import type { ServerInfo } from "@nats-io/transport-node";
 import { JETSTREAM_CODES, type JetStreamApi } from "../client/jetstream.ts";
 import type { Nats } from "../client/nats.ts";
 
-/**
- * The stream description that marks a bucket as created for format 2. Such a bucket never has format 1, unless a
- * process of an older release is the first to write to it.
- */
+/** The description of a new stream. Without it, a process of 0.1.0 that writes first would choose format 1. */
 const FORMAT_2_DESCRIPTION = "muon's store, created for format 2";
 /**
  * The first NATS version whose replicas correctly apply only one of two conflicting conditional writes. See issue 4320
@@ -58,14 +55,14 @@ export interface BucketOptions {
 /**
  * Opens a bucket, and creates it if it is missing. An existing bucket is never changed.
  *
- * @returns Whether the bucket was created for format 2, and warnings about settings with which entries can be lost.
+ * @returns Warnings about settings with which entries can be lost.
  * @throws {MuonError} `failed_precondition`, if the bucket has replicas and the server's version loses updates in such
  *   a bucket.
  */
 export async function openBucket(
   name: string,
   { nats, api, replicas }: BucketOptions,
-): Promise<{ readonly isNew: boolean; readonly warnings: readonly string[] }> {
+): Promise<readonly string[]> {
   const serverInfo = nats.connection.info ?? {} as Partial<ServerInfo>;
   const supportsReplicas = isVersionAtLeast(serverInfo, MIN_VERSION_FOR_REPLICAS);
   const checkReplicaCount = (count = 1): void => {
@@ -94,10 +91,7 @@ export async function openBucket(
     config = (await fetchConfig([]))!;
   }
   checkReplicaCount(config.num_replicas);
-  const warnings = SETTING_WARNINGS.filter(([applies]) => applies(config, serverInfo)).map(([, message]) =>
-    message
-  );
-  return { isNew: config.description === FORMAT_2_DESCRIPTION, warnings };
+  return SETTING_WARNINGS.filter(([applies]) => applies(config, serverInfo)).map(([, message]) => message);
 }
 
 function isVersionAtLeast({ version }: Partial<ServerInfo>, minVersion: string): boolean {

@@ -39,7 +39,7 @@ function backend() {
       },
     };
     const intents = new IntentBackend(single, { clock: hurried, entropy, random: seeded(1) });
-    return new VersionedKv(new Journal(intents, { isNew: false, retired: false }), hurried);
+    return new VersionedKv(new Journal(intents, { retired: false }), hurried);
   };
   return { entries, connect };
 }
@@ -114,41 +114,41 @@ for (const done of [0, 1, 2, 3, 4, 5, 6]) {
   });
 }
 
-test("a commit of format 1 takes effect once, wherever a migration meets it", async () => {
-  for (const done of [0, 1, 2, 3]) {
-    const { connect } = backend();
-    const other = connect();
-    const lock = await other.commit([set("lock", "a"), set("cart", "0")]);
-    const { before, frozen, wake } = freezer(done);
-    const committing = connect(before).commit(checkout(lock));
-    await frozen;
-    assert.deepEqual(await other.migrate({ dryRun: true }), { from: 1, to: 2 });
-    assert.deepEqual(await other.migrate(), { from: 1, to: 2 });
-    assert.equal(await contents(other), done === 0 ? BEFORE : AFTER);
-    wake();
-    assert.equal(await committing, (await other.get("order")).revision);
-    assert.equal(await contents(other), AFTER);
-    assert.deepEqual(await connect().migrate(), { from: 2, to: 2 });
+test("a migration finishes a commit of format 1 that arrives just before its notice", async () => {
+  const { connect, entries } = backend();
+  const key = "muon.journal";
+  entries.set(key, { key, data: new Uint8Array(), version: -2 });
+  const kv = connect((operation) => {
+    if (operation !== "swap" || entries.get(key).version !== -2) return;
+    entries.set(key, { key, data: utf8('[{"key":"order","version":0,"size":1}]\n1'), version: -1 });
+  });
+  assert.equal(await contents(kv), "order=1");
+  assert.deepEqual(await kv.migrate(), { from: 2, to: 2 });
+});
+
+test("a migration copies a pending write although a compaction has removed the key's delete marker", async () => {
+  const { connect, entries } = backend();
+  const key = "muon.journal";
+  entries.set(key, { key, data: utf8('[{"key":"order","version":98,"size":1}]\n1'), version: 99 });
+  assert.equal(await contents(connect()), "order=1");
+});
+
+test("a write is there although a compaction removes the delete marker before any swap", async () => {
+  const { connect, entries } = await migrated();
+  for (const at of [0, 1, 2]) {
+    const key = `cart${at}`;
+    await connect().commit([set(key, "0")]);
+    await connect().commit([{ key, value: null }]);
+    let swaps = 0;
+    const kv = connect((operation) =>
+      operation === "swap" && swaps++ === at && !entries.get(key).data && entries.delete(key)
+    );
+    const revision = await kv.commit([{ ...set(key, "1"), revision: 0 }, { key: "lock", revision: 0 }]);
+    assert.equal((await kv.get(key)).revision, revision);
   }
 });
 
-test("in both formats, a write is there although a compaction removes the delete marker before any swap", async () => {
-  for (const { connect, entries } of [backend(), await migrated()]) {
-    for (const at of [0, 1, 2]) {
-      const key = `cart${at}`;
-      await connect().commit([set(key, "0")]);
-      await connect().commit([{ key, value: null }]);
-      let swaps = 0;
-      const kv = connect((operation) =>
-        operation === "swap" && swaps++ === at && !entries.get(key).data && entries.delete(key)
-      );
-      const revision = await kv.commit([{ ...set(key, "1"), revision: 0 }, { key: "lock", revision: 0 }]);
-      assert.equal((await kv.get(key)).revision, revision);
-    }
-  }
-});
-
-test("transfers keep their sum in any order of their reads and swaps, also during a migration", async () => {
+test("transfers keep their sum in any order of their reads and swaps", async () => {
   for (let seed = 0; seed < 60; seed++) {
     const random = seeded(seed);
     const { connect } = backend();
@@ -161,11 +161,10 @@ test("transfers keep their sum in any order of their reads and swaps, also durin
       }
     };
     const expected = [0, 0, 0];
-    await Promise.all([0, 1, 2, 0].map(async (from, writer) => {
+    await Promise.all([0, 1, 2, 0].map(async (from) => {
       const kv = connect(stall);
       const to = (from + 1) % 3;
       for (let n = 0; n < 8; n++) {
-        if (writer === 3 && n === 1) await kv.migrate();
         const found = await Promise.all(keys.map((key) => kv.get(key)));
         const values = found.map(({ value }) => Number(text(value)));
         const steps = found.map(({ key, revision }, i) => (

@@ -1,6 +1,6 @@
 /**
  * The store `nats`: it keeps entries in the bucket `muon` of NATS KV, with the package `@nats-io/kv`. NATS writes only
- * one key at a time, so a commit of several keys uses {@link IntentBackend}, or a {@link Journal} in format 1.
+ * one key at a time, so a commit of several keys uses {@link IntentBackend}.
  *
  * @module
  */
@@ -64,7 +64,7 @@ interface StreamMessage {
 class NatsBackend implements Backend {
   readonly name = "nats";
   readonly can: KvAbilities;
-  readonly state: JournalState = { isNew: false, retired: false };
+  readonly state: JournalState = { retired: false };
   readonly #nats: Nats;
   readonly #api: JetStreamApi;
   readonly #options: NatsBackendOptions;
@@ -264,22 +264,13 @@ class NatsBackend implements Backend {
     return (await this.#lastMessage(filter))?.seq ?? 0;
   }
 
-  /**
-   * Returns how long the delete marker of a key is kept, in ms. In format 1, most markers stay forever, because a
-   * marker keeps a frozen writer from creating its key again. The marker of an event may go, because creating an event
-   * again only causes one more delivery.
-   */
+  /** Returns how long the delete marker of a key is kept, in ms. */
   #markerTtlOf(key: string): number {
-    return SINGLE_USE_KEY_PATTERN.test(key)
-      ? DELETE_MARKER_TTL.usedOnce
-      : this.state.retired
-      ? DELETE_MARKER_TTL.other
-      : Infinity;
+    return SINGLE_USE_KEY_PATTERN.test(key) ? DELETE_MARKER_TTL.usedOnce : DELETE_MARKER_TTL.other;
   }
 
   #dropMarkerLater(key: string, version: number): void {
     const ttl = this.#markerTtlOf(key);
-    if (ttl === Infinity) return;
     if (!this.#markersToPurge.has(ttl)) {
       const { clock } = this.#options;
       const batch = new Map<string, number>();
@@ -334,8 +325,7 @@ class NatsBackend implements Backend {
 
   async #openBucket(): Promise<KV> {
     const { bucket, replicas, manager, log } = this.#options;
-    const { isNew, warnings } = await openBucket(bucket, { nats: this.#nats, api: this.#api, replicas });
-    this.state.isNew = isNew;
+    const warnings = await openBucket(bucket, { nats: this.#nats, api: this.#api, replicas });
     for (const warning of warnings) {
       if (!this.#loggedWarnings.has(warning)) log.warn(warning, { stream: `KV_${bucket}` });
       this.#loggedWarnings.add(warning);

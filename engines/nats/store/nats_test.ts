@@ -43,7 +43,7 @@ async function start(t, { jetstream = "enabled", permissions = {} } = {}) {
 }
 
 describe("store nats", { skip: without("nats") }, () => {
-  test("a new store has format 2, and a bucket that exists keeps format 1 until it is migrated", async (t) => {
+  test("a new store has format 2 from its first write, also in a bucket that exists", async (t) => {
     const fresh = await start(t);
     await using first = await openStore(fresh.url);
     await Promise.all(Array.from({ length: 500 }, (_, n) => first.kv.commit([{ key: `a/${n}`, value }])));
@@ -57,16 +57,18 @@ describe("store nats", { skip: without("nats") }, () => {
     await buckets.create("muon");
     await using one = await openStore(url);
     await using two = await openStore(url);
+    await one.kv.get("a/1");
+    assert.equal((await info()).state.last_seq, 0);
     const revision = await one.kv.commit([{ key: "a/1", value }]);
-    assert.equal((await info()).state.last_seq, 3);
+    assert.equal((await info()).state.last_seq, 2);
     const seen = await mirror(one.kv, "a/");
-    assert.deepEqual(await two.kv.migrate(), { from: 1, to: 2 });
+    assert.deepEqual(await two.kv.migrate(), { from: 2, to: 2 });
     assert.ok(await one.kv.commit([{ key: "a/1", value: null, revision }, { key: "a/2", value }]) > revision);
     await until(() => [...seen.keys()].join() === "a/2", { despiteErrors: true });
     assert.deepEqual(await Array.fromAsync(two.kv.list(""), ({ key }) => key), ["a/2"]);
   });
 
-  test("in format 2, a process removes the markers of its deletes, and no later value", async (t) => {
+  test("a process removes the markers of its deletes, and no later value", async (t) => {
     const { url, info } = await start(t);
     const machine = await system();
     const due = [];

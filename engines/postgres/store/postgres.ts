@@ -65,7 +65,7 @@ import {
 import { RunningSearches } from "./running_searches.ts";
 import { countRows, findRows, isServedByOneIndex, selectRows } from "./search.ts";
 import { SharedGets } from "./shared_gets.ts";
-import { CANDIDATES_DIALECT, IS_ALIVE_SQL, withinBytes } from "./sql.ts";
+import { CANDIDATES_DIALECT, IS_ALIVE_SQL, STORE_FORMAT_VERSION, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { type CommitOptions, PostgresWriter } from "./writer.ts";
 import { endOfRange, PAGE_BYTES, readInPages } from "../../../os/store/ranges.ts";
@@ -135,6 +135,8 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   readonly #watchRunner: WatchRunner;
   readonly #postgresWatches: PostgresWatches;
   readonly #indexCreations = new SingleFlight<void>();
+  readonly #migrations = new SingleFlight<KvMigration>();
+  readonly #closing = new AbortController();
   /** The fields that are known to have an index, as `table/field`. */
   readonly #indexedFields = new Set<string>();
   /** The fields of each compound index, by table and then by the index's name, such as `customer,at`. */
@@ -224,7 +226,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   [WRITTEN_SINCE](query: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites> {
-    return this.#reader.run((session, { version }) => writtenSince(session, version, query), options);
+    return this.#reader.run((session) => writtenSince(session, query), options);
   }
 
   [FOLLOW_ANNOUNCEMENTS](bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean> {
@@ -264,7 +266,10 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
-    await using client = new PostgresClient(this.#clientOptions(1));
+    await using client = new PostgresClient({
+      ...this.#clientOptions(1),
+      prepare: (session) => this.#prepareTables(session),
+    });
     return await migrate({ client, system: this.#options.system }, options);
   }
 
@@ -332,6 +337,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#closing.abort();
     this.#watchRunner.close();
     this.#clients.close();
     // Dispose of the searches before the reader, because the reader is needed to cancel them.
@@ -413,18 +419,34 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   #clientOptions(connections: number): PostgresOptions<StoreTables> {
-    const { postgres, address, schema, system: { clock }, log } = this.#options;
+    const { postgres, address, system: { clock } } = this.#options;
     return {
-      ...{ postgres, address, connections, clock },
-      prepare: async (session) => {
-        const tables = await prepareTables(session, { schema, servers: address.servers.length });
-        for (const warning of tables.warnings.filter((warning) => !this.#loggedWarnings.has(warning))) {
-          this.#loggedWarnings.add(warning);
-          log.warn(warning, { store: "postgres", server: session.server });
-        }
-        return tables;
-      },
+      postgres,
+      address,
+      connections,
+      clock,
+      prepare: (session) => this.#prepareInNewestFormat(session),
     };
+  }
+
+  /** Prepares the tables, and first migrates them if they have format 1. The migration outlasts an operation's timeout. */
+  async #prepareInNewestFormat(session: PostgresSession): Promise<StoreTables> {
+    const tables = await this.#prepareTables(session);
+    if (tables.version === STORE_FORMAT_VERSION) return tables;
+    const progress = (step: string): void =>
+      this.#options.log.info("migrating the store to format 2", { step });
+    await this.#migrations.run("", () => this.migrate({ signal: this.#closing.signal, progress }));
+    return await this.#prepareTables(session);
+  }
+
+  async #prepareTables(session: PostgresSession): Promise<StoreTables> {
+    const { address, schema, log } = this.#options;
+    const tables = await prepareTables(session, { schema, servers: address.servers.length });
+    for (const warning of tables.warnings.filter((warning) => !this.#loggedWarnings.has(warning))) {
+      this.#loggedWarnings.add(warning);
+      log.warn(warning, { store: "postgres", server: session.server });
+    }
+    return tables;
   }
 }
 

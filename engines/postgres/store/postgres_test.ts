@@ -2,7 +2,7 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { chownSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { chownSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import postgres from "postgres";
@@ -15,7 +15,6 @@ import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts
 import { mirror, openStore } from "../../../tests/support/engines.ts";
 import { withStore } from "../../../tests/support/stores.ts";
 import { without } from "../../../tools/programs.ts";
-import { ROOT } from "../../../tools/runtimes.ts";
 import { poolerOf, psql } from "../../../tools/servers/postgres.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { searchEntries } from "../../../os/store/memory_search.ts";
@@ -118,33 +117,6 @@ describe("the store postgres", { skip }, () => {
     } finally {
       await sql.end();
     }
-  });
-
-  test("a store of format 1 keeps it until it is migrated, and running processes follow", async () => {
-    const database = await newDatabase();
-    const fixture = readFileSync(join(ROOT, "tests/releases/stored/d510b07/store_postgres.jsonl"), "utf8");
-    await psql(database, fixture.trimEnd().split("\n").slice(1).map((line) => JSON.parse(line)).join("\n"));
-    // Even if the row with the format is lost.
-    await psql(database, "TRUNCATE muon_kv_head");
-    await using running = await openStore(database.url);
-    await using tool = await openStore(database.url);
-    const values = await mirror(running.kv, "notes/");
-    const entries = async () =>
-      (await Array.fromAsync(tool.kv.list("muon.config"))).map(({ key, revision }) => [key, revision]);
-    const before = await entries();
-    const first = await running.kv.commit(put("notes/first"));
-    await assert.rejects(running.kv.commit([{ ...put("a")[0], keepTtl: true }]), /muon store migrate/);
-    assert.deepEqual(await tool.kv.migrate!({ dryRun: true }), { from: 1, to: 2 });
-    assert.equal(await psql(database, "SELECT version FROM muon_kv_head"), "1");
-    await psql(database, "UPDATE muon_kv_head SET revision = revision + 1e9");
-    assert.deepEqual([await tool.kv.migrate!(), await tool.kv.migrate!()], [{ from: 1, to: 2 }, {
-      from: 2,
-      to: 2,
-    }]);
-    assert.ok((await running.kv.commit(put("notes/second")))! > first! + 1e9);
-    await until(() => values.has("notes/first") && values.has("notes/second"));
-    assert.deepEqual(await entries(), before);
-    await assert.rejects(psql(database, "UPDATE muon_kv_head SET revision = 1"), /newer format/);
   });
 
   test("the tables belong to the first schema of the search path", async () => {

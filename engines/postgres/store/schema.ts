@@ -88,6 +88,8 @@ export interface StoreTables {
   readonly version: number;
   /** The quoted name of the tables' schema. */
   readonly schema: string;
+  /** The quoted name of the table's owner, if this role may change the tables as that owner, on this server. */
+  readonly owner: string | undefined;
   /** Whether this role can write with `muon_kv_apply`. */
   readonly canApply: boolean;
   /** Warnings for the operator about the server's configuration. */
@@ -124,16 +126,18 @@ export async function prepareTables(
     [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
   }
   checkFormat("the table muon_kv", String(storeState?.version), STORE_FORMAT_VERSION);
-  const { version, writable, current, owner } = storeState!;
-  if (version === 1) return { version, schema, canApply: false, warnings };
+  const { version, writable, current } = storeState!;
+  const owner = session.readOnly ? undefined : storeState!.owner ?? undefined;
+  if (version === 1) return { version, schema, owner, canApply: false, warnings };
   if (!writable) await createTables();
-  else if (!current && owner !== null && !session.readOnly) await updateFunctions(session, { schema, owner });
-  if (!writable || !current && owner !== null) {
+  else if (!current && owner !== undefined) await updateFunctions(session, { schema, owner });
+  if (!writable || !current && owner !== undefined) {
     [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
   }
   return {
     version,
     schema,
+    owner,
     canApply: storeState!.canApply,
     warnings: [...warnings, ...adviceFor(session, storeState!, schema)],
   };
@@ -154,7 +158,7 @@ async function updateFunctions(
     .catch(() => {});
 }
 
-/** Returns the warning for a role that must write with the functions of an earlier release. */
+/** Returns the warning for a role that must write without `muon_kv_apply`. */
 function adviceFor(
   session: PostgresSession,
   { current, canApply, writes }: StoreState,
@@ -193,20 +197,32 @@ export interface MaintenanceDependencies {
   readonly system: Pick<System, "clock" | "random">;
 }
 
-/** Migrates the tables from format 1 to format 2. Writes are blocked only during two short transactions. */
+/**
+ * Migrates the tables from format 1 to format 2. Writes are blocked only during two short transactions. Several
+ * processes may do this at once.
+ *
+ * @throws {MuonError} `failed_precondition`, if this role may not act as the owner of the tables.
+ */
 export async function migrate(
   maintenance: MaintenanceDependencies,
   { signal, dryRun, progress }: KvMigrateOptions,
 ): Promise<KvMigration> {
   const { client } = maintenance;
-  const { version, schema } = await client.run((_, tables) => Promise.resolve(tables), { signal });
+  const { version, schema, owner } = await client.run((_, tables) => Promise.resolve(tables), { signal });
   if (dryRun) return { from: version, to: STORE_FORMAT_VERSION };
   const run = (sql: string) =>
     client.run((session) => session.script(sql), { signal, timeout: INDEX_BUILD_TIMEOUT });
   if (version < STORE_FORMAT_VERSION) {
+    if (owner === undefined) throw notMigratableError();
     progress?.("adding a column and its index");
+    // Test for the column first, because ALTER TABLE would wait for the index that another process is building.
     await run(
-      `${SET_LOCK_TIMEOUT_SQL}; ALTER TABLE ${schema}.muon_kv ADD COLUMN IF NOT EXISTS ${WRITTEN_COLUMN.column}`,
+      `SET LOCAL ROLE ${owner}; ${SCHEMA_LOCK_SQL}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema};
+      DO $$ BEGIN
+        IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'muon_kv'::regclass AND attname = 'written') THEN
+          ALTER TABLE muon_kv ADD COLUMN ${WRITTEN_COLUMN.column};
+        END IF;
+      END $$`,
     );
     await buildIndex(maintenance, {
       name: "muon_kv_written",
@@ -215,12 +231,19 @@ export async function migrate(
     });
     progress?.("replacing the function that writes");
     await run(
-      `${SCHEMA_LOCK_SQL}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; LOCK muon_kv_head;
+      `SET LOCAL ROLE ${owner}; ${SCHEMA_LOCK_SQL}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; LOCK muon_kv_head;
       ${writeFunctionsSql(schema)} ${LEAVE_FORMAT_1_SQL}`,
     );
   }
   await run(`DROP INDEX CONCURRENTLY IF EXISTS ${schema}.muon_kv_revision`);
   return { from: version, to: STORE_FORMAT_VERSION };
+}
+
+function notMigratableError(): MuonError {
+  const detail =
+    "The store postgres has format 1, and this role cannot migrate it. Run muon store migrate as the " +
+    "owner of muon_kv, on the primary server. The owner needs CREATE on the table's schema";
+  return new MuonError("failed_precondition", detail, { id: "muon.kv" });
 }
 
 /** Returns the name for a field's index if that index still has to be built, or `undefined` if it is complete. */

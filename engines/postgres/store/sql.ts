@@ -1,8 +1,7 @@
 /**
  * The tables, functions and queries of the `postgres` store.
  *
- * A deleted entry is a row without a value, until it is removed at `expires`. In format 1, each commit locks the row of
- * `muon_kv_head`, and watches follow the revisions. In format 2, a commit locks only the rows of its keys, so revisions
+ * A deleted entry is a row without a value, until it is removed at `expires`. A commit locks only the rows of its keys, so revisions
  * become visible in any order. Watches therefore follow the ids of transactions instead.
  *
  * @module
@@ -29,7 +28,7 @@ export const NOT_DELETED_SQL = "value IS NOT NULL";
 /** The SQL condition for entries that are neither deleted nor expired. */
 export const IS_ALIVE_SQL = "value IS NOT NULL AND (expires IS NULL OR expires > statement_timestamp())";
 /**
- * The definitions of the column `written` and of its index. In format 2, this column holds the id of the transaction
+ * The definitions of the column `written` and of its index. This column holds the id of the transaction
  * that wrote the row.
  */
 export const WRITTEN_COLUMN = {
@@ -148,8 +147,7 @@ const SWEEP_ROW_SQL = `IF step.deleted THEN DELETE FROM muon_kv WHERE key = step
  * swept since the last vacuum. After a sweep, two extra result rows give the number of swept rows, and the time that
  * the sweep has reached.
  *
- * Earlier releases do not know this function, so they never replace it. It is not an overload of `muon_kv_write`,
- * because earlier releases look that function up by its name alone.
+ * It must not be an overload of `muon_kv_write`, which is looked up by its name alone.
  */
 export const CREATE_APPLY_FUNCTION_SQL = `
 CREATE OR REPLACE FUNCTION muon_kv_apply(commits jsonb, sweep_from float8) RETURNS SETOF bigint LANGUAGE plpgsql
@@ -179,14 +177,14 @@ export function storeSql(schema: string): string {
 }
 
 /**
- * Returns the statements that create the sequence and the functions for writing in format 2.
+ * Returns the statements that create the sequence and the functions for writing.
  *
  * `muon_kv_next` keeps revisions close to the wall clock, so that a server that has lost writes does not reuse their
  * revisions. It runs as its owner, so that a role needs privileges only on the tables. Its advisory lock keeps two
  * forward jumps of the sequence from overlapping. The exception that it raises releases that lock at once, and does not
  * undo the jump.
  *
- * `muon_kv_write` sweeps in each call. Earlier releases rely on that, and their roles may lack the privilege to call
+ * `muon_kv_write` sweeps in each call. It serves the roles that may not call
  * `muon_kv_apply` (see {@link CREATE_APPLY_FUNCTION_SQL}).
  *
  * @param schema The quoted name of the tables' schema.
@@ -244,7 +242,7 @@ const UPSERT_SQL = `INSERT INTO muon_kv VALUES ($1, muon_kv_next(), ${EXPIRY_SQL
     revision = CASE WHEN excluded.revision > muon_kv.revision THEN excluded.revision ELSE muon_kv_next() END`;
 
 /**
- * The statements that write a single value in format 2, in half of the server time that `muon_kv_write` takes. The
+ * The statements that write a single value, in half of the server time that `muon_kv_write` takes. The
  * parameters are the key $1, the value $2, and the TTL $3. They return no row if their condition does not hold.
  */
 export const WRITE_ONE_SQL = {
@@ -255,32 +253,15 @@ export const WRITE_ONE_SQL = {
     WHERE key = $1 AND revision = $4 AND ${EXISTING_ROW_IS_ALIVE_SQL} RETURNING revision`,
 } as const;
 
-/** The SQL that differs between the formats. */
-export interface FormatSql {
-  /** The statement that performs the commits, which it gets as JSON in $1. */
-  readonly write: string;
-  /** SQL for the position of the statement's snapshot, as a text. It may refer to `muon_kv_head` as `head`. */
-  readonly position: string;
-  /** The SQL condition for the rows of `kv` that have changed since the position $1. */
-  readonly changed: string;
-}
-
-/** The SQL for each format, by the format's version. */
-export const SQL_BY_FORMAT: Readonly<Record<number, FormatSql>> = {
-  1: {
-    write: "SELECT muon_kv_commit($1::text::jsonb) AS revision",
-    position: "head.revision::text",
-    changed: "kv.revision > $1::text::bigint",
-  },
-  2: {
-    write: "SELECT muon_kv_write($1::text::jsonb) AS revision",
-    position: "txid_current_snapshot()::text",
-    // The upper bound excludes transaction ids that pg_dump has copied from another server.
-    changed:
-      `(kv.written >= txid_snapshot_xmax($1::text::txid_snapshot) AND kv.written < txid_snapshot_xmax(txid_current_snapshot())
-      OR kv.written = ANY(string_to_array(split_part($1::text, ':', 3), ',')::bigint[]))`,
-  },
-};
+/** SQL for the position of the statement's snapshot, as a text. */
+export const POSITION_SQL = "txid_current_snapshot()::text";
+/**
+ * The SQL condition for the rows of `kv` that have changed since the position $1. The upper bound excludes transaction
+ * ids that pg_dump has copied from another server.
+ */
+export const IS_CHANGED_SQL =
+  `(kv.written >= txid_snapshot_xmax($1::text::txid_snapshot) AND kv.written < txid_snapshot_xmax(txid_current_snapshot())
+  OR kv.written = ANY(string_to_array(split_part($1::text, ':', 3), ',')::bigint[]))`;
 
 /**
  * Returns the two SQL expressions by which a field is compared: a numeric rank and a text. `jsonb` itself is

@@ -14,7 +14,7 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import type { PostgresStoreClient } from "./schema.ts";
-import { NOTIFY_CHANNEL, SQL_BY_FORMAT, TOMBSTONE_RETENTION } from "./sql.ts";
+import { IS_CHANGED_SQL, NOTIFY_CHANNEL, POSITION_SQL, TOMBSTONE_RETENTION } from "./sql.ts";
 import {
   type ChangePosition,
   changesSql,
@@ -249,13 +249,11 @@ export class PostgresWatches {
     },
   ): Promise<readonly (HeaderRow & ChangedRow)[]> {
     return this.#client.run(async (session, { version }) => {
-      if (seen !== undefined && seen.version !== version) return [];
       await this.#listen(session);
       const canSweep = mayWrite && !session.readOnly;
       // Do not prepare this statement: its best plan depends on whether the ranges have fewer keys or fewer changes.
       const rows = await session.query<HeaderRow & ChangedRow>(
         ...changesSql(ranges, {
-          version,
           since: seen?.position,
           sweeps: canSweep,
           clearUntil: seen && Math.min(seen.now, seen.expiry ?? Infinity),
@@ -290,8 +288,7 @@ export class PostgresWatches {
       await sleep(clock, timeUntilPollTick(clock, BUCKET_POLL_INTERVAL), { background: true })
     ) {
       const rows = await this.#client.run(async (session, { version }) => {
-        const { position, changed } = SQL_BY_FORMAT[version]!;
-        const hasPosition = seenPosition?.version === version;
+        const hasPosition = seenPosition !== undefined;
         if (
           hasPosition && clock.now() < idleUntil &&
           !await session.mayHold(...hasChangedCondition(seenPosition!))
@@ -299,8 +296,8 @@ export class PostgresWatches {
           return undefined;
         }
         return await session.query<ChangePosition & { bucket: string | null }>(
-          `SELECT DISTINCT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${position} AS position, split_part(kv.key, '/', 1) AS bucket
-          FROM muon_kv_head head LEFT JOIN muon_kv kv ON ${hasPosition ? changed : "false"}`,
+          `SELECT DISTINCT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${POSITION_SQL} AS position, split_part(kv.key, '/', 1) AS bucket
+          FROM muon_kv_head head LEFT JOIN muon_kv kv ON ${hasPosition ? IS_CHANGED_SQL : "false"}`,
           hasPosition ? [seenPosition!.position] : [],
         ).then((rows) => rows.filter((row) => row.version === version));
       }).catch((): never[] => []); // The watches report failures themselves.

@@ -8,7 +8,7 @@ import type { BucketFeed } from "../../../os/store/bucket_feed.ts";
 import { MAX_CODE_POINT } from "../../../os/store/kv.ts";
 import { PAGE_BYTES } from "../../../os/store/ranges.ts";
 import type { Condition } from "../client/polls.ts";
-import { BYTES_BEFORE_SQL, IS_ALIVE_SQL, SQL_BY_FORMAT, withinBytes } from "./sql.ts";
+import { BYTES_BEFORE_SQL, IS_ALIVE_SQL, IS_CHANGED_SQL, POSITION_SQL, withinBytes } from "./sql.ts";
 
 /**
  * How long polls may keep querying for the changes since the same position, in ms. The time is limited because the
@@ -41,7 +41,7 @@ export interface ChangePosition {
   readonly version: number;
   /** The value of {@link SERVER_ORIGIN_SQL}. */
   readonly origin: string;
-  /** The snapshot of the read, or in format 1 its last revision. */
+  /** The snapshot of the read. */
   readonly position: string;
 }
 
@@ -74,9 +74,7 @@ export function hasChangedCondition(
   { position, version, origin }: ChangePosition,
   ranges?: KeyRanges,
 ): Condition {
-  const changedSql = `${ranges === undefined ? "true" : inRangesSql(ranges, 4)} AND ${
-    SQL_BY_FORMAT[version]!.changed
-  }`;
+  const changedSql = `${ranges === undefined ? "true" : inRangesSql(ranges, 4)} AND ${IS_CHANGED_SQL}`;
   return [
     `SELECT head.version <> $2 OR ${SERVER_ORIGIN_SQL} <> $3 OR
       (SELECT count(*) FROM muon_kv kv WHERE ${changedSql}) > 0 FROM muon_kv_head head`,
@@ -86,8 +84,6 @@ export function hasChangedCondition(
 
 /** Options of {@link changesSql}. */
 export interface ChangesOptions {
-  /** The version of the store's format. */
-  readonly version: number;
   /** The position of the previous read, or `undefined` for the first read. */
   readonly since: string | undefined;
   /**
@@ -107,11 +103,10 @@ export interface ChangesOptions {
  */
 export function changesSql(
   ranges: KeyRanges,
-  { version, since, sweeps, clearUntil = 0, ahead = MAX_POSITION_AGE }: ChangesOptions,
+  { since, sweeps, clearUntil = 0, ahead = MAX_POSITION_AGE }: ChangesOptions,
 ): [sql: string, parameters: string[]] {
-  const { position, changed } = SQL_BY_FORMAT[version]!;
   const isInRanges = inRangesSql(ranges, 2);
-  const isChanged = since === undefined ? "$1::text = '' AND false" : changed;
+  const isChanged = since === undefined ? "$1::text = '' AND false" : IS_CHANGED_SQL;
   const isExpired = sweeps ? "false" : "value IS NOT NULL AND expires <= statement_timestamp()";
   // Give the search for the next expiry a lower bound. The index on `expires` begins with dead entries for all rows
   // swept since the last vacuum.
@@ -119,7 +114,7 @@ export function changesSql(
   const hasValue = ranges.hasOthers ? "false" : `${IS_ALIVE_SQL} AND ${BYTES_BEFORE_SQL} < ${PAGE_BYTES}`;
   const sql = `
 SELECT * FROM (
-  SELECT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${position} AS position,
+  SELECT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${POSITION_SQL} AS position,
     extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
     (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
       WHERE ${isInRanges} AND value IS NOT NULL AND NOT (${isExpired})

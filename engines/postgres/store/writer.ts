@@ -8,13 +8,12 @@ import { LOCKS_BUCKET } from "../../../os/store/fence.ts";
 import { bucketOf, isAborted, isUnavailable, type KvOptions, type KvStep } from "../../../os/store/kv.ts";
 import { valueBytesOf } from "../../../os/store/ranges.ts";
 import { isTransientKey } from "../../../os/store/transient_keys.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import type { PostgresStoreClient, StoreTables } from "./schema.ts";
-import { NOTIFY_CHANNEL, SQL_BY_FORMAT, WRITE_ONE_SQL } from "./sql.ts";
+import { NOTIFY_CHANNEL, WRITE_ONE_SQL } from "./sql.ts";
 import { SweepSchedule } from "./sweeps.ts";
 
 /**
@@ -25,6 +24,7 @@ const BATCH_LIMITS = { commits: 256, size: 2 ** 20 } as const;
 /** The minimum time between two announcements of changes, in ms. A change of a lock is announced at once. */
 const ANNOUNCE_INTERVAL = 50;
 const CALL_APPLY_SQL = "SELECT muon_kv_apply($1::text::jsonb, $2::float8) AS revision";
+const CALL_WRITE_SQL = "SELECT muon_kv_write($1::text::jsonb) AS revision";
 const NOTIFY_SQL =
   `SELECT pg_notify('${NOTIFY_CHANNEL}', left(bucket, 256)) FROM jsonb_array_elements_text($1::text::jsonb) bucket`;
 /**
@@ -115,16 +115,10 @@ export class PostgresWriter implements AsyncDisposable {
     const reportProgress = (): void =>
       [...batch, ...this.#waitingCommits].forEach(({ options }) => options.progressed?.());
     try {
-      await this.#client.run(async (session, { version, canApply }) => {
+      await this.#client.run(async (session, { canApply }) => {
         const activeCommits = batch.filter((commit) => !rejectIfAborted(commit));
-        if (version === 1 && activeCommits.some(({ steps }) => steps.some(({ keepTtl }) => keepTtl))) {
-          // Check the format again before the next write, because the store may have been migrated in the meantime.
-          this.#client.forget();
-          const message = "The store postgres can keep a ttl only in its new format. Run: muon store migrate";
-          throw new MuonError("unimplemented", message, { id: "muon.kv" });
-        }
-        const pendingWrite = this.#writeCommits(activeCommits, { session, version, canApply });
-        if (version > 1) this.#recordChanges(activeCommits, session);
+        const pendingWrite = this.#writeCommits(activeCommits, { session, canApply });
+        this.#recordChanges(activeCommits, session);
         const rows = await pendingWrite.catch((error) => {
           // After a deadlock, treat the tables as having unique fields, which another process may have declared. The
           // client then retries the write.
@@ -155,7 +149,7 @@ export class PostgresWriter implements AsyncDisposable {
 
   async #writeCommits(
     commits: readonly PendingCommit[],
-    { session, version, canApply }: Pick<StoreTables, "version" | "canApply"> & {
+    { session, canApply }: Pick<StoreTables, "canApply"> & {
       readonly session: PostgresSession;
     },
   ): Promise<{ readonly revision: string | null }[]> {
@@ -164,7 +158,7 @@ export class PostgresWriter implements AsyncDisposable {
     for (const { steps, options } of commits) {
       if (steps.length === 0) sweepSchedule.request(options.sweepFrom ?? 0);
     }
-    if (version > 1 && singleStep?.value && !singleStep.keepTtl && !sweepSchedule.isDue) {
+    if (singleStep?.value && !singleStep.keepTtl && !sweepSchedule.isDue) {
       const { key, value, ttl = null, revision } = singleStep;
       if (ttl !== null) sweepSchedule.count(1);
       if (revision) return await session.prepared(WRITE_ONE_SQL.ifRevision, [key, value, ttl, revision]);
@@ -191,7 +185,7 @@ export class PostgresWriter implements AsyncDisposable {
       `set_config('search_path', concat_ws(',', '${session.qualifier}', nullif(current_setting('search_path'), '')), true)`;
     const setupCalls = [needsBatchLock && UNIQUE_BATCH_LOCK_SQL, path].filter(Boolean).join();
     const fromClause = setupCalls && ` FROM ${setupCalls}`;
-    if (!canApply) return await session.prepared(SQL_BY_FORMAT[version]!.write + fromClause, [commitsJson]);
+    if (!canApply) return await session.prepared(CALL_WRITE_SQL + fromClause, [commitsJson]);
     const rows = await session.prepared<{ revision: string | null }>(CALL_APPLY_SQL + fromClause, [
       commitsJson,
       sweepFrom,

@@ -234,8 +234,8 @@ export const ENGINES = {
     };
   },
 
-  async nats(): Promise<Engine> {
-    const server = await startServer("nats");
+  async nats(options?: Parameters<typeof startServer>[1]): Promise<Engine> {
+    const server = await startServer("nats", options);
     const connection = await connectNats({ servers: server.address });
     const manager = await jetstreamManager(connection);
     return {
