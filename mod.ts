@@ -8,7 +8,7 @@
  * const HelloRequest = z.object({ name: z.string() });
  * const HelloReply = z.object({ greeting: z.string() });
  *
- * @Service("greeter", { edition: 2027, version: "1.0.0" })
+ * @Service("greeter", { version: "1.0.0" })
  * export class Greeter {
  *   @Method({ input: HelloRequest, output: HelloReply, idempotent: true })
  *   hello({ name }: z.infer<typeof HelloRequest>, _ctx: Context) {
@@ -143,7 +143,7 @@ export function system(): Promise<System> {
  *
  * @example
  * ```ts
- * @Service("greeter", { edition: 2027, version: "1.0.0" })
+ * @Service("greeter", { version: "1.0.0" })
  * class Greeter {}
  * ```
  */

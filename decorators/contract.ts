@@ -51,7 +51,7 @@ const METHOD_OPTIONS: readonly string[] = ["input", "output", "kind", "name", ..
  * ```ts
  * export const Users = contract("users", { get: { input: Id, output: User, idempotent: true } });
  *
- * @Service(Users, { edition: 2027 })
+ * @Service(Users)
  * class UserService {
  *   get({ id }: Input<typeof Id>) {
  *     return { id, name: "Ada" };

@@ -26,7 +26,7 @@ export interface InterceptDecorator {
  *
  * @example
  * ```ts
- * @Service(Users, { edition: 2027 })
+ * @Service(Users)
  * class UserService {
  *   @Intercept(adminsOnly)
  *   remove({ id }: Input<typeof Id>) {}

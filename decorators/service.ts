@@ -41,7 +41,7 @@ const OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
  *
  * @example
  * ```ts
- * @Service("greeter", { edition: 2027, version: "1.0.0", metadata: { type: "helloworld" } })
+ * @Service("greeter", { version: "1.0.0", metadata: { type: "helloworld" } })
  * class Greeter {
  *   @Method({ input: HelloRequest, output: HelloReply })
  *   hello({ name }: { name: string }) {
@@ -58,7 +58,7 @@ export function Service(name: string, options?: ServiceOptions): ServiceDecorato
  *
  * @example
  * ```ts
- * @Service(ShopService, { edition: 2027, version: "1.0.0" })
+ * @Service(ShopService, { version: "1.0.0" })
  * class Shop {
  *   getItem({ id }: GetItemRequest) {
  *     return { id, name: "thing" };

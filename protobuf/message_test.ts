@@ -78,7 +78,7 @@ async function placesFor(desc: DescMessage) {
   const sent = topic(`${name}.sent`, schema);
   let arrived = Promise.withResolvers();
 
-  @Service(name, { edition: 2027 })
+  @Service(name)
   class Places {
     @Method({ ...both, http: "POST /take" })
     take(input) {

@@ -36,7 +36,7 @@ function withMuon(numbers: readonly number[]): string {
     }`;
   const services = Map.groupBy(numbers, (n) => Math.floor(n / METHODS_PER_SERVICE));
   const classes = Array.from(services, ([n, own]) => `
-    @Service("s${n}", { edition: 2027, uses: [rows] })
+    @Service("s${n}", { uses: [rows] })
     class Service${n} {${own.map(method).join("")}}
     service.handle(Service${n});`);
   return `

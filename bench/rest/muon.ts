@@ -12,7 +12,7 @@ import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder, Searc
 
 const form = process.argv[2];
 
-@Service("bench.shop", { edition: 2027 })
+@Service("bench.shop")
 class Shop {
   @Method({ input: OrderId, output: Order, http: "GET /orders/:id" })
   find(input: OrderId): Promise<Order> {

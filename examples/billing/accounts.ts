@@ -12,7 +12,7 @@ const Login = z.object({ mail: z.email().max(254), password: z.string().min(8).m
 const errors = { MailTaken: { status: "already_exists", message: "This address has an account" } } as const;
 const visitors = [allowPublic, limit({ rate: 20 })];
 
-@Service("accounts", { edition: 2027, uses: [db] })
+@Service("accounts", { uses: [db] })
 export class Accounts {
   @Method({ input: Login, errors, http: "POST /accounts", interceptors: visitors })
   async signUp({ mail, password }: Input<typeof Login>, ctx: Context & Throws<typeof errors>) {

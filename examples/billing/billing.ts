@@ -26,7 +26,7 @@ const signals = { cancel: z.null() };
 type BillingFlow = Flow<typeof signals>;
 const customer = allow("customer");
 
-@Service("billing", { edition: 2027, uses: [events, settings] })
+@Service("billing", { uses: [events, settings] })
 export class Billing {
   @Method({ input: Start, http: "POST /subscription", idempotent: true, interceptors: [customer] })
   async start(input: Input<typeof Start>, ctx: Context): Promise<void> {

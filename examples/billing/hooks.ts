@@ -20,7 +20,7 @@ const Delivery = z.object({
 const customer = allow("customer");
 const ratePerCustomer = limit({ rate: 5, by: (_, { account }: Change) => account, shared: true });
 
-@Service("hooks", { edition: 2027, uses: [db, settings] })
+@Service("hooks", { uses: [db, settings] })
 export class Hooks {
   /** Returns the secret with which the customer checks signatures. */
   @Method({ input: Endpoint, output: z.string(), http: "PUT /webhook", interceptors: [customer] })

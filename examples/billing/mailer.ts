@@ -4,7 +4,7 @@ import { mails } from "./schema.ts";
 import { type Change, changed, db } from "./shared.ts";
 
 /** A table stands for the mail provider. */
-@Service("mailer", { edition: 2027, uses: [db] })
+@Service("mailer", { uses: [db] })
 export class Mailer {
   @Subscribe(changed, { queue: "mailer" })
   async send({ account, type }: Change, ctx: Context) {

@@ -13,7 +13,7 @@ const Charge = z.object({
 const errors = { Declined: { status: "failed_precondition" } } as const;
 
 /** Stands for a card provider, which charges once for each key. */
-@Service("payments", { edition: 2027, uses: [db], interceptors: [allow("internal")] })
+@Service("payments", { uses: [db], interceptors: [allow("internal")] })
 export class Payments {
   @Method({ input: Charge, errors, idempotent: true })
   async charge({ card, ...charge }: Input<typeof Charge>, ctx: Context & Throws<typeof errors>) {

@@ -13,7 +13,7 @@ const books = table("books", Book.extend({ order: z.string().nullable() }), { in
 
 type CatalogContext = Context & Throws<typeof bookErrors>;
 
-@Service("catalog", { edition: 2027, version: "1.0.0", uses: [books] })
+@Service("catalog", { version: "1.0.0", uses: [books] })
 export class Catalog {
   @Method({ input: Book })
   async add(book: Input<typeof Book>, ctx: Context) {

@@ -45,7 +45,7 @@ const signals = { paid: z.void() };
 const customers = new Map([["k3Jd9xQ2", "ada"], ["p7Wm4zR8", "bob"]]);
 const loggedIn = [allow("*")];
 
-@Service("orders", { edition: 2027, version: "1.1.0", uses: [orders] })
+@Service("orders", { version: "1.1.0", uses: [orders] })
 export class Orders {
   @Method({ input: Login, output: z.string(), http: "POST /login", interceptors: [allowPublic] })
   login({ code }: Input<typeof Login>, ctx: Context) {

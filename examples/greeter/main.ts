@@ -6,7 +6,7 @@ export const userCreated = topic("user.created", z.object({ id: z.string() }));
 const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
 
-@Service("greeter", { edition: 2027, version: "1.0.0", metadata: { type: "helloworld" } })
+@Service("greeter", { version: "1.0.0", metadata: { type: "helloworld" } })
 export class Greeter {
   @Method({ input: HelloRequest, output: HelloReply, idempotent: true })
   hello({ name }: z.infer<typeof HelloRequest>, _ctx: Context) {

@@ -13,7 +13,7 @@ const nightly = lock("nightly-report");
 const settings = config("shop", z.object({ discount: z.number().min(0).max(1).default(0) }));
 const orderPlaced = topic("order.placed", Order);
 
-@Service("shop", { edition: 2027, version: "1.0.0", uses: [orders, settings] })
+@Service("shop", { version: "1.0.0", uses: [orders, settings] })
 export class Shop {
   @Method({ input: NewOrder, output: Order, interceptors: [allow("orders:write")] })
   async place({ id, cents }: z.infer<typeof NewOrder>, ctx: Context) {

@@ -5,7 +5,7 @@ import * as z from "zod";
 export const orderPlaced = topic("order.placed", z.object({ id: z.string(), total: z.number() }));
 type Order = { id: string; total: number };
 
-@Service("mailer", { edition: 2027, version: "1.0.0" })
+@Service("mailer", { version: "1.0.0" })
 export class Mailer {
   #sent: string[] = [];
 
@@ -21,7 +21,7 @@ export class Mailer {
   }
 }
 
-@Service("auditor", { edition: 2027, version: "1.0.0" })
+@Service("auditor", { version: "1.0.0" })
 export class Auditor {
   #total = 0;
 

@@ -2,7 +2,7 @@ import { Method, run, Service, Subscribe } from "@muon/muon";
 import * as z from "zod";
 import { type Order, orderPlaced, stockLow } from "./model.ts";
 
-@Service("shop.mailer", { edition: 2027, version: "1.0.3", metadata: { owner: "growth" } })
+@Service("shop.mailer", { version: "1.0.3", metadata: { owner: "growth" } })
 export class Mailer {
   // Before 1.4.3, Bun cannot compile `this.#sent++` in a class with decorators.
   #sent = 0;

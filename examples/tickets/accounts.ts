@@ -15,7 +15,7 @@ const reminders = kv("tickets.reminders", z.number());
 const hash = (password: string, salt: string) => scryptSync(password, salt, 32).toString("hex");
 
 /** Logs users in, and mails them about their bookings. */
-@Service("accounts", { edition: 2027, version: "1.0.0", uses: [users, reminders, auth] })
+@Service("accounts", { version: "1.0.0", uses: [users, reminders, auth] })
 export class Accounts {
   readonly #mailer: Mailer;
 

@@ -10,7 +10,7 @@ export interface Bank {
 const Charge = z.object({ id: z.string(), card: z.string(), cents: z.int() });
 
 /** Charges and refunds cards. */
-@Service("payments", { edition: 2027, version: "1.0.0" })
+@Service("payments", { version: "1.0.0" })
 export class Payments {
   readonly #bank: Bank;
 

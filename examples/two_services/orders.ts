@@ -1,7 +1,7 @@
 import { type Context, run, Service } from "@muon/muon";
 import { Orders, Users } from "./contracts.ts";
 
-@Service(Orders, { edition: 2027, version: "1.0.0" })
+@Service(Orders, { version: "1.0.0" })
 export class OrderService {
   async of({ user }: { user: string }, ctx: Context) {
     const { name } = await ctx.client(Users).get({ id: user });

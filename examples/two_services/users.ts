@@ -2,7 +2,7 @@
 import { type Context, type Input, run, Service } from "@muon/muon";
 import { type Id, Orders, Users } from "./contracts.ts";
 
-@Service(Users, { edition: 2027, version: "1.0.0" })
+@Service(Users, { version: "1.0.0" })
 export class UserService {
   get({ id }: Input<typeof Id>) {
     return { id, name: `User ${id}` };

@@ -19,7 +19,7 @@ const FILES = {
     import { cloudflare } from "@muon/muon/cloudflare";
     import { defineWeb, docsPage, openApiDocument, staticFiles } from "@muon/muon/web";
 
-    @Service("notes", { edition: 2027 })
+    @Service("notes")
     class Notes {
       @Method({ http: "GET /me" })
       me() {

@@ -22,7 +22,7 @@ import { workflows } from "@muon/muon/os";
 import { createApp } from "./app.ts";
 import { db } from "./shared.ts";
 
-@Service("imports", { edition: 2027, uses: [db] })
+@Service("imports", { uses: [db] })
 class Imports {
   @Subscribe("customer.imported", { queue: "imports", retry: { attempts: 1 } })
   async imported(account, ctx) {

@@ -8,7 +8,7 @@ import { inMemory } from "../../testing.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { apiDoor, commandDoor, publicDoor, siteDoors } from "../support/doors.ts";
 
-@Service("status", { edition: 2027 })
+@Service("status")
 class Status {
   @Method({ http: "POST /ack" })
   ack() {
@@ -21,7 +21,7 @@ class Status {
   }
 }
 
-@Service("account", { edition: 2027 })
+@Service("account")
 class Account {
   @Method({ http: "GET /me", interceptors: [allow("*")] })
   me(_, ctx) {

@@ -29,7 +29,7 @@ import { testGateway } from "../support/gateway.ts";
 const { Bun: bun, Deno: deno } = globalThis;
 const helpers = bun ? await import("hono-4/bun") : deno && await import("hono-4/deno");
 
-@Service("shop", { edition: 2027 })
+@Service("shop")
 class Shop {
   @Method({ input: z.string(), output: z.string(), kind: "bidi", http: "POST /chat" })
   async *chat(lines) {

@@ -88,7 +88,7 @@ test(
 );
 
 test("a client that hey-api generates logs in with its option auth", { timeout: 300_000 }, async () => {
-  @Service("users", { edition: 2027 })
+  @Service("users")
   class Users {
     @Method({ http: "POST /login", output: z.string(), interceptors: [allowPublic] })
     login(_, ctx) {

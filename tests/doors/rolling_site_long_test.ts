@@ -21,7 +21,7 @@ import { defineWeb } from "@muon/muon/web";
 import { Hono } from "hono";
 import * as z from "zod";
 let calls = 0;
-@Service("front", { edition: 2027 })
+@Service("front")
 class Front {
   @Method({ input: z.string(), http: "POST /version" })
   version() {

@@ -19,7 +19,7 @@ import { siteDoors } from "../support/doors.ts";
 const signals = [];
 const events = [];
 
-@Service("bank", { edition: 2027 })
+@Service("bank")
 class Bank {
   @Method({ output: z.any() })
   seen(_, ctx) {

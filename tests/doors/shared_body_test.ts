@@ -13,7 +13,7 @@ import { publicDoor, siteDoors } from "../support/doors.ts";
 
 const Payload = z.object({ data: z.instanceof(Uint8Array) });
 
-@Service("shop", { edition: 2027 })
+@Service("shop")
 class Shop {
   @Method({ input: z.object({ role: z.string() }), output: z.string(), http: "POST /users" })
   add({ role }) {

@@ -19,7 +19,7 @@ import { responseOn, socketTo } from "../support/raw_http.ts";
 
 const noted = [];
 
-@Service("shop", { edition: 2027 })
+@Service("shop")
 class Shop {
   @Method({ input: z.string(), output: z.number(), http: "POST /notes" })
   async add(text, ctx) {

@@ -16,7 +16,7 @@ const download = {
   download: true,
 };
 
-@Service("files", { edition: 2027 })
+@Service("files")
 class Files {
   @Method({ ...download, http: "GET /whole" })
   whole({ type = "text/html", name, policy }, ctx) {

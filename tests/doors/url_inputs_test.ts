@@ -6,7 +6,7 @@ import { Method, Service } from "../../mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { publicDoor } from "../support/doors.ts";
 
-@Service("shop", { edition: 2027 })
+@Service("shop")
 class Shop {
   @Method({ input: z.object({ id: z.string(), limit: z.int() }), http: "GET /orders/:id" })
   find({ id, limit }) {

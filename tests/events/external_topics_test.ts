@@ -247,7 +247,7 @@ test("the command finds the letters from before a topic was external, and asks o
 });
 
 test("each topic has the abilities of its broker, and a broker that is not used is not asked", async () => {
-  const options = { registry: "memory", transport: "memory", name: "shop", logLevel: "error", edition: 2027 };
+  const options = { registry: "memory", transport: "memory", name: "shop", logLevel: "error" };
   const urls = { "bell.>": "nats://company.invalid", ...externalTopics };
   const start = async (name, how) => {
     await using service = createService({ ...options, externalTopics: urls }).subscribe(name, () => {}, how);

@@ -110,7 +110,7 @@ test("a publisher remembers at most 1,000 topics that nobody takes", () =>
 
 test("if a registry has chosen a broker that cannot serve a subscriber, the error is about the settings", () =>
   simulate(async (sim) => {
-    @Service("shipping", { edition: 2027 })
+    @Service("shipping")
     class Shipping {
       @Subscribe(paid, { queue: "shipping" })
       ship() {}

@@ -14,7 +14,7 @@ const fail = () => {
   throw new Error("the table is gone");
 };
 
-@Service("shop", { edition: 2027 })
+@Service("shop")
 class Shop {
   @Method({ http: "GET /offers/:step" })
   offers({ step }) {
@@ -22,7 +22,7 @@ class Shop {
   }
 }
 
-@Service("other", { edition: 2027 })
+@Service("other")
 class Other {
   @Method()
   idle() {}
@@ -105,7 +105,7 @@ test("the routes of service.app count, and a service without routes has no such 
 
 test("refusals are those of handlers and of customers' limits, and not overload or a full disk", async () => {
   const oneCall = { rate: 0.001, burst: 1 };
-  @Service("tickets", { edition: 2027 })
+  @Service("tickets")
   class Tickets {
     @Method()
     refuse(status) {
@@ -129,7 +129,7 @@ test("refusals are those of handlers and of customers' limits, and not overload 
     @Method({ interceptors: [limit({ ...oneCall, shared: true })] })
     allShared() {}
   }
-  @Service("front", { edition: 2027, passOn: ["failed_precondition", "resource_exhausted"] })
+  @Service("front", { passOn: ["failed_precondition", "resource_exhausted"] })
   class Front {
     @Method()
     pass([member, input], ctx) {

@@ -472,7 +472,7 @@ async function recordsOf(service, name) {
   );
 }
 
-@Service("catalog", { edition: 2027 })
+@Service("catalog")
 class Catalog {
   @Method({ http: "GET /look" })
   look(_: void, ctx: Context) {
@@ -502,7 +502,7 @@ test("a method's span is below that of its request, at every door, also with wit
 
 test("a call that the edge makes to itself stays below its caller's span", async () => {
   await using world = await traced();
-  @Service("front", { edition: 2027 })
+  @Service("front")
   class Front {
     @Method({ http: "GET /front" })
     show(_: void, ctx: Context) {

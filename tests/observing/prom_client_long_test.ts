@@ -22,7 +22,7 @@ test("a service serves the metrics of prom-client beside muon's", async (t) => {
   writeFileSync(
     join(folder, "main.ts"),
     `import { createService } from "../../mod.ts";
-    const service = createService({ name: "shop", edition: 2027, registry: "memory", broker: "memory" });
+    const service = createService({ name: "shop", registry: "memory", broker: "memory" });
     ${await blockWith("docs/guides/health_and_metrics.md", "prom-client")}
     orders.inc();
     await service.start();

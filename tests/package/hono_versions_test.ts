@@ -95,7 +95,7 @@ import { createService, Method, MuonError, Service, SILENT } from "@muon/muon";
 import { defineWeb, getConnInfo } from "@muon/muon/web";
 import { Hono } from "hono";
 
-@Service("shop", { edition: 2027 })
+@Service("shop")
 class Shop {
   @Method({ http: "GET /items/:id" })
   item({ id }: { id: string }) {

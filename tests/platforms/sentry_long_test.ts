@@ -99,7 +99,7 @@ process.exit(0);`;
 const SHOP = `import { type Context, Method, Service } from "@muon/muon";
 import * as z from "zod";
 
-@Service("shop", { edition: 2027 })
+@Service("shop")
 export class Shop {
   @Method({ http: "GET /orders", output: z.object({ trace: z.string() }) })
   async find(_: void, ctx: Context) {
@@ -134,7 +134,7 @@ const { createService, Method, Service } = await import("@muon/muon");
 const { defineWeb } = await import("@muon/muon/web");
 const { Hono } = await import("hono");
 
-@Service("shop", { edition: 2027 })
+@Service("shop")
 class Shop {
   @Method({ http: "GET /orders/:id" })
   find({ id }) {

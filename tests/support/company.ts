@@ -51,7 +51,7 @@ export function shopOptions(externalTopics: Record<string, string>) {
   return {
     mesh,
     lines,
-    service: { ...mesh, name: "shop", edition: 2027 as const, settings: { kv: "memory:" }, log },
+    service: { ...mesh, name: "shop", settings: { kv: "memory:" }, log },
   };
 }
 

@@ -84,10 +84,8 @@ import web from "./web.ts";
 const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
 
-// The edition turns on safe defaults. Give it to each service that you add.
 ${
       formatBracedList(`@Service("${serviceName}", `, [
-        "edition: 2027",
         'version: "0.1.0"',
         ...handlerOptionSources,
       ], ")")

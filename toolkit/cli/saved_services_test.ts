@@ -16,8 +16,8 @@ const CLASSES = `import { z } from "zod";
 import { Method, run, Service } from "../../mod.ts";
 import { table } from "../../os/mod.ts";
 table("rows", z.object({ text: z.string(), at: z.number().default(Math.random) }));
-@Service("notes", { edition: 2027 }) class Notes { ${ADD} ${DROP} }
-@Service("users", { edition: 2027 }) class Users { ${DROP} }
+@Service("notes") class Notes { ${ADD} ${DROP} }
+@Service("users") class Users { ${DROP} }
 `;
 const PROCESS = `${CLASSES} await run([Notes, Users]);`;
 const WORKER = `${CLASSES} import { DurableObject, env } from "cloudflare:workers";

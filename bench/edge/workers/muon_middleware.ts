@@ -8,7 +8,7 @@ import { secureHeaders } from "hono/secure-headers";
 import type * as z from "zod";
 import { Greeting, Name } from "./schemas.ts";
 
-@Service("greeter", { edition: 2027 })
+@Service("greeter")
 class Greeter {
   @Method({ input: Name, output: Greeting, http: "GET /hello/:name" })
   hello({ name }: z.infer<typeof Name>): z.infer<typeof Greeting> {

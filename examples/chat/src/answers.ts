@@ -14,7 +14,6 @@ const requestsOf = ({ parts }: UIMessage) =>
   parts.filter(isToolUIPart).filter((part) => part.state === "approval-requested");
 
 @Service("answers", {
-  edition: 2027,
   uses: [messages, chunks],
   interceptors: [allow("*")],
   forward: ["authorization"], // The guard also covers the workflow.

@@ -2,7 +2,7 @@ import { type Context, Method, Service } from "@muon/muon";
 import { accountOf, allow, allowPublic, sessions, setTokenCookie } from "@muon/muon/os";
 import * as z from "zod";
 
-@Service("login", { edition: 2027 })
+@Service("login")
 export class Login {
   /** Believes any name. Replace this method with your own check. */
   @Method({

@@ -7,7 +7,7 @@ import { messages, Post, post, Room } from "./messages.ts";
 const present = kv("chat.present", z.string());
 const socket = { kind: "bidi", input: Room, output: z.unknown(), endless: true } as const;
 
-@Service("rooms", { edition: 2027, uses: [messages, present], interceptors: [allow("*")] })
+@Service("rooms", { uses: [messages, present], interceptors: [allow("*")] })
 export class Rooms {
   @Method({ input: Post, http: "POST /rooms/:room/messages" })
   async say(input: z.infer<typeof Post>, ctx: Context) {

@@ -20,7 +20,7 @@ const users = table("users", z.object({ email: z.string() }), { unique: ["email"
 const likes = kv("likes", z.number());
 const liked = topic("liked", z.string());
 
-@Service("shop", { edition: 2027, uses: [users, likes] })
+@Service("shop", { uses: [users, likes] })
 class Shop {
   heard = [];
 

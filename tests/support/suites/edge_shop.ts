@@ -15,7 +15,7 @@ import web from "./web.ts";`;
 export const ENTRIES = {
   "manual_cron.ts": await readFile(join(ROOT, "tests/fixtures/edge/manual_cron.ts"), "utf8"),
   "stock.ts": `import { Method, Service } from "@muon/muon";
-@Service("stock", { edition: 2027 })
+@Service("stock")
 export class Stock {
   @Method({ http: "POST /stock" })
   async fill(_, ctx) {
@@ -27,7 +27,7 @@ export class Stock {
 import { Every, Workflow, workflows } from "@muon/muon/os";
 import * as z from "zod";
 const slowly = (line) => new Promise((resolve) => setTimeout(resolve, 1_500)).then(() => console.log(line));
-@Service("chores", { edition: 2027 })
+@Service("chores")
 export class Chores {
   @Method({ http: "POST /chores" })
   async plan(_, ctx) {

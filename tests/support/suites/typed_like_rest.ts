@@ -22,7 +22,7 @@ const Input = z.object({
 type Input = z.infer<typeof Input>;
 
 /** Each method returns its input. `check` stands for a login check, to which all headers of a request are copied. */
-@Service("echo", { edition: 2027 })
+@Service("echo")
 export class Echo {
   @Method({ input: Input, output: Input, http: "GET /items/:id" })
   get(input: Input, ctx: Context): Input {

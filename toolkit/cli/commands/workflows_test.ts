@@ -54,7 +54,7 @@ test("a run is exported, canceled and deleted, past a node that is dead, and not
 test("an operator gets runs past once, with the command, a filter or the client, and is warned of a deletion", async () => {
   await using cluster = new VirtualCluster();
   const booked = [];
-  @Service("shipping", { edition: 2027 })
+  @Service("shipping")
   class Shipping {
     @Method({ interceptors: [once({ by: () => "shop" })] })
     book(id) {
@@ -71,7 +71,6 @@ test("an operator gets runs past once, with the command, a filter or the client,
       throw new MuonError("failed_precondition", "Sold out");
     },
     {},
-    { edition: 2027 },
   );
   const service = await cluster.start((one) => one.handle(Shop).handle(Shipping), { log: SILENT });
   const [record] = await service.registry.getService("shop");

@@ -165,10 +165,8 @@ export const registered = topic("customer.registered", CustomerId);
 const registerErrors = { EmailTaken: { status: "already_exists" } } as const;
 const getErrors = { NoCustomer: { status: "not_found" } } as const;
 
-// The edition turns on safe defaults. Give it to each service that you add.
 ${
     formatBracedList(`@Service("${serviceName}", `, [
-      "edition: 2027",
       'version: "0.1.0"',
       "uses: [db, events]",
     ], ")")

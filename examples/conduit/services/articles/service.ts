@@ -30,7 +30,7 @@ const repository = bind("article repository", (ctx) => new ArticleRepository(ctx
 const library = bind("library", (ctx) => new Library(ctx.use(repository), ctx.use(people)));
 
 /** Articles, with their tags and favorites. */
-@Service("articles", { edition: 2027, uses: [articles], forward: ["authorization"] })
+@Service("articles", { uses: [articles], forward: ["authorization"] })
 export class Articles {
   @Method({ ...loginOptional, http: "GET /api/articles", input: Search, output: Many })
   list(search: Input<typeof Search>, ctx: CallContext) {

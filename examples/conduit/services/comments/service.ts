@@ -30,7 +30,7 @@ const discussion = bind("discussion", (ctx) => {
 });
 
 /** The comments on articles. */
-@Service("comments", { edition: 2027, uses: [comments, counters], forward: ["authorization"] })
+@Service("comments", { uses: [comments, counters], forward: ["authorization"] })
 export class Comments {
   @Method({
     ...loginRequired,

@@ -8,7 +8,7 @@ const notes = table("notes", Note, { index: ["user"] });
 const queue = { queue: "notifications", from: "first" } as const;
 
 /** Tells users about new followers and comments. A service as small as this needs no layers. */
-@Service("notifications", { edition: 2027, uses: [notes] })
+@Service("notifications", { uses: [notes] })
 export class Notifications {
   @Method({ ...loginRequired, http: "GET /api/notifications", output: z.array(Note) })
   list(_: void, ctx: CallContext) {

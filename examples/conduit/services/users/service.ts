@@ -38,7 +38,7 @@ const accounts = bind("accounts", (ctx) => new Accounts(ctx.use(repository)));
 const community = bind("community", (ctx) => new Community(ctx.use(repository)));
 
 /** Accounts, logins and profiles. */
-@Service("users", { edition: 2027, uses: [users, follows] })
+@Service("users", { uses: [users, follows] })
 export class Users {
   @Method({ ...loginIgnored, http: "POST /api/users", httpStatus: 201, input: Register, output: LoggedIn })
   async register(input: Input<typeof Register>, ctx: CallContext) {
