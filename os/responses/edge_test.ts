@@ -1,11 +1,12 @@
 /** `once` and `cached` on the edge, where each request opens its own resources. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge, Method, Service, system } from "../../edge.ts";
+import { Method, Service, system } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { cached, once } from "../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
+import { openEdge } from "../../tests/support/edge.ts";
 
 for (
   const [name, interceptor, runs] of [["once", once({ compare: () => "anyone" }), 1], [
@@ -28,7 +29,7 @@ for (
     }
     const clock = new VirtualClock();
     const options = { system: { ...system(), clock }, log: SILENT, settings: { kv: "memory:" } };
-    const isolates = [edge(Shop, options), edge(Shop, options)];
+    const isolates = [openEdge(Shop, options), openEdge(Shop, options)];
     const ask = async (isolate) => {
       const init = { method: "POST", headers: { "idempotency-key": "k" } };
       return await (await isolate.fetch(new Request("https://shop.example/run", init), {}, {
@@ -52,7 +53,7 @@ test("an event cannot reach the memory of all isolates", () => {
     })
     list() {}
   }
-  assert.throws(() => edge(Shop), /invalidatedBy needs in: "store"/);
+  assert.throws(() => openEdge(Shop), /invalidatedBy needs in: "store"/);
 });
 
 for (
@@ -71,7 +72,7 @@ for (
         return ++runs;
       }
     }
-    const site = edge(Pages, { log: SILENT, settings: { kv: "memory:" } });
+    const site = openEdge(Pages, { log: SILENT, settings: { kv: "memory:" } });
     const responses = [];
     for (const [host, headers] of [["a.test"], ["b.test"], ["a.test", { host: "c.test" }], ["a.test"]]) {
       const init = { method: "POST", headers: { ...headers, "idempotency-key": "k" } };

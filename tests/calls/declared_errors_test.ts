@@ -20,6 +20,7 @@ import { lineLogger } from "../../runtime/system/loggers.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { inMemory } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const Taken = z.object({
   seat: z.string(),
@@ -140,6 +141,7 @@ test("at a route, large data arrives or is left out with a note", async () => {
     registry: "memory",
     broker: "memory",
     log: SILENT,
+    web: defineWeb(),
     publicAddress: "127.0.0.1:0",
   }).handle(Seats);
   await service.start();

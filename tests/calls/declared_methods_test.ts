@@ -1,7 +1,6 @@
 /** The options of methods where no record lists them: with the `dns` registry, and for calls by address. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge } from "../../edge.ts";
 import { type Context, definitionOf, type MeshOptions, Method, Service, SILENT } from "../../mod.ts";
 import { once } from "../../os/mod.ts";
 import { DeclaredMethods } from "../../runtime/client/declared_methods.ts";
@@ -16,6 +15,7 @@ import { createWsTransport } from "../../runtime/transport/ws/ws.ts";
 import { VirtualClock } from "../../testing.ts";
 import { within } from "../support/worlds/service_world.ts";
 import { VirtualCluster } from "../support/worlds/virtual_cluster.ts";
+import { openEdge } from "../support/edge.ts";
 
 const ADDRESS = "127.0.0.1:8080";
 
@@ -303,7 +303,7 @@ test("on the edge, requests share the response for 30 s", async () => {
     if (url.endsWith("/Describe")) questions++;
     return cluster.network.fetch(url, init);
   };
-  const front = edge([Front], { system, log: SILENT });
+  const front = openEdge([Front], { system, log: SILENT });
   const page = async () => {
     const init = { method: "POST", headers: { "content-type": "application/json" } };
     return await (await front.fetch(new Request("https://front.example/front.Front/Page", init))).json();

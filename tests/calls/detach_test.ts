@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
 import { createService, Method, Service, SILENT, Subscribe, valueKey } from "../../mod.ts";
 import { kv, once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
+import { openEdge, subscriberOptions } from "../support/edge.ts";
 
 const notes = kv("detach.notes", z.string());
 const user = valueKey("user", undefined);
@@ -129,7 +129,7 @@ test("a stop waits for its work, and not for its deadline", async () => {
 test("the edge keeps running for it", async () => {
   const [steps, waited] = [[], []];
   const front = Object.assign(new Front(), { handle: (ctx) => void undoLater(ctx.detach(), steps) });
-  const app = edge([front, Back], { log: SILENT, settings: { kv: "memory" } });
+  const app = openEdge([front, Back], { log: SILENT, ...subscriberOptions({ kv: "memory" }) });
   const init = { method: "POST", headers: { "content-type": "application/json" }, body: "{}" };
   const response = await app.fetch(new Request("https://a.example/front.Front/Run", init), {}, {
     waitUntil: (work) => waited.push(work),

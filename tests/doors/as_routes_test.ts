@@ -398,7 +398,9 @@ test("prefix moves methods, typed calls and WebSockets, but no file", async () =
     await assert.rejects(typed.home(undefined, { metadata: { refuse: "1" } }), {
       status: "permission_denied",
     });
-    await assert.rejects(createClient(ROUTES, { url: `http://${address}` }).home(), { status: "not_found" });
+    await assert.rejects(createClient(ROUTES, { url: `http://${address}` }).note({ text: "a" }), {
+      status: "not_found",
+    });
   });
   for (const { address } of [site.doors.public, site.doors.api]) {
     assert.equal(await echoOver(`ws://${address}/api/chat`), '"HI"');

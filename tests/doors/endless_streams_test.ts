@@ -6,7 +6,6 @@ import { test } from "node:test";
 import * as z from "zod";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
 import { realLimit } from "../../testing/conformance/real_time.ts";
-import { defineWeb } from "../../web/site/mod.ts";
 import { commandDoor, publicDoor } from "../support/doors.ts";
 import { testGateway } from "../support/gateway.ts";
 
@@ -47,7 +46,7 @@ const EVENTS = { headers: { accept: "text/event-stream" } };
 const RECONNECTS = /event: error\nretry: \d+\ndata: .*\n\n$/;
 
 /** Opens a stream with each kind of reader. Returns a function that checks how the streams have ended. */
-async function readAt({ address }, { hasSockets = true } = {}) {
+async function readAt({ address }) {
   const url = `http://${address}/prices`;
   const [events, lines] = [await fetch(url, EVENTS), await fetch(url)];
   const socket = hasSockets ? new WebSocket(`ws://${address}/chat`) : undefined;
@@ -71,14 +70,12 @@ async function readAt({ address }, { hasSockets = true } = {}) {
   };
 }
 
-for (const web of [undefined, defineWeb()]) {
-  test(`a service's stop tells the readers at its public port ${web ? "with" : "without"} web to connect again`, async () => {
-    await using own = await publicDoor([Prices], { ...PATIENT, web });
-    const check = await readAt(own, { hasSockets: web !== undefined });
-    await own.service.stop();
-    await check();
-  });
-}
+test("a service's stop tells the readers at its public port to connect again", async () => {
+  await using own = await publicDoor([Prices], PATIENT);
+  const check = await readAt(own);
+  await own.service.stop();
+  await check();
+});
 
 test("a service's stop tells the readers at a gateway, which asks an EventSource to come back while no node runs", async () => {
   await using own = await publicDoor([Prices], PATIENT);
@@ -92,7 +89,7 @@ test("a service's stop tells the readers at a gateway, which asks an EventSource
   await check();
   assert.match(await direct.text(), RECONNECTS);
   assert.match(await (await fetch(`http://${api.address}/prices`, EVENTS)).text(), RECONNECTS);
-  assert.equal((await fetch(`http://${api.address}/report`, EVENTS)).status, 503);
+  assert.equal((await fetch(`http://${api.address}/report`)).status, 503);
 });
 
 test("a method that passes an endless stream on does not become endless", async () => {
@@ -103,7 +100,7 @@ test("a method that passes an endless stream on does not become endless", async 
   while (!text.includes("data: 1")) text += (await reader.read()).value;
   await own.service.stop();
   for (let piece; !(piece = await reader.read()).done;) text += piece.value;
-  assert.match(text, /event: error\nid: end\n/);
+  assert.match(text, /event: error\n.*depends on is unavailable/s);
   assert.doesNotMatch(text, /muon\.endless/);
 });
 
@@ -127,7 +124,7 @@ test("a gateway that stops ends a new endless stream at once, and names the othe
   assert.match(await (await open("/prices")).text(), RECONNECTS);
   deadline.abort();
   await drained;
-  assert.match(await report.text(), /\nid: end\n/);
+  assert.match(await report.text(), /this node stops/);
   assert.match(warnings[0][0], /open streams delay the stop.*endless: true/);
   assert.equal(warnings[0][1], "prices Prices.Report");
 });

@@ -15,7 +15,7 @@ import { IN_PROCESS, publicDoor } from "../support/doors.ts";
 const CLIENT = { clientAddress: "203.0.113.7" };
 const session = new AsyncLocalStorage();
 
-async function guest(options = {}, prepare = (_service) => {}) {
+async function guest(options = {}) {
   const seen = { opened: 0, closed: 0, mails: 0, events: 0, ended: 0, runs: 0, warnings: [] };
   const gate = Promise.withResolvers();
   const pool = { name: "pool", open: () => ++seen.opened, close: () => void seen.closed++ };
@@ -54,9 +54,8 @@ async function guest(options = {}, prepare = (_service) => {}) {
     }
   }
   const log = { ...IN_PROCESS.log, warn: (message) => seen.warnings.push(message), with: () => log };
-  const service = createService({ ...inMemory(), log, ...options }).handle(Shop)
+  const service = createService({ ...inMemory(), log, web: defineWeb(), ...options }).handle(Shop)
     .subscribe("ordered", () => void seen.events++, { everyNode: true });
-  prepare(service);
   const handler = fetchHandler(service);
   const send = (path, init, how = CLIENT) =>
     handler(new Request(new URL(path, "http://localhost"), init), how);
@@ -68,7 +67,7 @@ async function guest(options = {}, prepare = (_service) => {}) {
 const ORDER = { method: "POST", body: '{"sku":"tea"}', headers: { "content-type": "application/json" } };
 
 for (
-  const [name, options] of [["without web", {}], ["with web", {
+  const [name, options] of [["without app", { web: defineWeb({ hosts: ["eve.example"] }) }], ["with app", {
     web: defineWeb({ app: new Hono(), hosts: ["eve.example"] }),
   }]]
 ) {
@@ -124,7 +123,7 @@ for (
   });
 
   test(`${name}: it can serve beside a public port`, async () => {
-    await using shop = await guest({ ...options, web: defineWeb(), publicAddress: "127.0.0.1:0" });
+    await using shop = await guest({ ...options, publicAddress: "127.0.0.1:0" });
     assert.equal((await fetch(`http://${shop.service.publicAddress}/orders`, ORDER)).status, 200);
     assert.equal((await shop.send("/orders", ORDER)).status, 200);
   });
@@ -143,10 +142,10 @@ test("idle also waits for the work of a middleware, whose failure is logged", as
   assert.deepEqual(await logged, ["a route failed after its response"]);
 });
 
-test("a stop waits for the routes of service.app, and refuses new requests", async () => {
+test("a stop waits for the routes of the site, and refuses new requests", async () => {
   const [entered, slow] = [Promise.withResolvers(), Promise.withResolvers()];
   const route = async (c) => (entered.resolve(c.env.stopping), c.text(await slow.promise));
-  await using shop = await guest({}, (service) => service.app((app) => app.get("/slow", route)));
+  await using shop = await guest({ web: defineWeb({ app: new Hono().get("/slow", route) }) });
   const response = shop.send("/slow");
   const stopping = await entered.promise;
   let hasStopped = false;
@@ -181,7 +180,7 @@ test("misuse says what to do", async () => {
   const early = await handler(new Request("http://localhost/"));
   assert.equal(early.status, 503);
   assert.match(await early.text(), /await start\(\) first/);
-  await assert.rejects(service.start(), /fetchHandler has nothing to serve/);
+  await assert.rejects(service.start(), /fetchHandler needs a site/);
   await using shop = await guest();
   assert.throws(() => fetchHandler(shop.service), /Call fetchHandler before the service is started/);
 });

@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { Hono } from "hono";
 import { WebSocket as WebSocketWithHeaders } from "ws";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
@@ -251,8 +252,9 @@ test("an event of the gateway has no credentials of the query", async () => {
 });
 
 test("a browser's stream has its token or key in the query", async () => {
-  await using feeds = createService({ ...code, web: defineWeb(), publicAddress: "127.0.0.1:0" }).handle(Feeds)
-    .app((app) => void app.get("/feeds/page", (c) => c.json([c.req.query(), c.req.header("muon-account")])));
+  const app = new Hono().get("/feeds/page", (c) => c.json([c.req.query(), c.req.header("muon-account")]));
+  await using feeds = createService({ ...code, web: defineWeb({ app }), publicAddress: "127.0.0.1:0" })
+    .handle(Feeds);
   await feeds.start();
   await using api = await serve(`api --api_address :0 --api_auth ${AUTH} --api_handler http --expose feeds`);
   const token = user.authorization.slice(7);
@@ -263,12 +265,24 @@ test("a browser's stream has its token or key in the query", async () => {
   assert.match(await get(`/feed?access_token=${token}&a=1`), /^200 [^]*"ada as ada: a"/);
   assert.match(await get("/feed?a=1&access_token=k1"), /^200 [^]*"ops as undefined: a"/);
   assert.equal(await api.talk(`/feed?a=1&access_token=${token}`, {}, "{}"), '"ada as ada: a"');
-  assert.match(await api.talk("/feed?access_token=%0A"), /unauthenticated/);
+  await assert.rejects(api.talk("/feed?access_token=%0A"), /401/);
   assert.equal(await get("/feeds/page?access_token=k1&a=1"), '200 [{"a":"1"},"ops"]');
   assert.match(await get("/feed?access_token=k1", {}), /^401/);
   assert.match(await get("/own?access_token=k1"), /^401/);
-  assert.match(await api.talk("/own?access_token=k1"), /unauthenticated/);
+  await assert.rejects(api.talk("/own?access_token=k1"), /401/);
   assert.match(await get("/own?access_token=x", { accept: "text/event-stream", ...ALL }), /^200 [^]*"x"/);
+});
+
+test("without --api_auth, a server behind the proxy gets its own access_token", async () => {
+  const app = new Hono().get("/feeds/page", (c) => c.json([c.req.query(), c.req.header("authorization")]));
+  await using feeds = createService({ ...code, web: defineWeb({ app }), publicAddress: "127.0.0.1:0" })
+    .handle(Feeds);
+  await feeds.start();
+  await using api = await serve("api --api_address :0 --api_handler http --expose feeds");
+  const response = await fetch(`${api.url}/feeds/page?access_token=x`, {
+    headers: { accept: "text/event-stream" },
+  });
+  assert.deepEqual(await response.json(), [{ access_token: "x" }, null]);
 });
 
 test("muon api warns of flags that cannot work", async () => {

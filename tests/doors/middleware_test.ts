@@ -445,7 +445,7 @@ test("the URL cannot replace a field of the body that a middleware has checked",
 
 test("a guard on the query of a DELETE sees the fields of a typed call", async () => {
   await using site = await serve(
-    new Hono().use((c, next) => c.req.query("org") === "mine" ? next() : c.text("no", 403)),
+    new Hono().use("/members", (c, next) => c.req.query("org") === "mine" ? next() : c.text("no", 403)),
   );
   await site.each(async (door) => {
     await assert.rejects(clientAt(door).remove({ org: "other" }), { status: "permission_denied" });

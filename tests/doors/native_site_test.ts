@@ -133,7 +133,7 @@ nativeTest(
       }));
       assert.deepEqual(found, [expected, expected]);
     }
-    const listed = [["/healthz", 200], ["/a/text", 403, "other.example"], ["/a/text?muon-typed-call", 400], [
+    const listed = [["/healthz", 200], ["/a/text", 403, "other.example"], [
       "/a/b/../text",
       200,
     ]];

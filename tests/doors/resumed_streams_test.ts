@@ -206,9 +206,9 @@ for (const atGateway of [false, true]) {
   });
 }
 
-for (const door of ["a port without web", "a site", "muon api"]) {
+for (const door of ["a site", "muon api"]) {
   test(`a stop tells an EventSource at ${door} to connect again, and keeps its id`, async () => {
-    await using own = await publicDoor([Answers], { web: door === "a site" ? web : undefined });
+    await using own = await publicDoor([Answers], { web });
     await using api = door === "muon api" ? await commandDoor("api") : undefined;
     const open = () => fetch(`http://${(api ?? own).address}/next`, { headers: EVENTS });
     const text = (await open()).text();

@@ -301,7 +301,7 @@ test("OpenAPI has the declared statuses", async () => {
   assert.deepEqual(Object.keys(paths["/item"].put.responses), ["200", "201", "400", "default"]);
   assert.equal(paths["/item"].put.responses[201].content["application/json"].schema.type, "string");
   assert.deepEqual(Object.keys(paths["/login"].post.responses[303].headers), ["Location"]);
-  assert.deepEqual(Object.keys(paths["/file"].get.responses), ["200", "206", "400", "default"]);
+  assert.deepEqual(Object.keys(paths["/file"].get.responses), ["200", "206", "default"]);
 });
 
 test("a status that is not one of success or a redirect fails the start", () => {

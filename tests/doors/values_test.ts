@@ -10,7 +10,7 @@ import { Workflow } from "../../os/mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { browserCalls, defineWeb, typedCalls } from "../../web/site/mod.ts";
+import { defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { commandDoor, doorAt, edgeDoor, publicDoor } from "../support/doors.ts";
 
 const random = seeded(64);
@@ -99,8 +99,8 @@ async function post(door, path, value, type = "application/json") {
   return text;
 }
 
-const typed = ({ address }, service, routes) => createClient(service, { url: `http://${address}`, routes });
-const site = () => defineWeb({ app: new Hono(), handlers: [browserCalls, typedCalls] });
+const typed = ({ address }, service) => createClient(service, { url: `http://${address}`, routes: true });
+const site = () => defineWeb({ app: new Hono(), handlers: [typedCalls] });
 
 test("the input and the output of a method", async () => {
   const classes = KINDS.map(methodsFor);
@@ -114,13 +114,11 @@ test("the input and the output of a method", async () => {
       received.length = 0;
       const output = await post(doorAt(plain.service.address), `/m${n}.M${n}/Echo`, value);
       for (const door of [plain, web, edge, api]) assert.equal(await post(door, `/echo/${n}`, value), output);
-      for (const door of [api, sidecar]) assert.equal(await post(door, `/m${n}/echo`, value), output);
-      for (const routes of [false, true]) {
-        for (const door of [web, edge, api]) {
-          assert.deepEqual(await typed(door, `m${n}`, routes).echo(value), value);
-        }
+      assert.equal(await post(sidecar, `/m${n}/echo`, value), output);
+      for (const door of [web, edge, api]) {
+        assert.deepEqual(await typed(door, `m${n}`).echo(value), value);
       }
-      assert.deepEqual(received, Array(13).fill(value));
+      assert.deepEqual(received, Array(9).fill(value));
     }
   }
 });

@@ -81,7 +81,7 @@ writeFileSync(join(folder, "index.html"), "home");
 after(() => rmSync(folder, { recursive: true }));
 
 const serve = (options) => siteDoors([Shop], defineWeb(options));
-const clientAt = ({ address }) => createClient("shop", { url: `http://${address}` });
+const clientAt = ({ address }) => createClient("shop", { url: `http://${address}`, routes: true });
 const COOKIE = { cookie: "__Host-muon-token=abc" };
 const IMAGE = { "sec-fetch-site": "cross-site", "sec-fetch-mode": "no-cors", "sec-fetch-dest": "image" };
 const LINK = { ...IMAGE, "sec-fetch-mode": "navigate", "sec-fetch-dest": "document" };
@@ -91,7 +91,7 @@ test("an empty site serves only routes", async () => {
   await using site = await serve({});
   await site.each(async (door) => {
     assert.equal((await door.send("GET /seen")).status, 200);
-    assert.equal((await door.send("GET /healthz", { headers: { host: "balancer" } })).status, 200);
+    assert.equal((await door.send("GET /healthz", { headers: { host: "10.0.0.1" } })).status, 200);
     for (
       const line of [
         "POST /shop/seen",
@@ -252,10 +252,10 @@ test("services of one process share a door, and a gateway lists every path", asy
     "GET /a",
     "GET /.well-known/muon/timeout",
     "POST /b/set",
-    "POST /a/get",
+    "GET /.well-known/muon/routes",
   ]);
   await using plain = await commandDoor("api");
-  assert.match(plain.output, /GET +\/a\/get\n +POST +\/a\/get\n +GET +\/openapi.json\n +GET +\/docs\n/);
+  assert.match(plain.output, /GET +\/openapi.json\n +GET +\/docs\n/);
 });
 
 test("a wrong site is refused with its cause", async () => {
@@ -273,8 +273,8 @@ test("a wrong site is refused with its cause", async () => {
   ];
   for (const [options, message] of wrong) assert.throws(() => defineWeb(options), message);
   assert.throws(() => createService({ web: { ...defineWeb(), hosts: [] } }), /result of defineWeb/);
-  const open = edge(Shop, { web: defineWeb(), public: "all", log: SILENT });
-  await assert.rejects(open.fetch(new Request("http://localhost/")), /would bypass the guards/);
+  const open = edge(Shop, { web: defineWeb({ app: new Hono() }), public: "all", log: SILENT });
+  await assert.rejects(open.fetch(new Request("http://localhost/")), /would bypass the middleware/);
   const files = {
     "plain.mjs": "export default {}",
     "empty.mjs": "export {}",

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { Method, MuonError, Service } from "../../edge.ts";
+import { edge, Method, MuonError, Service } from "../../edge.ts";
 import { connect, SILENT } from "../../mod.ts";
 import { auth, event, kv, osCredentials, table, traces } from "../../os/mod.ts";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
@@ -81,7 +81,7 @@ async function world(how = {}, more = {}) {
       ),
     more,
   );
-  const site = await system.deploy(openEdge(Door, { public: "routes", log: SILENT }));
+  const site = await system.deploy(edge(Door, { log: SILENT }));
   const call = (method, input, options = {}) => process.call("door", `Door.${method}`, input, options);
   return Object.assign(system, { heard, site, call });
 }

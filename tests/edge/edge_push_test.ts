@@ -139,7 +139,7 @@ describe("@Subscribe on the edge", () => {
   test("the http broker pushes, too, and muon os without the secret says so", async () => {
     await using w = await edgeSystem({ broker: "http" });
     const seen = [];
-    await w.deploy(mailer("due", { queue: "mail" }, (event) => void seen.push(event)));
+    await w.deploy(mailer("due", { queue: "mail", durable: false }, (event) => void seen.push(event)));
     await w.os.stop();
     const os = await w.startOs();
     await until(async () => (await os.publish("due", 1)).accepted === 1);

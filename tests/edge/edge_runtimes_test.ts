@@ -423,8 +423,6 @@ if (currentRuntime() === "node") {
       await writeFile(join(folder, "greeter.ts"), greeter);
       const bytes = await fromPackage(worker);
       assertSize("edge: bytes of the greeter with zod", bytes);
-      const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
-      assertSize("edge: bytes that web adds", site - bytes);
     });
 
     for (const fixture of ["lean.ts", "hello.ts"]) {

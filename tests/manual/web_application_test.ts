@@ -57,8 +57,9 @@ test("a user logs in and out, and no other page can use the cookie", {
   await vite.ready(/Local:/);
   await visit(chromium, `http://localhost:${vitePort}`);
 
-  const withoutWeb = "--expose notes --api_static www --api_static_fallback index.html --api_auth auth:,none";
-  await using api = project.start(`${MUON} api ${withoutWeb} --api_address 127.0.0.1:${apiPort}`);
+  await using api = project.start(
+    `${MUON} api --api_web web.ts --api_auth auth:,none --api_address 127.0.0.1:${apiPort}`,
+  );
   await api.ready(/muon api on/);
   await visit(chromium, `http://localhost:${apiPort}`);
 });

@@ -68,7 +68,8 @@ test("a response from 500 up has the id of its trace, however the site is served
 
 test("muon trace takes that id, names the calling service, and prints stacks as lines", async () => {
   const code = { ...inMemory(), system: createVirtualSystem() };
-  await using service = createService({ ...code, log: recorded().log }).handle(Front).handle(Rates);
+  await using service = createService({ ...code, log: recorded().log, web: defineWeb() }).handle(Front)
+    .handle(Rates);
   const handle = fetchHandler(service);
   await service.start();
   const { headers } = await handle(new Request("http://localhost/relay"));

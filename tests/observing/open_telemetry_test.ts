@@ -517,7 +517,7 @@ test("a call that the edge makes to itself stays below its caller's span", async
 
 test("a traceparent wins over a request's span that has ignored it, or has taken muon's own for a decision", async () => {
   await using world = await traced();
-  const service = createService({ ...IN_PROCESS, web: defineWeb({}) }).handle(Catalog);
+  const service = createService({ ...IN_PROCESS, web: defineWeb({ hosts: [] }) }).handle(Catalog);
   const handler = fetchHandler(service);
   await using _ = service;
   await service.start();
@@ -541,7 +541,7 @@ test("a traceparent wins over a request's span that has ignored it, or has taken
 
 test("a request without a span does not join the span in which its service has started", async () => {
   await using world = await traced();
-  for (const web of [undefined, defineWeb({ app: new Hono() })]) {
+  for (const web of [defineWeb(), defineWeb({ app: new Hono() })]) {
     await using site = await inRequestSpan(() => publicDoor([Catalog], { web }));
     await site.send("GET /look");
     const spans = await world.spans();

@@ -17,7 +17,7 @@ import { type Context, createService, jsonLogger, Method, Service } from "@muon/
 import type { RouteEnv } from "@muon/muon/inferred";
 import { edge } from "@muon/muon/edge";
 import { createClient } from "@muon/muon/browser";
-import { browserCalls, defineWeb } from "@muon/muon/web";
+import { defineWeb, typedCalls } from "@muon/muon/web";
 import { Hono } from "hono";
 import { bearerAuth } from "hono/bearer-auth";
 import { cors } from "hono/cors";
@@ -59,7 +59,7 @@ console.log("logged: " + lines.filter((line) => line.includes("a route failed"))
 await service.stop();
 
 // The router of Hono 4.0 does not match this path.
-const item = await edge([Shop], { log }).fetch(new Request("https://shop.example/c++/7"));
+const item = await edge([Shop], { log, web: defineWeb({ hosts: ["shop.example"] }) }).fetch(new Request("https://shop.example/c++/7"));
 console.log(await item.text());
 
 const app = new Hono<{ Variables: { user: string } }>()
@@ -71,7 +71,7 @@ const app = new Hono<{ Variables: { user: string } }>()
   })
   .route("/web", routes())
   .notFound((c) => c.text("no such page", 404));
-const web = defineWeb({ app, metadata: { user: (c) => c.get("user") }, handlers: [browserCalls] });
+const web = defineWeb({ app, metadata: { user: (c) => c.get("user") }, handlers: [typedCalls] });
 const site = createService({ registry: "memory", broker: "memory", publicAddress: "127.0.0.1:0", log, web }).handle(Shop);
 await site.start();
 const url = "http://" + site.publicAddress;
@@ -83,7 +83,7 @@ console.log("logged: " + lines.filter((line) => line.includes("a route failed"))
 for (const token of ["staff", "guest"]) {
   const headers = { authorization: "Bearer " + token, "content-type": "application/json" };
   const response = await fetch(url + "/admin/notes", { method: "POST", headers, body: '{"text":"REST"}' });
-  const typed = await createClient<Shop>("shop", { url, token }).note({ text: "typed" }).catch((error) => error.status);
+  const typed = await createClient<Shop>("shop", { url, token, routes: true }).note({ text: "typed" }).catch((error) => error.status);
   console.log(response.status + " " + await response.text(), typed);
 }
 await site.stop();
@@ -176,7 +176,7 @@ const app = new Hono().use(async (c, next) => {
   await next();
   c.res.headers.append("set-cookie", "middleware=1");
 });
-const service = createService({ registry: "memory", broker: "memory", log: SILENT, web: defineWeb({ app }) }).handle(Shop);
+const service = createService({ registry: "memory", broker: "memory", log: SILENT, web: defineWeb({ hosts: [], app }) }).handle(Shop);
 const handler = fetchHandler(service);
 await service.start();
 serve({ fetch: (request) => handler(request), hostname: "127.0.0.1", port: 0 }, async ({ port }) => {

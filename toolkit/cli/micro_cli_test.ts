@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { Hono } from "hono";
 import { createService } from "../../mod.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { runMuon, startMuon } from "../../tests/support/command.ts";
@@ -11,6 +12,7 @@ import { type NotesWorld, startNotes } from "../../tests/support/notes.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { freePort } from "../sidecar/program.ts";
 import { findCommand } from "./commands.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 const read = (path: string) => readFileSync(join(ROOT, path), "utf8");
 const rows = read("contributing/micro_cli.md").split("\n").filter((line) => /^\| `(?!micro`)/.test(line))
@@ -148,8 +150,8 @@ for (const form of ["flag", "variable"]) {
     );
 
     const web_address = `127.0.0.1:${await freePort()}`;
-    await using app = createService({ ...world.code, name: "acme.web.shop", publicAddress: ":0" });
-    app.app((routes) => routes.get("/cart", (c) => c.text("empty")));
+    const site = defineWeb({ app: new Hono().get("/cart", (c) => c.text("empty")) });
+    await using app = createService({ ...world.code, name: "acme.web.shop", web: site, publicAddress: ":0" });
     await app.start();
     await using web = start("web", { web_address, web_namespace: "acme.web", web_cors: origin });
     await web.printed(new RegExp(`muon web on http://${web_address}`));

@@ -96,13 +96,13 @@ const post = (path: string, body, headers = {}, method = "POST") =>
 const outcome = async (asked) => `${(await asked).status} ${await (await asked).text()}`;
 
 test("the handler api passes on the query, the form and each cookie", async () => {
-  const response = await post("/web/echo?q=1&q=2", new URLSearchParams({ p: "ü" }));
+  const response = await post("/web/web/echo?q=1&q=2", new URLSearchParams({ p: "ü" }));
   assert.deepEqual([await response.json(), response.headers.getSetCookie()], [[["1", "2"], ["ü"], ""], [
     "a=1",
     "b=2",
   ]]);
   assert.equal(
-    await outcome(post("/web/echo", gzipSync("text"), { "content-encoding": "gzip" })),
+    await outcome(post("/web/web/echo", gzipSync("text"), { "content-encoding": "gzip" })),
     '200 [null,null,"text"]',
   );
 });
@@ -123,10 +123,10 @@ test("/rpc reads its fields from the query, too, and bytes from base64", async (
 });
 
 test("each handler refuses what it cannot pass on, and keeps the limits", async () => {
-  for (const path of ["/web/echo", "/hooks/paid"]) {
+  for (const path of ["/web/web/echo", "/hooks/paid"]) {
     assert.match(await outcome(post(path, Uint8Array.of(0xff))), /^415 .*not valid text/, path);
   }
-  for (const path of ["/web/echo", "/hooks/paid", "/rpc"]) {
+  for (const path of ["/web/web/echo", "/hooks/paid", "/rpc"]) {
     assert.match(await outcome(post(`${path}?q=%E4`, "")), /^400 .*q is not valid text/, path);
     assert.match(await outcome(post(`${path}?a&b&c&d`, "")), /^413 .*maxFields/, path);
     assert.match(await outcome(post(path, new Uint8Array(4_194_305))), /^413 .*maxMessage/, path);

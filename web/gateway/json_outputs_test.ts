@@ -27,6 +27,11 @@ class Shop {
     return output;
   }
 
+  @Method({ output: z.any() })
+  unrouted() {
+    return output;
+  }
+
   @Method({ output: z.any(), http: "GET /items" })
   async *items() {
     yield* [output, ROWS];
@@ -97,7 +102,7 @@ test("conditional requests, HEAD and the browser's client get the same responses
     { path: "/value", status: 200, init: { headers: { "accept-encoding": "gzip" } } },
     { path: "/value", status: 200, init: { method: "HEAD" } },
     {
-      path: "/shop/value",
+      path: "/shop/unrouted",
       status: 200,
       init: { method: "POST", headers: { "content-type": TAGGED_JSON }, body: "" },
     },

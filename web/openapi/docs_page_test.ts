@@ -18,6 +18,7 @@ import { serveGuarded } from "../../toolkit/serving/guarded_server.ts";
 import { docsPage } from "./docs_page.ts";
 import { openApiDocument } from "./openapi.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
+import { defaultSite } from "../../toolkit/cli/api/site.ts";
 
 const skip = without("chromium");
 
@@ -78,7 +79,7 @@ test("people read the API on its page, and call it by forms", { skip }, async ()
     const wrong: string[] = [];
     page.on("console", (message) => wrong.push(message.text()));
     page.on("pageerror", (error) => wrong.push(String(error)));
-    await page.goto(server.url);
+    await page.goto(`${server.url}/docs`);
     const [get, put] = await Promise.all(
       ["GET", "PUT"].map((verb) => page.waitForSelector(`xpath///details[.//b[text()="${verb}"]]`)),
     );
@@ -105,7 +106,6 @@ test("the page works under a prefix, with files, and an allowed page shows an im
   await using service = createService(memory).handle(Users);
   await service.start();
   await using mesh = await connect(memory);
-  await using gateway = await testGateway({ mesh, handlers: [openApiDocument, docsPage] });
   const front = createServer(async (request, response) => {
     const { method, url } = request;
     if (url === "/shop") {
@@ -120,6 +120,7 @@ test("the page works under a prefix, with files, and an allowed page shows an im
   }).listen(0, "127.0.0.1");
   await once(front, "listening");
   const { port } = front.address();
+  await using gateway = await testGateway({ mesh, web: defaultSite(), cors: [`http://localhost:${port}`] });
   await using server = await serveGuarded({ system: await system(), options: {} }, {
     name: "api",
     address: "127.0.0.1:0",

@@ -159,26 +159,25 @@ test("the document of a site knows --api_auth, and the door takes what it names"
   assert.deepEqual(await Promise.all(statuses), [401, 204, 204]);
 });
 
-test("a gateway notices a node that changes only its guards, or only its edition", async () => {
+test("a gateway notices a node that changes only its guards", async () => {
   const options = { ...inMemory(), log: SILENT };
   await using mesh = await connect(options);
   await using gateway = await testGateway({ mesh });
-  const steps = [[{}, ""], [{ edition: 2027 }, ""], [{ edition: 2027, interceptors: [allow("*")] }, "401"]];
+  const steps = [[{}, ""], [{ interceptors: [allow("*")] }, "401"]];
   for (const [ofClass, ofLogin] of steps) {
     await using service = createService(options).handle(shopWith(ofClass));
     await service.start();
     await until(() => gateway.routes.methods.length > 0);
     const errors = errorsIn(await documentAt(gateway));
-    assert.deepEqual([errors["/login"], errors["/me"]], [ofLogin, ofClass.edition ? "401" : ""]);
+    assert.deepEqual([errors["/login"], errors["/me"]], [ofLogin, "401"]);
     await service.stop();
     await until(() => gateway.routes.methods.length === 0);
   }
 });
 
-test("the edition lists the statuses of refusals, and without it only declared errors have one", async () => {
-  const none = { "/login": "", "/me": "", "/order": "", "/feed": "", "/ruled": "", "/both": "" };
+test("the document lists the statuses of refusals and of declared errors", async () => {
   const all = {
-    ...none,
+    "/login": "",
     "/me": "401",
     "/order": "400,401,403,404",
     "/feed": "401",
@@ -186,10 +185,8 @@ test("the edition lists the statuses of refusals, and without it only declared e
     "/both": "401,403",
   };
   const hook = { errors: () => assert.fail("the document must not call the hook") };
-  assert.deepEqual(errorsIn(await documentOf(shopWith())), { ...none, "/order": "404" });
-  assert.deepEqual(errorsIn(await documentOf(shopWith(), hook)), none);
-  assert.deepEqual(errorsIn(await documentOf(shopWith({ edition: 2027 }))), all);
-  const withHook = await documentOf(shopWith({ edition: 2027 }), hook);
+  assert.deepEqual(errorsIn(await documentOf(shopWith())), all);
+  const withHook = await documentOf(shopWith(), hook);
   assert.deepEqual(errorsIn(withHook), all);
   assert.deepEqual(withHook.paths["/order"].get.responses[404].content, {
     "application/json": { schema: {} },

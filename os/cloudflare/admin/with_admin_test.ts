@@ -87,7 +87,10 @@ test("without the secret each endpoint refuses, also at internal, and with every
 test("other requests get what they got without withAdmin", async () => {
   using world = await adminWorld(Shop);
   assert.equal(await (await world.played.fetch("/hello")).json(), "hello");
-  assert.equal(await world.played.call("Metadata"), "permission_denied");
+  assert.equal(
+    (await world.played.fetch("/shop.Shop/Metadata", { method: "POST", asStranger: true })).status,
+    403,
+  );
   const call = {
     headers: { "content-type": "application/json" },
     body: "null",

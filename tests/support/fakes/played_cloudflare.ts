@@ -104,10 +104,13 @@ export class PlayedCloudflare implements Disposable {
     return this.#logged.lines.filter(({ message }) => pattern.test(String(message))).length;
   }
 
-  fetch(path: string, { token, ...init }: RequestInit & { token?: string } = {}): Promise<Response> {
+  fetch(
+    path: string,
+    { token, asStranger, ...init }: RequestInit & { token?: string; asStranger?: boolean } = {},
+  ): Promise<Response> {
     const headers = { "content-type": "application/json", ...token && { authorization: `Bearer ${token}` } };
     // Call as another Worker does, unless the path is a route or belongs to `withAdmin`.
-    return (/^\/(?:shop\.|readyz)/.test(path) ? this.app.internal! : this.app).fetch(
+    return (!asStranger && /^\/(?:shop\.|readyz)/.test(path) ? this.app.internal! : this.app).fetch(
       new Request(`https://shop.example${path}`, { headers, ...init }),
       this.environment,
       CONTEXT,
