@@ -398,7 +398,7 @@ test("prefix moves methods, typed calls and WebSockets, but no file", async () =
     await assert.rejects(typed.home(undefined, { metadata: { refuse: "1" } }), {
       status: "permission_denied",
     });
-    await assert.rejects(createClient(ROUTES, { url: `http://${address}` }).note({ text: "a" }), {
+    await assert.rejects(createClient("shop", { url: `http://${address}`, routes: true }).home(), {
       status: "not_found",
     });
   });

@@ -49,22 +49,19 @@ const RECONNECTS = /event: error\nretry: \d+\ndata: .*\n\n$/;
 async function readAt({ address }) {
   const url = `http://${address}/prices`;
   const [events, lines] = [await fetch(url, EVENTS), await fetch(url)];
-  const socket = hasSockets ? new WebSocket(`ws://${address}/chat`) : undefined;
+  const socket = new WebSocket(`ws://${address}/chat`);
   const messages = [];
-  if (socket !== undefined) {
-    socket.onmessage = ({ data }) => messages.push(JSON.parse(data));
-    await once(socket, "open");
-    socket.send("7");
-    await once(socket, "message");
-  }
-  const ends = Promise.all([events.text(), lines.text(), socket && once(socket, "close")]);
+  socket.onmessage = ({ data }) => messages.push(JSON.parse(data));
+  await once(socket, "open");
+  socket.send("7");
+  await once(socket, "message");
+  const ends = Promise.all([events.text(), lines.text(), once(socket, "close")]);
   return async () => {
     const [eventText, lineText, closed] = await ends;
     assert.match(eventText, RECONNECTS);
     assert.doesNotMatch(eventText, /^id:/m);
     const { status, id } = JSON.parse(lineText.trim().split("\n").at(-1)).error;
     assert.deepEqual([status, id], ["unavailable", "muon.endless"]);
-    if (socket === undefined) return;
     assert.equal(closed[0].code, 1012);
     assert.deepEqual(messages.map((one) => one.error?.id ?? one), [7, "muon.endless"]);
   };

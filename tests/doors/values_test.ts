@@ -139,14 +139,8 @@ test("the input and a signal of a workflow", async () => {
   };
   const ways = [
     ...[plain, web, api].map(byRoute),
-    ...[api, sidecar].map((door) =>
-      byName((service, member, value) => post(door, `/${service}/${member}`, value))
-    ),
-    ...[false, true].flatMap((routes) =>
-      [web, api].map((door) =>
-        byName((service, member, value) => typed(door, service, routes)[member](value))
-      )
-    ),
+    byName((service, member, value) => post(sidecar, `/${service}/${member}`, value)),
+    ...[web, api].map((door) => byName((service, member, value) => typed(door, service)[member](value))),
   ];
   for (const [n, [, next]] of KINDS.entries()) {
     received.length = 0;

@@ -60,6 +60,8 @@ export class ConnectionFactory {
     const { keepaliveTime, keepaliveTimeout, maxConnectionAge } = from.connectionTimes ?? {};
     const given = {
       ...from.limits,
+      // The limit of that name is for the public port. Only the option `wire` sets this one.
+      maxConnections: undefined,
       ...keepaliveTime !== undefined && { ping: Math.ceil(keepaliveTime), pingTimeout: WIRE.pingTimeout },
       ...keepaliveTimeout !== undefined && { pingTimeout: Math.ceil(keepaliveTimeout) },
       ...Object.fromEntries(wire),

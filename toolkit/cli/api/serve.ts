@@ -121,9 +121,7 @@ async function startGateway(
   if (!isLoopback(hostname) && hostsOfFlag.length === 0 && siteOptions.hosts === undefined) {
     throw wrongUse(
       `Will not listen on ${address} without host names: every request for your domain would get 403`,
-      `--api_host shop.example, or the IP address that clients use${
-        webDefinition ? "; or hosts in defineWeb" : ""
-      }`,
+      "--api_host shop.example, or the IP address that clients use; or hosts in the site of --api_web",
     );
   }
   const hosts = [
