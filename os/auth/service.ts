@@ -224,8 +224,7 @@ async function writeRule(
   const records = await auth.registered();
   const rule = await auth.rules.change(input.id, (before) => {
     const parsedRule = parseRule({ ...base(before), ...input });
-    // Store the endpoint's name instead of the method's name in the code: only the endpoint's name can grant, and only
-    // that name denies in every release of muon.
+    // Store the endpoint's name instead of the method's name in the code: only the endpoint's name can grant.
     return input.endpoint === undefined ? parsedRule : withEndpointName(parsedRule, records ?? []);
   }, authorOf(ctx));
   const warning = records === undefined

@@ -50,7 +50,7 @@ export class ChangeReports {
     this.#database = database;
     this.#table = table;
     this.#listEntries = list;
-    // SQLite itself maintains the index, so it stays complete even if another release of muon writes to the table.
+    // SQLite itself maintains the index, so it stays complete whoever writes to the table.
     database.exec(`CREATE INDEX IF NOT EXISTS change_copied ON change(revision) WHERE ${IS_CACHED_KEY_SQL}`);
   }
 

@@ -24,22 +24,18 @@ export interface DurableObjectOperations
     Pick<ObjectSql, "get" | "list" | "changes" | "report" | "count" | "index">,
     Required<Pick<Db, "addUnique" | "listUnique" | "dropUnique">> {
   /**
-   * Returns a page of rows. With `withRowsRead`, the result also has the number of rows that were read. Earlier
-   * releases neither send nor understand that option.
+   * Returns a page of rows. With `withRowsRead`, the result also has the number of rows that were read.
    */
   find(
     query: DbQuery & { readonly withRowsRead?: boolean },
   ): readonly KvEntry[] | { readonly entries: readonly KvEntry[]; readonly rowsRead: number };
-  /**
-   * The same as `find`, for queries with `has` or `offset`. It has its own name so that an object of an earlier release
-   * refuses the query, instead of ignoring those options.
-   */
+  /** The name under which a Worker of 0.1.0 calls `find` with `has` or `offset`. */
   findWithOptions: DurableObjectOperations["find"];
-  /** The same as `count`, for filters with `has`. */
+  /** The name under which a Worker of 0.1.0 calls `count` with `has`. */
   countWithOptions: ObjectSql["count"];
-  /** The same as `index`, for a field that holds a list. */
+  /** The name under which a Worker of 0.1.0 calls `index` for a list. */
   indexList: ObjectSql["index"];
-  /** The same as `index`, for an index over several fields. */
+  /** The name under which a Worker of 0.1.0 calls `index` for several fields. */
   indexCompound: ObjectSql["index"];
   /** Applies all steps atomically, or none of them. */
   commit(steps: readonly KvStep[]): Promise<number | undefined>;

@@ -9,12 +9,9 @@ import { definePlugin, type PluginContext, type PluginDefinition } from "../../r
 import type { Clock } from "../../runtime/system/clock.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { type ChangeQuery, type ChangeReport, READ_CHANGES } from "../store/change_reads.ts";
-import { COMPOUND_INDEXES, compoundFieldsOf } from "../store/compound_index.ts";
+import type { ChangeQuery, ChangeReport } from "../store/change_reads.ts";
 import type { Db, DbAbilities, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
-import { listFieldOf } from "../store/names.ts";
-import { indexEachField } from "../store/query_abilities.ts";
 import { withRowsRead } from "../store/rows_read.ts";
 import { WatchRunner, type WatchSession } from "../store/watches.ts";
 import { durableObjectsOf, OBJECTS_BINDING } from "./bindings.ts";
@@ -38,7 +35,7 @@ export class ObjectStore implements Db {
     relays: true,
   };
   readonly queryOptions = ["has", "offset"] as const;
-  readonly [COMPOUND_INDEXES] = true;
+  readonly hasCompoundIndexes = true;
   readonly #client: DurableObjectClient;
   readonly #watches: WatchRunner;
 
@@ -82,22 +79,13 @@ export class ObjectStore implements Db {
     return this.#watches.run((session) => this.#pollChanges(prefix, session), options);
   }
 
-  async [READ_CHANGES](
-    queries: readonly ChangeQuery[],
-    options?: KvOptions,
-  ): Promise<ChangeReport | undefined> {
-    try {
-      return await this.#client("report", queries, options?.signal);
-    } catch (error) {
-      // A Worker of an earlier release lacks this operation, so report that change reports are unsupported.
-      if (error instanceof MuonError && error.status === "unimplemented") return undefined;
-      throw error;
-    }
+  readChanges(queries: readonly ChangeQuery[], options?: KvOptions): Promise<ChangeReport> {
+    return this.#client("report", queries, options?.signal);
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
     const page = await this.#client(
-      query.has?.length || query.offset ? "findWithOptions" : "find",
+      "find",
       query.where.length === 0 && !query.has?.length ? query : { ...query, withRowsRead: true },
       options?.signal,
     );
@@ -105,22 +93,11 @@ export class ObjectStore implements Db {
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
-    return await this.#client(filter.has?.length ? "countWithOptions" : "count", filter, options?.signal);
+    return await this.#client("count", filter, options?.signal);
   }
 
   async index(table: string, field: string): Promise<void> {
-    if (compoundFieldsOf(field) !== undefined) return await this.#indexCompound({ table, field });
-    while (!await this.#client(listFieldOf(field) === undefined ? "index" : "indexList", { table, field }));
-  }
-
-  async #indexCompound(index: DbField): Promise<void> {
-    try {
-      while (!await this.#client("indexCompound", index));
-    } catch (error) {
-      if (!(error instanceof MuonError && error.status === "unimplemented")) throw error;
-      // A Worker of an earlier release has no compound indexes, so index each field separately.
-      await indexEachField(this, index);
-    }
+    while (!await this.#client("index", { table, field }));
   }
 
   async addUnique(unique: DbField): Promise<void> {

@@ -143,7 +143,7 @@ describe("the first request of a service with a workflow fails", () => {
   });
 
   test("on a store that cannot wake it", async () => {
-    const Open = shopWith(() => {}, { expose: ["cancel", "resume", "status", "result"] });
+    const Open = shopWith(() => {}, { perAccount: false, expose: ["cancel", "resume", "status", "result"] });
     await assert.rejects(
       first(cloudflare(Open), { MUON_KV: "memory:" }),
       /only the store cloudflare can wake/,

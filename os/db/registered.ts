@@ -23,7 +23,6 @@ import {
 } from "../store/kv.ts";
 import { WatchRunner } from "../store/watches.ts";
 import { DB_STORE_KIND } from "./databases.ts";
-import { COMPOUND_INDEXES } from "../store/compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import { addIndex, addUnique, checkStoreSupportsQuery } from "../store/query_abilities.ts";
 import { type DbNode, RegisteredDbAddress } from "./registered_address.ts";
@@ -50,7 +49,7 @@ interface DbLocation {
 /** Forwards each operation to the store at the database's current location. */
 class RegisteredDb implements Db {
   /** Compound indexes are always accepted: they are converted to a format that the store at each location supports. */
-  readonly [COMPOUND_INDEXES] = true;
+  readonly hasCompoundIndexes = true;
   readonly #options: RegisteredDbOptions;
   readonly #recordWatch: RecordWatch;
   readonly #watches: WatchRunner;

@@ -7,7 +7,6 @@
  */
 
 import { parseStored } from "../../runtime/model/schema/converted_json.ts";
-import { runSchema } from "../../runtime/model/schema/rejections.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
@@ -55,7 +54,7 @@ export async function withIndexableValues(
   if (typeof row.stored !== "object" || row.stored === null || Array.isArray(row.stored)) return row;
   const parsedRow: Fields = Object(row.read);
   const isDate = (field: string): boolean => parsedRow[field] instanceof Date && acceptsDate(schema, field);
-  // Never store `$typeName`: earlier releases would then assume that a protobuf message has all its fields.
+  // Never store `$typeName`: it would suggest that a stored protobuf message has all its fields.
   const defaultedFields = Object.keys(parsedRow).filter((field) =>
     field !== "$typeName" && !(field in Object(row.stored)) && (fitsIndex(parsedRow[field]) || isDate(field))
   );
@@ -67,12 +66,7 @@ export async function withIndexableValues(
   let bestRow = row;
   const trySetField = async (field: string, value: unknown): Promise<boolean> => {
     const json = JSON.stringify({ ...bestRow.stored as Fields, [field]: value });
-    // For a default date, first parse the row without converting date strings. The release 1fa12b9b converts them only
-    // if the schema refuses the row, and must get the same result.
-    const withoutDateConversion = defaultedFields.includes(field) && isDate(field)
-      ? await tryParseWith(schema, JSON.parse(json), (_, row) => runSchema(schema, row.value))
-      : undefined;
-    const result = withoutDateConversion ?? await tryParseWith(schema, JSON.parse(json));
+    const result = await tryParseWith(schema, JSON.parse(json));
     if (result === undefined) return false;
     // Ignore any other field that differs on each parse, such as a random default: it says nothing about this change.
     const isSame = [...Object.keys(parsedRow), ...Object.keys(Object(result)), ...unique, field].every((
@@ -94,7 +88,7 @@ export async function withIndexableValues(
     }
     if (!unique.includes(field) || (value ?? null) === null || !isFieldName(digestFieldOf(field))) continue;
     // Add no digest for an omitted 64-bit field of a protobuf message. Any number of rows may omit such a field,
-    // because earlier releases have stored rows that way.
+    // because stored rows do.
     if (isProtobufMessage(parsedRow) && typeof value === "bigint" && !(field in Object(row.stored))) continue;
     await trySetField(digestFieldOf(field), toHex(sha256(utf8(comparisonTextOf(value)))));
   }
@@ -111,7 +105,7 @@ interface StoredRows {
 
 /**
  * Extends the values in equality conditions with the values that a write would store for them. The given values stay,
- * because rows may have been written by an earlier release or with another schema. A list may therefore grow beyond the
+ * because rows may have been stored as they were passed, as up to 793fbd99, or with another schema. A list may therefore grow beyond the
  * limit for programs.
  */
 export async function withParsedValues(

@@ -15,7 +15,7 @@ import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import type { Entry } from "../kv/bucket.ts";
 import { isRevisionConflict } from "../kv/bucket_writes.ts";
-import { COMPOUND_INDEXES, compoundFieldsOf } from "../store/compound_index.ts";
+import { compoundFieldsOf } from "../store/compound_index.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { isKey, isName, listFieldOf } from "../store/names.ts";
@@ -37,7 +37,7 @@ import {
 } from "../kv/service_methods.ts";
 import { stores } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/key_mutexes.ts";
-import { addIndex, addUnique, checkStoreSupportsQuery, indexEachField } from "../store/query_abilities.ts";
+import { addIndex, addUnique, checkStoreSupportsQuery } from "../store/query_abilities.ts";
 import { asSearchableDb, databases } from "./databases.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import { type AnyQuery, checkedField, compileQuery, decompileQuery } from "../store/query.ts";
@@ -233,7 +233,7 @@ function tableOf(input: { readonly table: string }, ctx: Context): TableCore {
 class ServiceDb extends ServiceKv implements Db {
   /** All query options are offered here. The service refuses a query if the table's store does not support it. */
   readonly queryOptions = ["has", "offset"] as const;
-  readonly [COMPOUND_INDEXES] = true;
+  readonly hasCompoundIndexes = true;
   readonly #client: Client<DbMethods>;
 
   constructor(client: Client<DbMethods>, options: ServiceKvOptions) {
@@ -248,50 +248,24 @@ class ServiceDb extends ServiceKv implements Db {
         options?.progressed?.();
         return entry;
       },
-    ).catch(query.has || query.offset ? rethrowForNewFeature : rethrowAsStoreError);
+    ).catch(rethrowAsStoreError);
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
     const input = { table: filter.table, ...decompileQuery({ ...filter, limit: 0 }) };
     return (await this.#client.count(input, callOptionsOf(options)).catch(
-      filter.has ? rethrowForNewFeature : rethrowAsStoreError,
+      rethrowAsStoreError,
     ))
       .count;
   }
 
   async index(table: string, field: string): Promise<void> {
-    await this.#client.index({ table, field }).catch((error) => {
-      // An earlier release rejects a compound index as an invalid field name, so index each field separately instead.
-      const isUnknownFeature = compoundFieldsOf(field) !== undefined &&
-        Object(error).status === "invalid_argument";
-      if (isUnknownFeature) return indexEachField(this, { table, field });
-      return listFieldOf(field) ? rethrowForNewFeature(error) : rethrowAsStoreError(error);
-    });
+    await this.#client.index({ table, field }).catch(rethrowAsStoreError);
   }
 
   async addUnique(unique: DbField): Promise<void> {
-    await this.#client.unique(unique).catch(rethrowForNewFeature);
+    await this.#client.unique(unique).catch(rethrowAsStoreError);
   }
-}
-
-/**
- * The error code of an unknown endpoint. A store that lacks a feature responds with the same status, `unimplemented`,
- * but with another code.
- */
-const UNKNOWN_ENDPOINT_CODE = 404;
-
-/**
- * Rethrows the error of a request that uses a newer feature. If an earlier release has rejected the request as invalid,
- * or has no endpoint for it, the new error says to update the service.
- */
-function rethrowForNewFeature(cause: unknown): never {
-  const isUnknownFeature = cause instanceof MuonError &&
-    (cause.status === "invalid_argument" ||
-      cause.status === "unimplemented" && cause.code === UNKNOWN_ENDPOINT_CODE);
-  if (!isUnknownFeature) rethrowAsStoreError(cause);
-  const message =
-    'The service muon.db is of a release without unique, has and offset. Update "muon os" first';
-  throw new MuonError("unimplemented", message, { id: "muon.db", cause });
 }
 
 export default definePlugin({

@@ -225,8 +225,8 @@ export class TableCore extends BucketCore {
   }
 
   /**
-   * Throws if another row stores the unparsed input value in a unique field. Earlier releases stored such a field as it
-   * was given, and the index cannot tell that this equals the parsed value.
+   * Throws if another row stores the unparsed input value in a unique field. The rows of 793fbd99 and before may have
+   * such a field as it was given, and the index cannot tell that this equals the parsed value.
    */
   async #refuseIfTaken(
     key: string,

@@ -110,7 +110,7 @@ function withParsedParts(
     let result = stored;
     for (const name of Object.keys(parsedValue)) {
       const storedField = Object.hasOwn(stored, name) ? stored[name] : undefined;
-      // Never store `$typeName`: earlier releases would then assume that a protobuf message has all its fields.
+      // Never store `$typeName`: it would suggest that a stored protobuf message has all its fields.
       if (storedField === parsedValue[name] || name === "$typeName") continue;
       const part = withParsedParts(storedField, parsedValue[name], {
         chooses: selects,

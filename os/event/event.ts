@@ -25,8 +25,7 @@ export interface EventRecord {
   /** The event's id. */
   readonly id: string;
   /**
-   * An id that no other event has, the same as `ctx.uniqueEventId`. Missing if an earlier release of muon serves the
-   * history.
+   * An id that no other event has, the same as `ctx.uniqueEventId`.
    */
   readonly uniqueId?: string | undefined;
   /** The event's topic. @default {missing if the query named a single `topic`} */

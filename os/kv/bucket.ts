@@ -433,8 +433,8 @@ export class BucketCore implements Bucket<unknown> {
     stored: unknown = parseEntryValue(key, value),
   ): Entry<unknown> | Promise<Entry<unknown>> {
     const { name, schema } = this.#options;
-    // Restore a protobuf message without validating it, because earlier releases stored messages without checking their
-    // fields.
+    // Restore a protobuf message without validating it, because the fields of the messages that 793fbd99 and before
+    // have stored were not checked.
     const parsedValue = typeOf(schema)?.restore?.(stored) ??
       valueOfResult(
         parseStored(schema, { value: stored, again: () => parseEntryValue(key, value) }),

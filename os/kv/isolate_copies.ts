@@ -8,13 +8,7 @@
 import type { Isolate } from "../../runtime/model/context.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { ISOLATE_CACHE_TTL } from "../recent.ts";
-import {
-  type ChangeQuery,
-  type ChangeReport,
-  NO_REVISION,
-  READ_CHANGES,
-  type WithChangeReads,
-} from "../store/change_reads.ts";
+import { type ChangeQuery, type ChangeReport, NO_REVISION } from "../store/change_reads.ts";
 import type { Kv, KvChange, KvOptions } from "../store/kv.ts";
 
 /** An isolate's cached copy of the entries with one prefix. Times are in ms on the monotonic clock. */
@@ -126,11 +120,11 @@ export class IsolateCopies {
 }
 
 async function readChanges(
-  kv: Kv & WithChangeReads,
+  kv: Kv,
   queries: readonly ChangeQuery[],
   options: KvOptions,
 ): Promise<ChangeReport> {
-  const report = await kv[READ_CHANGES]?.(queries, options);
+  const report = await kv.readChanges?.(queries, options);
   if (report !== undefined) return report;
   const { signal } = options;
   const lists = await Promise.all(queries.map(({ prefix }) => Array.fromAsync(kv.list(prefix, { signal }))));

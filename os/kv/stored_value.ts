@@ -88,7 +88,7 @@ function differsOnlyInDates(stored: unknown, read: unknown): boolean {
 
 /**
  * Whether the schema has completed a protobuf message with defaults that JSON lacks, such as `0n`. Such a message is
- * stored as it was given, which avoids an encoding that earlier releases cannot read.
+ * stored as it was given, so that its omitted fields stay omitted, as in the rows that are stored already.
  */
 function addsNonJsonDefaults(given: unknown, read: unknown): boolean {
   if (isProtobufMessage(read) && !isProtobufMessage(given)) return !survivesJson(read);

@@ -30,7 +30,7 @@ import {
   type KvRange,
   type KvStep,
 } from "../store/kv.ts";
-import { READ_ORIGIN, StoreOriginCheck, type WithOrigin } from "../store/origin.ts";
+import { StoreOriginCheck, type WithOrigin } from "../store/origin.ts";
 import { IsolateCopies } from "./isolate_copies.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
@@ -301,7 +301,7 @@ export class Store {
     );
     const { clock } = this.#context.system;
     // Check for lost entries only in a long-lived process. On the edge, a store is open for only one request.
-    if (READ_ORIGIN in openedKv && this.#context.isolate === undefined) {
+    if (openedKv.readOrigin !== undefined && this.#context.isolate === undefined) {
       this.#originCheck = new StoreOriginCheck(openedKv as Kv & WithOrigin, {
         url: this.url,
         clock,

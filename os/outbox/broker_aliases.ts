@@ -1,9 +1,9 @@
 /**
  * Finds the aliases of this process's broker: other addresses of the same broker for which the outbox holds events.
  *
- * An event names its broker by address, because earlier releases know only addresses. Separately from the events, the
- * outbox records the id of the broker that was last seen at each address. So the id also applies to events of earlier
- * releases, and to events that were written while the broker was unreachable.
+ * An event names its broker by address. Separately from the events, the outbox records the id of the broker that was
+ * last seen at each address. So the id also applies to events that were written before it was known, or while the
+ * broker was unreachable.
  *
  * @module
  */

@@ -3,7 +3,7 @@
  *
  * | key                                     | value                                                          |
  * | --------------------------------------- | -------------------------------------------------------------- |
- * | `muon.outbox/ID`                        | an event for any broker; earlier releases write only this kind |
+ * | `muon.outbox/ID`                        | an event for any broker; d510b07 has stored only this kind     |
  * | `muon.outbox.for/BROKER/now/TOPIC/ID`   | an event that is due                                           |
  * | `muon.outbox.for/BROKER/later/TOPIC/ID` | a delayed event that the relay has not indexed yet             |
  * | `muon.outbox.later/BROKER/TOPIC/ID`     | a delayed event that the relay has indexed                     |
@@ -12,9 +12,6 @@
  * | `muon.outbox.refused/left/SERVICE/…`    | an event of SERVICE that another service could not publish     |
  * | `muon.outbox.brokers/BROKER`            | the id of the broker that was last seen at this address        |
  * | `muon.outbox.relay`, `….relays/BROKER`  | empty: these keys are the leases of the lanes                  |
- *
- * Earlier releases publish only the entries under `muon.outbox/`. So they never send an event to the wrong broker, and
- * never before it is due.
  *
  * @module
  */

@@ -96,15 +96,11 @@ const TRIAL_WRITE = [
   "DELETE FROM muon_lease WHERE lane = ''",
 ];
 
-/**
- * Returns the statement that sets the mark (the column `refused`) of a page of unmarked rows. It changes nothing while
- * an earlier release holds its lease in `muon_relay`.
- */
+/** Returns the statement that sets the mark (the column `refused`) of a page of unmarked rows. */
 const markUnmarkedSql = (where: string): string =>
   `UPDATE muon_outbox
   SET refused = coalesce(CASE WHEN json_valid(header) THEN json_extract(header, '$."${MARK_HEADER}"') END, $1)
   WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${ROWS_PER_STATEMENT})
-    AND NOT EXISTS (SELECT 1 FROM muon_relay WHERE until BETWEEN $2 AND $2 + ${2 * MIN_LEASE_DURATION})
   RETURNING position`;
 
 const FROM_DUE_TIMERS =
@@ -346,7 +342,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   protected async markUnmarkedRows(where: string): Promise<number> {
-    return (await this.write([markUnmarkedSql(where), waitingMarkOf(ANY_BROKER), this.#clock.wall()])).length;
+    return (await this.write([markUnmarkedSql(where), waitingMarkOf(ANY_BROKER)])).length;
   }
 
   protected async enqueueDueTimers({ lane, after, due }: DueTimerMarks): Promise<number> {

@@ -179,30 +179,6 @@ test("an idle relay takes no write lock and prepares no statement", async () => 
   assert.deepEqual([failure.count, world.lines], [0, []]);
 });
 
-test("rows of an earlier release wait until the lease of that release ends", async () => {
-  await using world = await start(inSqlite);
-  const shop = await world.process("a");
-  await world.query(`INSERT INTO muon_relay VALUES (1, 'old', ${world.clock.wall() + 2_000})`);
-  await world.putOld("1", "{}", '"old"');
-  await world.clock.advance(2_000);
-  assert.deepEqual((await shop.state()).lanes, [{ broker: "any", waiting: 1, scheduled: 0 }]);
-  await world.clock.advance(1_000);
-  assert.deepEqual(shop.heard, ["old"]);
-});
-
-test("a process that stops gives the rows of an earlier release back to it", async () => {
-  await using world = await start(inSqlite);
-  const shop = await world.process("a", down);
-  await world.putOld("old", "{}", '"old"');
-  await shop.write("a", "own", { delay: 500 });
-  await world.clock.advance(1_000);
-  assert.deepEqual(await world.old(), []);
-  await shop.reassign("one", "another");
-  assert.deepEqual(await world.old(), []);
-  await shop.stop();
-  assert.deepEqual(await world.old(), ["old"]);
-});
-
 test("events pass a long backlog of a failing topic, which is read only once for that", async () => {
   await using world = await start(inSqlite);
   let read = 0;

@@ -296,9 +296,9 @@ export function parseWaitingEvent(fields: Readonly<Record<string, unknown>>): Wa
 }
 
 /**
- * Gives a timer of an earlier release an occurrence id, which distinguishes timers that have the same event id. Those
- * releases stored no occurrence id, so it is derived from the due time. A key-value store has that time in `at`, and an
- * SQL database has it at the end of the header's copy of the mark.
+ * Gives a timer that 7c65f33 has stored an occurrence id, which distinguishes timers that have the same event id. The
+ * id is derived from the due time. A key-value store has that time in `at`, and an SQL database has it at the end of
+ * the header's copy of the mark.
  */
 function withOccurrenceOfOldTimer(event: WaitingEvent): WaitingEvent {
   if (event.header[OCCURRENCE_HEADER] !== undefined) return event;

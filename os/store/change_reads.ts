@@ -4,10 +4,7 @@
  * @module
  */
 
-import type { KvChange, KvOptions } from "./kv.ts";
-
-/** The key of the method that reads changes. It is a symbol because a program's own store may have a member of any name. */
-export const READ_CHANGES: unique symbol = Symbol("read changes");
+import type { KvChange } from "./kv.ts";
 
 /** The revision that a reader passes if it has no entries yet. */
 export const NO_REVISION = -1;
@@ -26,15 +23,4 @@ export interface ChangeReport {
   readonly changes: readonly (readonly KvChange[])[];
   /** The store's latest revision. */
   readonly revision: number;
-}
-
-/** A store that may be able to report changes. */
-export interface WithChangeReads {
-  /**
-   * Returns the changes so far, without waiting for new ones. Returns `undefined` if the server is too old to report
-   * changes.
-   */
-  readonly [READ_CHANGES]?:
-    | ((queries: readonly ChangeQuery[], options?: KvOptions) => Promise<ChangeReport | undefined>)
-    | undefined;
 }

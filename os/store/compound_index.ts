@@ -12,12 +12,6 @@ import { compareDbValues } from "./memory_search.ts";
 import { isFieldName } from "./names.ts";
 
 /**
- * Marks a store whose `Db.index` also accepts several fields, as in `customer,at`. A store that wraps another store
- * loses the mark, and gets a separate index for each field.
- */
-export const COMPOUND_INDEXES: unique symbol = Symbol("compound indexes");
-
-/**
  * The maximum number of ranges that a query reads in one index. Each combination of the values in the query's lists is
  * one range.
  */

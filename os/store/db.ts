@@ -87,6 +87,8 @@ export interface Db extends Kv {
    * @default {none}
    */
   readonly queryOptions?: readonly ("has" | "offset")[] | undefined;
+  /** Whether {@link Db.index} also takes several fields, as in `customer,at`. @default {each field gets its own index} */
+  readonly hasCompoundIndexes?: true;
   /**
    * Returns the first `limit` entries that match. A shorter page means that there are no more entries, unless its
    * values reach `bytes`.

@@ -16,13 +16,7 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
 import type { IsolateCacheSlot } from "../recent.ts";
-import {
-  type ChangeQuery,
-  type ChangeReport,
-  NO_REVISION,
-  READ_CHANGES,
-  type WithChangeReads,
-} from "./change_reads.ts";
+import { type ChangeQuery, type ChangeReport, NO_REVISION } from "./change_reads.ts";
 import type {
   Kv,
   KvChange,
@@ -103,7 +97,7 @@ export function withFormatChecks(kv: Kv, options: FormatCheckOptions): Kv {
 }
 
 class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "dump"> {
-  readonly #kv: Kv & WithChangeReads;
+  readonly #kv: Kv;
   readonly #options: FormatCheckOptions;
   /**
    * The markers that have been needed so far, by key. They are created lazily, because on the edge each request opens
@@ -136,13 +130,13 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
   };
 
   /** Reads changes, and reads the markers of their prefixes in the same call. */
-  readonly [READ_CHANGES] = async (
+  readonly readChanges = async (
     queries: readonly ChangeQuery[],
     options?: KvOptions,
   ): Promise<ChangeReport | undefined> => {
     const markers = [...new Set(queries.flatMap(({ prefix }) => this.#markersOf(prefix)))];
     const markerQueries = markers.map(({ key }) => ({ prefix: key, since: NO_REVISION }));
-    const report = await this.#kv[READ_CHANGES]?.([...markerQueries, ...queries], options);
+    const report = await this.#kv.readChanges?.([...markerQueries, ...queries], options);
     if (report === undefined) return undefined;
     for (const [index, marker] of markers.entries()) {
       const entries = report.changes[index]!.flatMap((change) =>

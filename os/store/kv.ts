@@ -5,6 +5,9 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
+import type { ChangeQuery, ChangeReport } from "./change_reads.ts";
+import type { LiveStore } from "./live_store.ts";
+import type { RecentWrites, RecentWritesQuery } from "./written_since.ts";
 
 /** An entry of a store. */
 export interface KvEntry {
@@ -225,9 +228,8 @@ export interface Kv extends AsyncDisposable {
    */
   isCreated?(options?: KvOptions): Promise<boolean>;
   /**
-   * Converts the stored data to the newest format, for `muon store migrate`. Nothing else may change the format of an
-   * existing store. Running processes of this release must keep working, and older processes must fail without damage.
-   * It must be safe to run again, also after an interruption.
+   * Converts the stored data to the newest format, for `muon store migrate`. A store may also do that by itself when it
+   * is opened. Running processes must keep working. It must be safe to run again, also after an interruption.
    *
    * @default {the store has only one format}
    */
@@ -241,6 +243,37 @@ export interface Kv extends AsyncDisposable {
   ready?(): Promise<void>;
   /** The newest format that the store can read, as a value of the marker `muon.kv/!format`. @default {1} */
   readonly format?: number;
+  /**
+   * Returns the entries that any process has written since a position, without reading the other entries.
+   *
+   * @default {workflows keep no index of their runs}
+   */
+  writtenSince?(query: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites>;
+  /**
+   * Calls `announced` after writes to a bucket, and whenever a notification may have been missed, until the signal is
+   * aborted. Unlike a watch, this reads no entries. Call it again with the same callback before each long wait, because
+   * the store may have lost its connection.
+   *
+   * @returns Whether notifications are currently arriving. Never rejects.
+   * @default {the bucket is polled}
+   */
+  followAnnouncements?(bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean>;
+  /**
+   * Returns the changes under several prefixes with one call, without waiting for new ones. It is for stores in which
+   * each call is billed. The result is `undefined` if a store that this one wraps lacks the method.
+   *
+   * @default {each prefix is listed}
+   */
+  readChanges?(queries: readonly ChangeQuery[], options?: KvOptions): Promise<ChangeReport | undefined>;
+  /**
+   * Returns the store's origin: a random number that disappears if its tables are emptied. With `create`, it adds a
+   * missing origin if this database account may write.
+   *
+   * @default {a loss of all entries goes unnoticed}
+   */
+  readOrigin?(options: { readonly create: boolean }): Promise<number | undefined>;
+  /** Backs up and restores the store while it is in use. @default {services must be stopped for a restore} */
+  readonly live?: LiveStore;
 }
 
 /** The methods that a store from a plugin of the kind `kv` must have. */

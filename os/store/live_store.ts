@@ -4,13 +4,7 @@
  * @module
  */
 
-import type { Kv, KvDumped, KvEntry, KvOptions } from "./kv.ts";
-
-/**
- * The property key of a store's {@link LiveStore}. It is a symbol because a program's own store may have a member of
- * any name.
- */
-export const LIVE_STORE: unique symbol = Symbol("live store");
+import type { KvDumped, KvEntry, KvOptions } from "./kv.ts";
 
 /** One page of a snapshot. */
 export interface SnapshotPage {
@@ -33,8 +27,6 @@ export interface LiveStore {
   changedDuringDump(): boolean;
   /**
    * Reads all entries, page by page. With all changes applied, they show the state at the moment of the last page.
-   *
-   * @throws {MuonError} `unimplemented`, if the store belongs to an earlier release.
    */
   snapshot(options?: KvOptions): AsyncIterable<SnapshotPage>;
   /** Returns the id of the unfinished restore, if there is one. */
@@ -48,9 +40,4 @@ export interface LiveStore {
    * revision changes.
    */
   fence(entry: Pick<KvEntry, "key" | "revision">): void;
-}
-
-/** Returns the {@link LiveStore} of a store, if it has one. */
-export function liveStoreOf(kv: Kv & { readonly [LIVE_STORE]?: LiveStore }): LiveStore | undefined {
-  return kv[LIVE_STORE];
 }

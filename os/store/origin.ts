@@ -13,22 +13,14 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
+import type { Kv } from "./kv.ts";
 
 /** How often the origin is read, in ms. */
 const ORIGIN_READ_INTERVAL = 5_000;
 const RECOVERY_ADVICE = "Restore a backup, or add its rules and revocations again. Then restart this process";
 
-/**
- * The key of the method that reads the origin. It is a symbol because a program's own store may have a member of any
- * name.
- */
-export const READ_ORIGIN: unique symbol = Symbol("read origin");
-
-/** A store that has an origin: a random number that disappears if its tables are emptied. */
-export interface WithOrigin {
-  /** Returns the origin, if there is one. With `create`, it adds a missing origin if this database account may write. */
-  [READ_ORIGIN](options: { readonly create: boolean }): Promise<number | undefined>;
-}
+/** A store that has an origin. */
+export type WithOrigin = Required<Pick<Kv, "readOrigin">>;
 
 /** Options of {@link StoreOriginCheck}. */
 export interface StoreOriginCheckOptions {
@@ -77,7 +69,7 @@ export class StoreOriginCheck {
     try {
       // Create an origin only at first. After a loss, a new origin would collide with the row that a restore brings
       // back.
-      const origin = await this.#store[READ_ORIGIN]({ create: this.#firstOrigin === undefined });
+      const origin = await this.#store.readOrigin({ create: this.#firstOrigin === undefined });
       this.#firstOrigin ??= origin;
       this.#setLost(origin !== this.#firstOrigin);
     } catch (error) {

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { COMPOUND_INDEXES, compoundFieldsOf } from "./compound_index.ts";
+import { compoundFieldsOf } from "./compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "./db.ts";
 import { listFieldOf } from "./names.ts";
 import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
@@ -54,7 +54,7 @@ export function checkStoreSupportsQuery(
  * @throws {MuonError} `unimplemented`, for the index of a list if the store cannot search lists.
  */
 export function addIndex(db: Db, { table, field }: DbField): Promise<void> {
-  if (compoundFieldsOf(field) !== undefined && !(COMPOUND_INDEXES in db)) {
+  if (compoundFieldsOf(field) !== undefined && !db.hasCompoundIndexes) {
     return indexEachField(db, { table, field });
   }
   if (listFieldOf(field) === undefined || db.queryOptions?.includes("has")) return db.index(table, field);
@@ -62,7 +62,7 @@ export function addIndex(db: Db, { table, field }: DbField): Promise<void> {
 }
 
 /** Creates a separate index for each field of a compound index, such as `customer,at`. */
-export async function indexEachField(db: Db, { table, field }: DbField): Promise<void> {
+async function indexEachField(db: Db, { table, field }: DbField): Promise<void> {
   for (const part of compoundFieldsOf(field)!) await db.index(table, part);
 }
 

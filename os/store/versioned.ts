@@ -75,21 +75,13 @@ export interface Backend extends AsyncDisposable, Pick<Kv, "format" | "migrate" 
    * no change can be missed any more. It ends or throws if it is interrupted.
    */
   changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined>;
-}
-
-/**
- * The key of the method that reads a range in a {@link RangedBackend}. It is a symbol because a program's own backend
- * may have a member of any name.
- */
-export const READ_RANGE: unique symbol = Symbol("range");
-
-/** A backend that can read a part of a bucket. */
-export interface RangedBackend extends Backend {
   /**
    * Reads the entries of a range within one bucket, and possibly others, in the order of their keys. It ignores
    * `limit`.
+   *
+   * @default {a list reads all entries of its prefix}
    */
-  [READ_RANGE](prefix: string, options: KvListOptions): AsyncIterable<Versioned>;
+  readRange?(prefix: string, options: KvListOptions): AsyncIterable<Versioned>;
 }
 
 /**
@@ -115,7 +107,7 @@ export class VersionedKv implements Kv {
   readonly format: Kv["format"];
   readonly migrate: Kv["migrate"];
   readonly isCreated: Kv["isCreated"];
-  readonly #backend: Backend & Partial<RangedBackend>;
+  readonly #backend: Backend;
   readonly #clock: Clock;
   readonly #watchRunner: WatchRunner;
   /** The prefixes for which a sweep of expired entries is scheduled. */
@@ -166,9 +158,11 @@ export class VersionedKv implements Kv {
   async *list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     if (this.can.list === false) throw missingAbilityError(this.name, "list");
     const { after = "", signal, progressed, routine } = options;
-    const { before, limit = Infinity } = READ_RANGE in this.#backend ? options : {} as KvListOptions;
+    const { before, limit = Infinity } = this.#backend.readRange !== undefined
+      ? options
+      : {} as KvListOptions;
     const now = this.#clock.wall();
-    const candidates = READ_RANGE in this.#backend && bucketOf(prefix) !== ""
+    const candidates = this.#backend.readRange !== undefined && bucketOf(prefix) !== ""
       ? this.#readRange(prefix, options)
       : await untilAborted(this.#scan(prefix, { progressed, routine }), signal);
     let remainingCount = limit;
@@ -230,7 +224,7 @@ export class VersionedKv implements Kv {
   }
 
   async *#readRange(prefix: string, options: KvListOptions): AsyncGenerator<DecodedEntry, void> {
-    const rawEntries = this.#backend[READ_RANGE]!(prefix, options);
+    const rawEntries = this.#backend.readRange!(prefix, options);
     for await (
       const versioned of options.signal === undefined ? rawEntries : iterateUntil(rawEntries, options.signal)
     ) {

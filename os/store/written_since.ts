@@ -5,13 +5,7 @@
  * @module
  */
 
-import type { KvEntry, KvOptions } from "./kv.ts";
-
-/**
- * The key of the method that finds recent writes. It is a symbol because a program's own store may have a member of any
- * name.
- */
-export const WRITTEN_SINCE: unique symbol = Symbol("written since");
+import type { KvEntry } from "./kv.ts";
 
 /** A request for the entries that were written after a position. */
 export interface RecentWritesQuery {
@@ -40,12 +34,6 @@ export interface RecentWrites {
    * changes.
    */
   readonly askAgainIn: number;
-}
-
-/** A store that may be able to report recent writes. */
-export interface WithWrittenSince {
-  /** Returns the entries that were written since a position. */
-  [WRITTEN_SINCE]?(query: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites>;
 }
 
 /**

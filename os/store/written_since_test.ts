@@ -1,4 +1,4 @@
-/** What each store with `WRITTEN_SINCE` tells about its writes. */
+/** What each store with `writtenSince` tells about its writes. */
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -7,13 +7,12 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { openStore } from "../../tests/support/engines.ts";
 import { serverOrSkip } from "../../tests/support/server.ts";
-import { WRITTEN_SINCE } from "./written_since.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-written-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
 const value = new Uint8Array(1);
-const ask = (kv, since, limit = 10) => kv[WRITTEN_SINCE]({ prefix: "b/run/", since, limit });
+const ask = (kv, since, limit = 10) => kv.writtenSince({ prefix: "b/run/", since, limit });
 const STORES = {
   sqlite: { skip: false, url: `sqlite:${join(folder, "kv.db")}` },
   postgres: await serverOrSkip("postgres"),

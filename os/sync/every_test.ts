@@ -108,7 +108,7 @@ function deployments() {
       );
     },
     stored: () => lastRun(async (all) => (await all.get("shop/report"))!.value),
-    /** Stores a run as preview 5 does. */
+    /** Stores a run as 793fbd99 does. */
     storeOldRun: (hour: number, status = "ok") =>
       lastRun((all) => all.write("shop/report", { began: START + hour * HOUR, node: "old", status })),
   };
@@ -166,7 +166,7 @@ describe("a changed schedule", () => {
     assert.deepEqual([status, next], ["ok", START + 4 * HOUR]);
   });
 
-  test("is not presumed after a run that preview 5 has stored, however late that run began", async () => {
+  test("is not presumed after a run that is stored without its next time, however late that run began", async () => {
     for (const began of [3.001, 3.1, 20]) {
       for (const [start, expected] of [[26, []], [36, [[36, 27]]], [60, [[60, 27]]]]) {
         const { node, until, runs, storeOldRun } = deployments();
@@ -179,7 +179,7 @@ describe("a changed schedule", () => {
     }
   });
 
-  test("is known after a run of preview 5, once a node has started with the schedule before it", async () => {
+  test("is known after such a run, once a node has started with the schedule before it", async () => {
     const { node, until, runs, storeOldRun } = deployments();
     await storeOldRun(3);
     await until(3.5);
@@ -188,14 +188,6 @@ describe("a changed schedule", () => {
     await using _ = await node("0 4 * * *");
     await until(29);
     assert.deepEqual(runs, [[28, 28]]);
-  });
-
-  test("is not noted while preview 5 has yet to store the status of its run", async () => {
-    const { wake, until, stored, storeOldRun } = deployments();
-    await until(3);
-    await storeOldRun(3, "started");
-    assert.equal(await wake("0 3 * * *"), 27);
-    assert.equal((await stored()).next, undefined);
   });
 
   test("is noted once, and never over a run that another node has just recorded", async () => {

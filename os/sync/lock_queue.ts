@@ -151,8 +151,6 @@ export class LockWaiter {
   #writeStepFor(waiters: readonly string[]): KvStep {
     const condition = { key: this.#queueKey, revision: this.#revision };
     if (waiters.length === 0) return { ...condition, value: null };
-    // Include the fields of a lock holder, because earlier releases display this entry as a holder.
-    const since = Math.round(this.#system.clock.wall());
-    return { ...condition, ttl: QUEUE_TTL, value: utf8(JSON.stringify({ node: "queue", since, waiters })) };
+    return { ...condition, ttl: QUEUE_TTL, value: utf8(JSON.stringify({ waiters })) };
   }
 }

@@ -60,10 +60,10 @@ describe("the queue of a lock", () => {
     assert.equal(store.read(QUEUE), undefined);
   });
 
-  test("has the fields of a holder for earlier releases, but is not reported as one", async () => {
-    const { store, clock, holder, wait, waiters } = await contested();
+  test("is not reported as a holder", async () => {
+    const { store, holder, wait, waiters } = await contested();
     await wait();
-    assert.deepEqual(store.read(QUEUE), { node: "queue", since: clock.wall(), waiters: waiters() });
+    assert.deepEqual(store.read(QUEUE), { waiters: waiters() });
     assert.deepEqual((await nightly.report(holder.mesh.use(nightly))).map(({ name }) => name), ["holder"]);
   });
 

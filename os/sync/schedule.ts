@@ -61,8 +61,8 @@ interface JobRunRecord {
   readonly node: string;
   readonly status: string;
   /**
-   * When the job is due next, according to the schedule that was deployed last; `null` means never. The release preview
-   * 5 does not store this field.
+   * When the job is due next, according to the schedule that was deployed last; `null` means never. Absent in the
+   * records of 793fbd99 and before.
    */
   readonly next?: number | null;
 }
@@ -267,10 +267,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
     const missedTime = Math.max(storedNextTime ?? -Infinity, nextTimeAfter(lastRun.began));
     if (missedTime <= now) return missedTime;
     const dueAt = nextTimeAfter(Math.max(lastRun.began, deployed));
-    // Do not write the record while a node of the release preview 5 runs the job. That node would lose the status of
-    // its run if the record changed.
-    const isOldRunOpen = storedNextTime === undefined && lastRun.status === "started";
-    if (dueAt !== storedNextTime && !isOldRunOpen) {
+    if (dueAt !== storedNextTime) {
       await this.#runs.write(name, { ...lastRun, next: dueAt }, { revision });
     }
     return dueAt;

@@ -112,7 +112,7 @@ describe("outside of the mesh", () => {
   for (
     const [options, expected] of [
       [{}, ["orderStart"]],
-      [{ expose: ["result"], http: { cancel: "DELETE /orders/:id" } }, [
+      [{ perAccount: false, expose: ["result"], http: { cancel: "DELETE /orders/:id" } }, [
         "orderStart",
         "orderCancel",
         "orderResult",
@@ -138,7 +138,7 @@ describe("outside of the mesh", () => {
 
   test("a status has no reason", async () => {
     await using world = new WorkflowWorld();
-    const { run } = await world.node(() => null.x, { expose: ["status"] });
+    const { run } = await world.node(() => null.x, { perAccount: false, expose: ["status"] });
     await run().start();
     const { state, reason } = await world.status(run());
     assert.deepEqual([state, reason], ["blocked", undefined]);

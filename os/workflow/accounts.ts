@@ -81,7 +81,7 @@ export async function locateRun(
   return { id: usesPlainId ? id : idWithAccount, account };
 }
 
-/** Returns the account that started a run. Earlier releases recorded the account only in the first journal entry. */
+/** Returns the account that started a run. A run of eefecb9 has its account only in the first journal entry. */
 export async function readStarterAccount(
   runs: RunStore,
   { id, head: runRecord }: StoredRunRecord,

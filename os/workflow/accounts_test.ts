@@ -53,7 +53,7 @@ describe("with perAccount", () => {
     assert.deepEqual([await run.result(ada), await run.result(bob)], ["2030-01 of ada", "2030-01 of bob"]);
     assert.equal((await run.status(ada)).id, "2030-01");
     await assert.rejects(run.cancel(ada), { detail: 'The run "2030-01" is done, so it cannot be canceled' });
-    await world.clock.advance(8 * DAY);
+    await world.clock.advance(31 * DAY);
     assert.deepEqual(world.keys(), []);
   });
 
@@ -106,7 +106,7 @@ describe("with perAccount", () => {
     assert.equal(await run().result(withKey("partner")), "1 of partner");
   });
 
-  test("a run from before the option stays with its starter, also one of preview 4", async () => {
+  test("a run from before the option stays with its starter, also one of eefecb9", async () => {
     await using world = new WorkflowWorld();
     const before = await world.node(report, GUARDED);
     const [ada, bob] = [await login(before, "ada"), await login(before, "bob")];
@@ -151,7 +151,7 @@ describe("with perAccount", () => {
     await node.run().send("go", undefined, ada);
     assert.deepEqual([await node.run().result(ada), world.head(storedId("1", "ada")).format], [
       "1 of ada",
-      2,
+      3,
     ]);
   });
 

@@ -32,7 +32,7 @@ describe("a parent", () => {
     for (const id of ["1", "2"]) await run(id).start(3);
     await world.clock.advance(0);
     assert.deepEqual([await run("1").result(), await run("2").result()], [27, 27]);
-    await world.clock.advance(8 * DAY);
+    await world.clock.advance(31 * DAY);
     assert.deepEqual(world.keys(), []);
   });
 
@@ -59,13 +59,13 @@ describe("a parent", () => {
     assert.deepEqual(await world.until(run().result()), [2, "t"]);
   });
 
-  test("and its child have stored versions that make nodes of preview 4 leave them alone", async () => {
+  test("and its child have stored versions with the offset of format 3", async () => {
     await using world = new WorkflowWorld();
     const { run } = await family(world, callsPack(), sleepsADay, { pack: { version: 3 } });
     await run().start();
     await world.clock.advance(0);
     const stored = (area) => world.memory.list(`muon.flow/${area}/`).map(({ value }) => decode(value));
-    const versions = [1e15 + 1, 1e15 + 3];
+    const versions = [2e15 + 1, 2e15 + 3];
     assert.deepEqual([stored("run").map(({ version }) => version), stored("due")], [versions, versions]);
   });
 
@@ -341,7 +341,7 @@ describe("a failure", () => {
 
   test("is thrown if another run has the child's id, and that run is left alone", async () => {
     await using world = new WorkflowWorld();
-    const { run, client } = await family(world, callsPack({ id: "p" }), sleepsADay);
+    const { run, client } = await family(world, callsPack({ id: "p" }), sleepsADay, { onFault: "fail" });
     await client.pack("p").start();
     await run().start();
     await assert.rejects(world.until(run().result()), { status: "already_exists" });
@@ -384,7 +384,7 @@ describe("a retry", () => {
   ) {
     test(`is refused if the child ${what}`, async () => {
       await using world = new WorkflowWorld();
-      const { run, client, remove } = await family(world, callsPack({ id: "p" }), child);
+      const { run, client, remove } = await family(world, callsPack({ id: "p" }), child, { onFault: "fail" });
       await run().start();
       await world.clock.advance(0);
       if (what === "has been deleted") await remove("p", "pack");
@@ -554,7 +554,7 @@ test("a parent finds a child that has ended without a notice, and looks ever mor
   let looks = 0;
   node.around = (perform, { name, key, steps }) => {
     if (name === "get" && key.endsWith("/run/shop/pack/p")) looks++;
-    // As a node of preview 4, which knows nothing of the parent.
+    // As a node of eefecb9, which knows nothing of the parent.
     if (key.includes("/pack/")) {
       steps?.splice(
         0,

@@ -428,6 +428,6 @@ describe("a stored run of format 1", () => {
       { options },
     );
     await world.clock.advance(MINUTE);
-    assert.deepEqual([world.head().format, world.head("parcel", "pack").format], [2, 3]);
+    assert.deepEqual([world.head().format, world.head("parcel", "pack").format], [undefined, 3]);
   });
 });

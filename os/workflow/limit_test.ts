@@ -3,7 +3,6 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { stores } from "../kv/stores.ts";
-import { decode, encode } from "./replay/journal_entries.ts";
 
 const by = (customer) => customer;
 
@@ -236,22 +235,6 @@ describe("runs that wait for a rate", () => {
     assert.deepEqual(timesOf(began), [0, 5_100, 5_200]);
   });
 
-  test("begin after the turns that preview 4 has given out, whatever the rate is", async () => {
-    await using world = new WorkflowWorld();
-    const { began, node, start } = timed(world);
-    const only = await node({ rate: 1 });
-    await start(only, "a0", "a1");
-    const [{ key, value }] = world.memory.list("muon.flow/gate/");
-    world.memory.commit([{
-      key,
-      value: encode({ ...decode(value), restedAt: world.clock.wall() + MINUTE }),
-    }]);
-    await only.run("a1").cancel();
-    await start(await node({ rate: 10, burst: 1 }), "a2", "a3");
-    await world.clock.advance(2 * MINUTE);
-    assert.deepEqual(began, ["a0 0", "a2 60000", "a3 60100"]);
-  });
-
   test("do not keep a node busy if a restore has lost their queue", async () => {
     await using world = new WorkflowWorld();
     const { node, start } = timed(world);
@@ -262,7 +245,7 @@ describe("runs that wait for a rate", () => {
     assert.ok(operations.length < 50, `${operations.length} operations`);
   });
 
-  test("do not revive a run with a turn that preview 4 has canceled", async () => {
+  test("do not revive a run with a turn that eefecb9 has canceled", async () => {
     await using world = new WorkflowWorld();
     const { began, node, start } = timed(world);
     const slow = await node({ rate: 1 / 3_600 });

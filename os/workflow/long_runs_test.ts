@@ -89,7 +89,7 @@ describe("a run with many pauses", () => {
         await flow.step(`${n}`, () => "x".repeat(200_000), { undo: () => void undone.push(n) });
         await flow.sleep(`pause ${n}`, MINUTE);
       }
-    });
+    }, { onFault: "fail" });
     await run().start();
     assert.equal(await world.state(run(), 100 * MINUTE), "failed");
     // 84 outputs fill the 16 MiB of a journal.

@@ -63,7 +63,7 @@ describe("result() of a blocked run", () => {
     test(`keeps the reason inside if the workflow exposes ${expose}`, async (t) => {
       t.mock.method(console, "warn", () => {});
       await using world = new WorkflowWorld();
-      const { run } = await world.node(broken, { expose: [expose] });
+      const { run } = await world.node(broken, { perAccount: false, expose: [expose] });
       await run().start();
       const detail = "The run has not ended in time. It is blocked";
       await assert.rejects(world.until(run().result({ timeout: 1_000 })), { detail });
@@ -105,7 +105,9 @@ describe("retryAfter", () => {
 describe("the error of a step", () => {
   async function failureWith(thrown) {
     await using world = new WorkflowWorld();
-    const { run } = await world.node((_, flow) => flow.step("call", () => Promise.reject(thrown), ONCE));
+    const { run } = await world.node((_, flow) => flow.step("call", () => Promise.reject(thrown), ONCE), {
+      onFault: "fail",
+    });
     await run().start();
     await world.clock.advance(0);
     return { line: fieldsOf(world, /step failed/)[0], fact: world.facts()[1], lines: world.lines };

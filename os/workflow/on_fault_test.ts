@@ -32,7 +32,7 @@ describe('with onFault: "block"', () => {
     "an output that is too large": [() => "x".repeat(300_000), /cannot be recorded/],
   };
   for (const [what, [work, reason]] of Object.entries(faults)) {
-    test(`${what} blocks a run until its fix, and fails a run without the option`, async () => {
+    test(`${what} blocks a run until its fix, and fails a run with "fail"`, async () => {
       await using world = new WorkflowWorld();
       const effects = [];
       const methodWith = (work) => order(effects, (flow) => flow.step("review", work));
@@ -51,7 +51,7 @@ describe('with onFault: "block"', () => {
         ["charge"],
       ]);
       await fixed.stop();
-      const { run } = await world.node(methodWith(work));
+      const { run } = await world.node(methodWith(work), { onFault: "fail" });
       await run("2").start();
       assert.deepEqual([await world.state(run("2"), 20 * MINUTE), effects.at(-1)], ["failed", "refund"]);
     });

@@ -101,7 +101,7 @@ describe("a run that restarts", () => {
     await node.run().send("add", 1);
     await world.clock.advance(MINUTE);
     assert.deepEqual(world.facts().map(({ kind }) => kind), ["start", "open"]);
-    await world.clock.advance(8 * DAY);
+    await world.clock.advance(31 * DAY);
     assert.deepEqual(world.keys("in"), []);
   });
 
@@ -141,7 +141,7 @@ describe("a run that restarts", () => {
     assert.deepEqual([(await world.status(run(), 3 * DAY)).version, versions], [2, [1, 2]]);
   });
 
-  test("has a stored version that makes nodes of preview 4 leave it alone", async () => {
+  test("keeps the offset of format 3 in its stored version", async () => {
     await using world = new WorkflowWorld();
     const { run } = await world.node(async (_, flow) => flow.restart(await flow.sleep("pause", DAY)));
     await run().start();
@@ -149,8 +149,8 @@ describe("a run that restarts", () => {
       ["run", "due"].map((area) => decode(world.memory.list(`muon.flow/${area}/`)[0].value)).map((value) =>
         value.version ?? value
       );
-    assert.deepEqual([await world.state(run()), stored()], ["waiting", [1, 1]]);
-    assert.deepEqual([(await world.status(run(), DAY)).version, stored()], [1, [1e15 + 1, 1e15 + 1]]);
+    assert.deepEqual([await world.state(run()), stored()], ["waiting", [2e15 + 1, 2e15 + 1]]);
+    assert.deepEqual([(await world.status(run(), DAY)).version, stored()], [1, [2e15 + 1, 2e15 + 1]]);
   });
 
   test("keeps its place under a limit, and undoes only the steps since the restart", async () => {

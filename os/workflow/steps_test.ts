@@ -127,8 +127,10 @@ describe("a step", () => {
     test(`whose output is ${what} fails for good, and is undone`, async () => {
       await using world = new WorkflowWorld();
       const done = [];
-      const { run } = await world.node((_, flow) =>
-        flow.step("a", () => (done.push("do"), output), { undo: () => (done.push("undo"), output) })
+      const { run } = await world.node(
+        (_, flow) =>
+          flow.step("a", () => (done.push("do"), output), { undo: () => (done.push("undo"), output) }),
+        { onFault: "fail" },
       );
       await run().start();
       await assert.rejects(run().result(), {
@@ -289,8 +291,7 @@ describe("the error of a run", () => {
             ? ctx.client("shop").orderStatus({ id: "none" })
             : fail("unavailable", "postgres://a:hunter2@db"),
         { retry: { attempts: 1 } },
-      )
-    );
+      ), { onFault: "fail" });
     for (const inner of [true, false]) {
       await run(`${inner}`).start(inner);
       await assert.rejects(run(`${inner}`).result(), {

@@ -76,8 +76,9 @@ describe("a run that fails", () => {
     await using world = new WorkflowWorld();
     const { done, step } = noting();
     const undo = (_, { attempt }) => attempt === 3 || fail("unavailable");
-    const { run } = await world.node((_, flow) =>
-      step(flow, "a", () => fail("internal"), { undo, retry: { attempts: 1 } })
+    const { run } = await world.node(
+      (_, flow) => step(flow, "a", () => fail("internal"), { undo, retry: { attempts: 1 } }),
+      { onFault: "fail" },
     );
     await run().start();
     const { state, open } = await world.status(run());
@@ -188,7 +189,7 @@ describe("a cancel", () => {
 
 describe("a journal", () => {
   for (const [what, size, steps] of [["10,000 facts", 0, 9_999], ["16 MiB", 260_000, 65]]) {
-    test(`of ${what} fails its run, after one warning`, async () => {
+    test(`of ${what} fails a run with onFault "fail", after one warning`, async () => {
       await using world = new WorkflowWorld();
       const { done, step } = noting();
       let count = 0;
@@ -197,7 +198,7 @@ describe("a journal", () => {
           undo: (_, { attempt }) => attempt > 1 || fail("internal"),
         });
         for (let n = 0;; n++) await flow.step(`${n}`, () => (count++, new Uint8Array(size)));
-      });
+      }, { onFault: "fail" });
       await run().start();
       await assert.rejects(world.until(run().result()), { status: "out_of_range", detail: /successor/ });
       assert.deepEqual([count, done.length, world.logged(/half of its largest size/).length], [steps, 3, 1]);

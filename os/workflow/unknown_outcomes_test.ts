@@ -215,7 +215,7 @@ test("a repeated request for selected runs renews no key twice", async () => {
   }
 });
 
-test("earlier releases leave a run with new keys alone, until it restarts", async () => {
+test("a run with new keys has a further offset in its stored version, until it restarts", async () => {
   await using world = await bank(async (flow) => {
     await charge(flow);
     await flow.sleep("month", 30 * DAY);
@@ -282,7 +282,6 @@ test("the deletion of a run that has undone a step warns, if a start could repea
     const [method, how, expected] of [
       [chargeAndFail, {}, /has run the undo of "charge"\. .* a new event id or idempotencyKey/],
       [(flow) => flow.call("parcel", "pack"), { options }, /has a child that may have undone its steps/],
-      [chargeAndFail, { process: {} }, /^none$/],
       [(flow) => flow.step("check", failing), {}, /^none$/],
       [charge, {}, /^none$/],
     ]

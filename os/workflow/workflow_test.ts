@@ -25,7 +25,7 @@ describe("@Workflow", () => {
         [{ interceptors: [(next) => next, once({ compare: () => "anyone" })] }, /neither once nor cached/],
         [{ expose: ["delete"] }, /expose must be a list/],
         [{ http: { stop: "POST /a" } }, /Unknown option "stop"/],
-        [{ http: "GET /orders/:id" }, /use POST/],
+        [{ perAccount: false, http: "GET /orders/:id" }, /use POST/],
         [{ version: 1.5 }, /version must be a whole number/],
         [{ concurrency: 0 }, /concurrency must be/],
         [{ lease: 10 }, /lease must be/],
@@ -63,7 +63,7 @@ describe("@Workflow", () => {
     );
   });
 
-  test("tells clients which calls they may repeat, and that a signal needs a key for that", async () => {
+  test("tells clients which calls they may repeat, and that a start and a signal need a key", async () => {
     await using world = new WorkflowWorld();
     const { mesh } = await world.node(() => {}, {
       input: z.string(),
@@ -75,7 +75,7 @@ describe("@Workflow", () => {
     assert.deepEqual(
       endpoints.map((one) => `${one.name} ${one.kind} ${flagsOf(one)} (${one.input.required})`),
       [
-        "Shop.OrderStart unary idempotent (id,input)",
+        "Shop.OrderStart unary idempotent,once (id,input)",
         "Shop.OrderSend unary once (id,signal)",
         "Shop.OrderCancel unary idempotent (id)",
         "Shop.OrderResume unary idempotent (id)",
@@ -161,6 +161,7 @@ describe("@Workflow", () => {
         input: Tree,
         output: z.array(z.number()),
         signals: { moved: z.object({ tree: Tree }), noted: z.object({ tree: z.object({ at: z.string() }) }) },
+        perAccount: false,
         http: { start: "PUT /orders/:id", send: "POST /orders/:id/:signal", result: "GET /orders/:id" },
       },
     );

@@ -8,7 +8,7 @@
 import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
 import { warnOfMistakes } from "../server/likely_mistakes.ts";
-import { ORIGINAL_PEER, setDestination, type WatchedPeer } from "../server/shortcuts.ts";
+import { asRequestPeer } from "../server/request_peer.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { type AnyResource, RELAY_DUE } from "../model/resource.ts";
@@ -124,8 +124,7 @@ export class EdgeCore {
       address: this.#advertisedAddress?.address,
       log,
     });
-    const invocationOf = ({ peer }: Context): EdgeInvocation =>
-      this.#invocationsByPeer.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
+    const invocationOf = ({ peer }: Context): EdgeInvocation => this.#invocationsByPeer.get(peer)!;
     const debugOptions = {
       node: options.id ?? this.#advertisedAddress?.address ?? uuid(entropy),
       started: clock.wall(),
@@ -175,7 +174,7 @@ export class EdgeCore {
     const isProbe = registration?.hasSubscriptions && edgeRequest.head.path === "/healthz";
     if (registration?.isDue && !isProbe) edgeRequest.waitUntil(this.register());
     this.#invocationsByPeer.set(edgeRequest.peer, this.visit(edgeRequest.waitUntil, edgeRequest.environment));
-    setDestination(edgeRequest.peer, { url: edgeRequest.request.url, host: edgeRequest.head.header("host") });
+    asRequestPeer(edgeRequest.peer);
     return this.#dispatcher.answer(edgeRequest);
   }
 

@@ -155,8 +155,6 @@ export interface OpenSpan {
   readonly traceparent: string;
   /** Further metadata that a call or event must carry to continue the trace, such as B3's headers. @default {nothing} */
   readonly propagated?: Readonly<Record<string, string>> | undefined;
-  /** The keys of the call's metadata that a tracer has read, and whose values it may give to the handler. @default {none} */
-  readonly extracted?: readonly string[];
   /**
    * Runs a handler with this span as the active span, so that the spans of other instrumentation become its children.
    * @default {nothing else records spans}

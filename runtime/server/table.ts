@@ -24,7 +24,6 @@ import type { Platform } from "../system/platform.ts";
 import { interceptOnServer } from "./copied_calls.ts";
 import { trackingHandlerStart } from "./handler_start.ts";
 import type { ServerCall } from "./server_call.ts";
-import type { WithOutermost } from "./shortcuts.ts";
 import { streamInput } from "./stream_input.ts";
 
 /** Counts the calls of an endpoint. */
@@ -104,9 +103,7 @@ export function serviceEntry(
   for (const endpoint of definition.endpoints) {
     refuse(interceptorsProblem(endpoint) ?? errorsProblem(endpoint), `member "${endpoint.member}": `);
     const method = endpoint.addedHandler ?? memberOf(definition, implementation, endpoint.member);
-    const outermost = (endpoint.interceptors?.at(-1) as WithOutermost | undefined)?.outermost;
     const interceptors = [
-      ...outermost === undefined ? [] : [outermost],
       ...options.interceptors ?? [],
       ...definition.interceptors ?? [],
       ...endpoint.interceptors ?? [],

@@ -9,7 +9,7 @@ import { until } from "../mesh/phases.ts";
 import { asRetryEventResponse, isEventSource } from "../rest/reconnect.ts";
 import { refuseRestRequest } from "../rest/rest_server.ts";
 import type { LocalDoor } from "../rest/web.ts";
-import { setDestination } from "../server/shortcuts.ts";
+import { asRequestPeer } from "../server/request_peer.ts";
 import type { RunInContext } from "../system/async_context.ts";
 import type { Peer, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
@@ -54,10 +54,7 @@ export class FetchDoor {
   /** Responds to a request. */
   async fetch(request: Request, options: FetchOptions | undefined): Promise<Response> {
     if (this.#options.stopping.aborted) return unavailable(request, "this node stops");
-    const peer = { address: this.#clientAddressOf(options) };
-    // Record the host, because a cache must include it in its keys: a middleware of the other server may distinguish
-    // tenants by host.
-    setDestination(peer, { url: request.url, host: request.headers.get("host") });
+    const peer = asRequestPeer({ address: this.#clientAddressOf(options) });
     this.#pendingRequestCount++;
     try {
       return await respondInOwnContext(() => this.#respond(request, peer), this.#options.platform);

@@ -60,8 +60,6 @@ export class ServiceCore implements Service {
   readonly #assembler: Assembler;
   readonly #options: ServiceOptions;
   readonly #handled: Handled[] = [];
-  /** The same, before their shortcuts were installed. */
-  readonly #given: Handled[] = [];
   readonly #subscribed: Subscribed[] = [];
   readonly #routes: Routes[] = [];
   readonly #life: Lifecycle;
@@ -104,7 +102,6 @@ export class ServiceCore implements Service {
     }
     service.#mustBeIdle("fetchHandler");
     service.#hasFetchHandler = true;
-    service.#handled.splice(0, Infinity, ...service.#given.map((given) => service.#withShortcuts(given)));
     const life = service.#life;
     const fetch = async (request: Request, options?: FetchOptions): Promise<Response> =>
       await life.parts?.fetchDoor?.fetch(request, options) ??
@@ -130,16 +127,8 @@ export class ServiceCore implements Service {
       this.#assembler.checkUnusedDecorators?.(handled.definition, implementation);
     }
     checkMergeable(handled.definition, this.#handled.map(({ definition }) => definition));
-    this.#handled.push(this.#withShortcuts(handled));
-    this.#given.push(handled);
+    this.#handled.push(withShortcuts(handled, { edge: false }));
     return this;
-  }
-
-  #withShortcuts(handled: Handled): Handled {
-    return withShortcuts(handled, {
-      edge: false,
-      web: this.#options.web !== undefined || this.#hasFetchHandler,
-    });
   }
 
   subscribe(

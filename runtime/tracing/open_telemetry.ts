@@ -67,8 +67,6 @@ export interface TelemetrySpan {
    * adds none.
    */
   readonly propagated: Readonly<Record<string, string>> | undefined;
-  /** The keys of the metadata that the propagator has read. */
-  readonly extracted: readonly string[];
   /** Runs a handler with this span as the active span, so that the spans of other instrumentation become its children. */
   within<T>(work: () => T): T;
   /** Ends the span. `readStack` is called only if an exception is recorded, because formatting a stack is expensive. */
@@ -163,11 +161,9 @@ export class OpenTelemetry {
     const startSpanUnder = (parent: object): ApiSpan =>
       trace.getTracer("muon").startSpan(name, { kind: SPAN_KINDS[spanStart.kind], attributes }, parent);
     const isIncoming = spanStart.kind === "server" || spanStart.kind === "consumer";
-    const extractedKeys: string[] = [];
     const parentContext = this.#parentOf(carried, {
       arrives: isIncoming,
       startIn: startSpanUnder,
-      read: extractedKeys,
       isInRequest: spanStart.isInRequest,
     });
     const span = startSpanUnder(parentContext);
@@ -177,7 +173,6 @@ export class OpenTelemetry {
       traceparent: `00-${traceId}-${spanId}-0${traceFlags & 3}`,
       parent: trace.getSpanContext(parentContext)?.spanId,
       propagated: isIncoming || spanStart.store ? undefined : this.#propagatedMetadataOf(spanContext),
-      extracted: extractedKeys,
       within: (work) => context.with(spanContext, work),
       end: (spanEnd, readStack) => {
         const finalStart = spanEnd.grpc === undefined ? spanStart : { ...spanStart, grpc: spanEnd.grpc };
@@ -224,14 +219,13 @@ export class OpenTelemetry {
     };
   }
 
-  /** Returns the parent context for a new span. The metadata keys that the propagator reads are appended to `read`. */
+  /** Returns the parent context for a new span. */
   #parentOf(
     { traceparent, metadata = Metadata.EMPTY }: CarriedTrace,
-    { arrives: isIncoming, startIn: startSpanUnder, read, isInRequest }: {
+    { arrives: isIncoming, startIn: startSpanUnder, isInRequest }: {
       readonly isInRequest?: boolean | undefined;
       readonly arrives: boolean;
       readonly startIn: (parent: object) => ApiSpan;
-      readonly read?: string[];
     },
   ): object {
     const { context, propagation, trace, ROOT_CONTEXT } = this.#api;
@@ -243,7 +237,7 @@ export class OpenTelemetry {
     if (hasSamplingDecision) headers[TRACEPARENT] = traceparent;
     const extractedContext = propagation.extract(activeContext, headers, {
       keys: Object.keys,
-      get: (_, key) => (read?.push(key), headers[key]),
+      get: (_, key) => headers[key],
     });
     const callerSpanContext = trace.getSpanContext(extractedContext);
     // Do not use the request's span as the parent of a synthetic trace, which has an id but no sampling decision. That

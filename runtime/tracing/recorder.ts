@@ -138,7 +138,7 @@ export class Recorder implements SpanRecorder {
    * recorded only if it fails or is slow.
    */
   #wrapTelemetrySpan(telemetry: TelemetrySpan, spanStart: SpanStart): OpenSpan {
-    const { traceparent, propagated, extracted, within } = telemetry;
+    const { traceparent, propagated, within } = telemetry;
     const { clock } = this.#system;
     const endRecording = isSampled(traceparent) ? this.#startRecording(spanStart, telemetry) : undefined;
     const startedAt = endRecording === undefined ? clock.now() : 0;
@@ -146,7 +146,6 @@ export class Recorder implements SpanRecorder {
     return {
       traceparent,
       propagated,
-      extracted,
       within,
       child: (start) => this.open(start, traceparent),
       end: (spanEnd = {}, thrown) => {

@@ -6,7 +6,6 @@
 
 import { test } from "node:test";
 import { connect, type Mesh, MuonError, SILENT } from "../../mod.ts";
-import { COMPOUND_INDEXES } from "../../os/store/compound_index.ts";
 import { type Db, DB_METHODS } from "../../os/store/db.ts";
 import type { Kv } from "../../os/store/kv.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
@@ -92,7 +91,7 @@ export class StoreUser {
         DB_METHODS.filter((name) => name in store).map((name) => [name, (store as Db)[name].bind(store)]),
       ),
       ...{ queryOptions: (store as Db).queryOptions, addUnique: (store as Db).addUnique?.bind(store) },
-      ...COMPOUND_INDEXES in store && { [COMPOUND_INDEXES]: true },
+      ..."hasCompoundIndexes" in store && { hasCompoundIndexes: true },
       name: store.name,
       // Declare the store as not durable, because the outbox of a durable store is polled, which would only slow the
       // tests down.

@@ -129,7 +129,6 @@ async function typeOrm(options) {
 export const CLIENTS = {
   postgres: {
     "postgres 4": (url) => tagged(postgres(url, { onnotice: ignore, backoff: false })),
-    "postgres 3": (url) => tagged(postgres3(url, { onnotice: ignore, backoff: false })),
     "pg": (url) => plain(pgPool(url), (pool) => pool.connect()),
     "Drizzle on postgres": (url) =>
       drizzle(drizzleOnPostgres(postgres(url, { onnotice: ignore, backoff: 0.05 }))),

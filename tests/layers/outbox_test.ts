@@ -255,46 +255,6 @@ function drizzleSavepointTest(startWorld) {
 }
 
 function postgresTests(startWith) {
-  const nested = (database) => (work) => database.transaction((open) => open.transaction(work));
-  const ways = {
-    "a transaction": (sql) => (work) => sql.begin(work),
-    "a savepoint of Drizzle": (sql) => nested(packages.drizzleOnPostgres(sql)),
-  };
-  for (const [name, way] of Object.entries(ways)) {
-    test(`with postgres 3, ${name} that has lost its connection adds nothing to the next transaction, nor ends it`, async () => {
-      await using world = await startWith((url) => CLIENTS.postgres["postgres 3"](`${url}?max=1`));
-      const transact = way(world.client.database);
-      const publish = (open, id) => world.outbox.publish(open, "a", id, { id, delay: DAY });
-      const reconnected = Promise.withResolvers();
-      let late;
-      const dead = transact(async (open) => {
-        late = reconnected.promise.then(() => publish(open, "dead"));
-        await world.query(
-          "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle in transaction'",
-        );
-        await late;
-      });
-      await assert.rejects(dead);
-      await world.until(() => world.client.database`SELECT 1`.catch(() => false), 0);
-      await transact(async (open) => {
-        reconnected.resolve();
-        await assert.rejects(late, { status: "aborted" });
-        await publish(open, "alive");
-      });
-      assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), ["alive"]);
-      assert.equal(world.logged(/install postgres 4/), 1);
-    });
-  }
-
-  test("with postgres 3, the other forms of begin and savepoint keep working", async () => {
-    await using world = await startWith(CLIENTS.postgres["postgres 3"]);
-    const results = await world.client.database.begin("read only", (open) => [
-      open`SHOW transaction_read_only`,
-      open.savepoint`SELECT ${"x"} AS value`,
-    ]);
-    assert.deepEqual(results.map(([row]) => Object.values(row)), [["on"], ["x"]]);
-  });
-
   test("Drizzle on a single connection takes an event in each of its transactions", async () => {
     await using world = await startWith(CLIENTS.postgres.pg);
     const connection = await world.client.database.connect();
@@ -304,9 +264,9 @@ function postgresTests(startWith) {
     await world.until(() => world.shop.heard.length === 3);
   });
 
-  test("postgres 4 gets no warning, and a single client of pg is no database", async () => {
+  test("neither postgres 3 nor a single client of pg is a database", async () => {
     await using world = await startWith(CLIENTS.postgres["postgres 4"]);
-    assert.equal(world.logged(/install postgres/), 0);
+    assert.throws(() => world.shop.mesh.use(outboxIn(() => packages.postgres3())), /Install postgres@4/);
     assert.throws(() => world.shop.mesh.use(outboxIn(() => new packages.pg.Client())), /a Pool of pg/);
   });
 }

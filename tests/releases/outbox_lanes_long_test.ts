@@ -1,4 +1,4 @@
-/** Nodes of a release and current nodes with lanes publish one outbox. */
+/** Nodes of the last release and current nodes with lanes publish one outbox. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -10,10 +10,9 @@ import postgres from "postgres";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
-import { releasesSince } from "./stored/fixture.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
 import { numbers } from "../support/outbox/world.ts";
-import { release } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 
 const SERVERS = { postgres: await serverOrSkip("postgres"), mariadb: await serverOrSkip("mariadb") };
@@ -60,51 +59,52 @@ async function nodeOf(folder, { name, database: { sql, transact }, heard, option
 
 const LANE = [{ lane: "service" }];
 
-for (const old of releasesSince("eefecb9").map(release)) {
-  const hasLanes = old.commit !== "eefecb9";
-  for (const [name, open] of Object.entries(DATABASES)) {
-    const skip = old.skip || SERVERS[name]?.skip;
+const old = lastRelease();
 
-    test(
-      `in ${name}, nodes of ${old.commit} and current ones publish each event once, in the order of its key`,
-      { skip },
-      async () => {
-        await using database = open();
-        const heard = [];
-        await using legacy = await nodeOf(old.folder, { name: "legacy", database, heard });
-        // A release with lanes also shares the lane of a current node.
-        await using earlier = hasLanes
-          ? await nodeOf(old.folder, { name: "billing", database, heard, options: LANE })
-          : undefined;
-        await using billing = await nodeOf(ROOT, { name: "billing", database, heard, options: LANE });
-        await using accounts = await nodeOf(ROOT, { name: "accounts", database, heard, options: LANE });
-        await using common = await nodeOf(ROOT, { name: "common", database, heard });
-        const nodes = [legacy, billing, accounts, common, earlier ?? billing];
-        const [keys, sent] = [numbers(4), numbers(100).map(Number)];
-        await Promise.all(keys.map(async (key, at) => {
-          for (const number of sent) await nodes[(number * (at + 1) + at) % nodes.length].write(key, number);
-        }));
-        await until(() => heard.length >= keys.length * sent.length);
-        for (const key of keys) {
-          assert.deepEqual(heard.filter((one) => one.key === key).map(({ number }) => number), sent, key);
-        }
-      },
-    );
+for (const [name, open] of Object.entries(DATABASES)) {
+  const skip = old.skip || SERVERS[name]?.skip;
 
-    test(
-      `in ${name}, a node of ${old.commit} publishes the lane of a service that is gone`,
-      { skip },
-      async () => {
-        await using database = open();
-        {
-          await using gone = await nodeOf(ROOT, { name: "gone", database, options: LANE });
-          for (const number of [1, 2]) await gone.write("ada", number);
-        }
-        const heard = [];
-        await using _legacy = await nodeOf(old.folder, { name: "legacy", database, heard });
-        await until(() => heard.length === 2);
-        assert.deepEqual(heard.map(({ number }) => number), [1, 2]);
-      },
-    );
-  }
+  test(
+    `in ${name}, nodes of ${old.commit} and current ones publish each event once, in the order of its key`,
+    { skip },
+    async () => {
+      await using database = open();
+      const heard = [];
+      await using legacy = await nodeOf(old.folder, { name: "legacy", database, heard });
+      await using earlier = await nodeOf(old.folder, { name: "billing", database, heard, options: LANE });
+      await using billing = await nodeOf(ROOT, { name: "billing", database, heard, options: LANE });
+      await using accounts = await nodeOf(ROOT, { name: "accounts", database, heard, options: LANE });
+      await using common = await nodeOf(ROOT, {
+        name: "common",
+        database,
+        heard,
+        options: [{ lane: "common" }],
+      });
+      const nodes = [legacy, billing, accounts, common, earlier];
+      const [keys, sent] = [numbers(4), numbers(100).map(Number)];
+      await Promise.all(keys.map(async (key, at) => {
+        for (const number of sent) await nodes[(number * (at + 1) + at) % nodes.length].write(key, number);
+      }));
+      await until(() => heard.length >= keys.length * sent.length);
+      for (const key of keys) {
+        assert.deepEqual(heard.filter((one) => one.key === key).map(({ number }) => number), sent, key);
+      }
+    },
+  );
+
+  test(
+    `in ${name}, a node of ${old.commit} publishes the lane of a service that is gone`,
+    { skip },
+    async () => {
+      await using database = open();
+      {
+        await using gone = await nodeOf(ROOT, { name: "gone", database, options: LANE });
+        for (const number of [1, 2]) await gone.write("ada", number);
+      }
+      const heard = [];
+      await using _legacy = await nodeOf(old.folder, { name: "legacy", database, heard });
+      await until(() => heard.length === 2);
+      assert.deepEqual(heard.map(({ number }) => number), [1, 2]);
+    },
+  );
 }

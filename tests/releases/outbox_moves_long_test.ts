@@ -116,7 +116,7 @@ test("the timers follow postgres, for a role that may only change the outbox's r
   const owner = inDatabase(server.url);
   await (await nodeOf(old.folder, { database: owner }))[Symbol.asyncDispose]();
   await owner.query(`CREATE ROLE shop LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC;
-    GRANT SELECT, INSERT, DELETE ON muon_outbox, muon_handled TO shop; GRANT UPDATE ON muon_outbox TO shop`);
+    GRANT SELECT, INSERT, UPDATE, DELETE ON muon_outbox, muon_handled TO shop`);
   await followsTheBroker({
     broker: "postgres",
     address: server.url,

@@ -1,4 +1,4 @@
-/** Lists of runs beside processes of earlier releases: in an upgrade under load, after a rollback, and after a copy. */
+/** Lists of runs beside processes of the last release: in an upgrade under load, after a rollback, and after a copy. */
 // test: once
 // test: posix
 import assert from "node:assert/strict";
@@ -17,14 +17,13 @@ import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { FailingOrders } from "../support/failing_orders.ts";
 import { spawnOn } from "../support/processes.ts";
-import { release } from "../support/releases.ts";
-import { releasesSince } from "./stored/fixture.ts";
+import { lastRelease } from "../support/releases.ts";
 
 const BUSY = "tests/fixtures/releases/busy_orders.ts";
 const ENV = { MICRO_REGISTRY: "memory", MICRO_BROKER: "memory" };
 const FILTERS = [undefined, "waiting", "done", "failed", "canceled"]
   .flatMap((state) => [false, true].map((latest) => ({ state, latest })));
-const releases = releasesSince("eefecb9").map(release);
+const old = lastRelease();
 
 /** Starts a process of a release, which writes runs until it is killed. */
 async function busyNode({ folder }, kv, name) {
@@ -90,12 +89,7 @@ async function muon({ folder }, args) {
   assert.equal(await command.exited, 0, command.stderr);
 }
 
-const cases = [
-  ...releases.map((old) => ({ old, store: "sqlite" })),
-  ...["postgres", "mariadb", "redis", "etcd"].map((store) => ({ old: releases.at(-1), store })),
-];
-
-for (const { old, store } of cases) {
+for (const store of ["sqlite", "postgres", "mariadb", "redis", "etcd"]) {
   const options = { skip: old.skip || (store !== "sqlite" && without(store)), timeout: 240_000 };
   test(
     `on ${store}, lists are right beside ${old.commit}, after a rollback and after a copy`,
@@ -124,7 +118,7 @@ for (const { old, store } of cases) {
         await using _late = await busyNode(old, kv, "third");
         await current.check();
       }
-      // The command of the release copies the index and its position, and knows nothing of them.
+      // The command of the release copies the index and its position.
       const copy = `sqlite:${folder}/copy.db`;
       await muon(old, ["store", "backup", join(folder, "backup"), "--kv", kv]);
       await muon(old, ["store", "restore", join(folder, "backup"), "--kv", copy]);
@@ -134,28 +128,26 @@ for (const { old, store } of cases) {
   );
 }
 
-for (const old of releases) {
-  test(
-    `after a rollback, ${old.commit} deletes the runs that this source has ended`,
-    { skip: old.skip },
-    async () => {
-      const kv = `sqlite:${mkdtempSync(join(old.folder, "expiry-"))}/kv.db`;
-      {
-        await using current = await currentNode(kv);
-        await current.fulfil("old").start("fails");
-        await current.fulfil("old").result();
-      }
-      await using opened = await old.openStore(kv);
-      // The run ended long ago. Its due key keeps the value that this source has written.
-      const [due] = await Array.fromAsync(opened.kv.list("muon.flow/due/"));
-      const head = await opened.kv.get("muon.flow/run/orders/fulfil/old");
-      await opened.kv.commit([
-        { key: head.key, value: encodeRunRecord({ ...decodeRunRecord(head.value), ended: 1, due: 2 }) },
-        { key: due.key, value: null },
-        { key: due.key.replace(/\d{16}/, "2".padStart(16, "0")), value: due.value },
-      ]);
-      await using _released = await busyNode(old, kv, "later");
-      await until(async () => await opened.kv.get(head.key) === undefined, { what: "the deletion" });
-    },
-  );
-}
+test(
+  `after a rollback, ${old.commit} deletes the runs that this source has ended`,
+  { skip: old.skip },
+  async () => {
+    const kv = `sqlite:${mkdtempSync(join(old.folder, "expiry-"))}/kv.db`;
+    {
+      await using current = await currentNode(kv);
+      await current.fulfil("old").start("fails");
+      await current.fulfil("old").result();
+    }
+    await using opened = await old.openStore(kv);
+    // The run ended long ago. Its due key keeps the value that this source has written.
+    const [due] = await Array.fromAsync(opened.kv.list("muon.flow/due/"));
+    const head = await opened.kv.get("muon.flow/run/orders/fulfil/old");
+    await opened.kv.commit([
+      { key: head.key, value: encodeRunRecord({ ...decodeRunRecord(head.value), ended: 1, due: 2 }) },
+      { key: due.key, value: null },
+      { key: due.key.replace(/\d{16}/, "2".padStart(16, "0")), value: due.value },
+    ]);
+    await using _released = await busyNode(old, kv, "later");
+    await until(async () => await opened.kv.get(head.key) === undefined, { what: "the deletion" });
+  },
+);

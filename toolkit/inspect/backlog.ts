@@ -31,12 +31,6 @@ type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
 /** The default for how long the broker and the store may take to count their events, in ms. */
 const DEFAULT_COUNT_TIMEOUT = 30_000;
 
-/**
- * For each command, the ids of the nodes that run an earlier release without `Debug.Backlog`. They are not queried
- * again, because they log each such request as an error.
- */
-const NODES_WITHOUT_BACKLOG_ENDPOINT = new WeakMap<CommandDependencies, Set<string>>();
-
 /** Counts of the events that wait for delivery. */
 export interface Backlog {
   /** The queues, by topic and name. */
@@ -92,11 +86,6 @@ export async function readBacklog(
     ]);
     return { queues: [...queues, ...stranded?.queues ?? []], scheduled, stranded };
   };
-  const nodesWithoutEndpoint = NODES_WITHOUT_BACKLOG_ENDPOINT.get(line) ?? new Set();
-  const records = options.records.map((record) => ({
-    ...record,
-    nodes: record.nodes.filter(({ id }) => !nodesWithoutEndpoint.has(id)),
-  }));
   using deadline = deadlineIn(line.system.clock, patience);
   const withDeadline = <T>(component: string, work: Promise<T>) =>
     until(AbortSignal.any([deadline.signal, options.signal]), work).catch((error) => {
@@ -113,16 +102,13 @@ export async function readBacklog(
           signal: options.signal,
           timeout: patience,
         }),
-        queryEachProcess(line, { ...options, records, endpoint: "Debug.Backlog", read: asBacklog }),
+        queryEachProcess(line, { ...options, endpoint: "Debug.Backlog", read: asBacklog }),
         withDeadline("kv", withKvOutboxes(line, (open) => open.states())).catch((error): OutboxState[] => [
           { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
         ]),
         // Ignore errors: the leftover events are only a hint, and the file may belong to another program.
         withDeadline("broker", eventsLeftInDefaultBroker(line, broker)).catch(() => undefined),
       ]);
-  for (const { node, error } of nodeBacklogs.unread) {
-    if (lacksEndpoint(error)) NODES_WITHOUT_BACKLOG_ENDPOINT.set(line, nodesWithoutEndpoint.add(node.id));
-  }
   // Outboxes are deduplicated by name below, because all nodes of a service, and all users of a store, report the same
   // outbox.
   const outboxStates = [...nodeBacklogs.results.flatMap(({ outboxes }) => outboxes), ...kvOutboxes ?? []]
@@ -146,7 +132,7 @@ export async function readBacklog(
     ...leftInDefaultBroker && { left: leftInDefaultBroker },
     ...stranded && { stranded },
     ...unreadBrokers.length > 0 && { unreadBrokers },
-    // Do not report the nodes of earlier releases, which lack the endpoint.
+    // Do not report the nodes of other frameworks, which lack the endpoint.
     unread: nodeBacklogs.unread.filter(({ error }) => !lacksEndpoint(error)),
   };
 }

@@ -73,7 +73,7 @@ export async function readDeadLetters(
     stored: (letters) => listDeadLetters(letters, most, query),
     endpoint: "Debug.Letters",
     input: { only: query },
-    read: (list: LetterList) => sanitizeList(list, query),
+    read: sanitizeList,
   });
   const countsByTopic = Map.groupBy(results.flatMap(({ topics }) => topics), ({ topic }) => topic);
   const latestDeadLetters = results.flatMap(({ latest: latestDeadLetters }) => latestDeadLetters);
@@ -103,7 +103,7 @@ export async function redriveDeadLetters(
         await deadLetterFilterFor(line, broker, { ...options, leftOut: skippedQueues }),
       ),
     endpoint: "Debug.Redrive",
-    input: endpointInputOf(options),
+    input: { only: queryOf(options) },
     read: sanitizeRedriveResult,
   });
   return {
@@ -129,7 +129,7 @@ export async function discardDeadLetters(
         await deadLetterFilterFor(line, broker, { ...options, leftOut: skippedQueues }),
       ),
     endpoint: "Debug.Discard",
-    input: endpointInputOf(options),
+    input: { only: queryOf(options) },
     read: ({ removed }: { readonly removed: number }) => Number(removed) || 0,
   });
   return { removed: sum(results), ...unchangedOf(missing, skippedQueues) };
@@ -175,14 +175,6 @@ async function deadLetterFilterFor(
 
 function queryOf({ id = "all", topic, queue }: LetterQuery): LetterQuery {
   return { id, ...topic !== undefined && { topic }, ...queue !== undefined && { queue } };
-}
-
-/**
- * Returns the input for a node's endpoint. Uses the old format if the query has only an `id`, because a node of an
- * earlier release knows only that field and refuses an input without it.
- */
-function endpointInputOf(query: LetterQuery): object {
-  return (query.topic ?? query.queue) === undefined ? { id: query.id } : { only: queryOf(query) };
 }
 
 /**
@@ -267,26 +259,17 @@ export async function queryEachProcess<R, T>(
   return { results: results.flat(), unread: unreadNodes };
 }
 
-/** Sanitizes and filters a node's response, because any program can register as a node and respond with anything. */
-function sanitizeList(list: LetterList, { id = "all", topic, queue }: LetterQuery): LetterList {
+/** Sanitizes a node's response, because any program can register as a node and respond with anything. */
+function sanitizeList(list: LetterList): LetterList {
   const latestDeadLetters = list.latest.filter((
     { id, uniqueId = "", letterId = "", topic, queue, reason, event, time },
   ) =>
     [id, uniqueId, letterId, topic, queue, reason, event].every((text) => typeof text === "string") &&
     new Date(time).getTime() >= 0
   );
-  const matchingDeadLetters = latestDeadLetters.filter((deadLetter) =>
-    ["all", deadLetter.id, deadLetter.uniqueId, deadLetter.letterId].includes(id) &&
-    deadLetter.topic === (topic ?? deadLetter.topic) &&
-    deadLetter.queue === (queue ?? deadLetter.queue)
-  );
-  // If the filter removed anything, the node runs an earlier release that ignored the query, so recount the topics.
-  const topics = matchingDeadLetters.length < latestDeadLetters.length
-    ? matchingDeadLetters.map(({ topic }) => ({ topic, count: 1 }))
-    : list.topics;
   return {
-    latest: matchingDeadLetters,
-    topics: topics.map(({ topic, count }) => ({ topic: String(topic), count: Number(count) || 0 })),
+    latest: latestDeadLetters,
+    topics: list.topics.map(({ topic, count }) => ({ topic: String(topic), count: Number(count) || 0 })),
   };
 }
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { lacksEndpoint, processesOf, queryEachNode } from "../../os/nodes/registered_nodes.ts";
+import { processesOf, queryEachNode } from "../../os/nodes/registered_nodes.ts";
 import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import {
   type DelayedEventSource,
@@ -144,8 +144,7 @@ async function directlyReadableStores(line: CommandDependencies): Promise<readon
 }
 
 function problemOf({ record, error }: NodeReadFailure): string {
-  const reason = lacksEndpoint(error) ? "it runs an earlier release" : redact(error.detail);
-  return `A node of ${record.name} does not show its outboxes: ${reason}`;
+  return `A node of ${record.name} does not show its outboxes: ${redact(error.detail)}`;
 }
 
 /** Sanitizes a node's response, because any program can register as a node and respond with anything. */

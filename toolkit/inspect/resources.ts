@@ -26,8 +26,7 @@ export interface Usage {
  * Reads a service's resources. Tries up to three of the record's nodes in turn, until one responds. Go Micro's nodes
  * are skipped, because they have no resources.
  *
- * @param only Prefixes of the names of the wanted resources, so that the checks of other resources do not run. Nodes of
- *   earlier releases ignore this filter.
+ * @param only Prefixes of the names of the wanted resources, so that the checks of other resources do not run.
  */
 export async function readResourceUsage(
   line: Pick<CommandLine, "caller" | "system">,

@@ -18,8 +18,6 @@ import {
   type OrphanedWorkflow,
   type WorkflowSummary,
 } from "../../os/workflow/inspect/messages.ts";
-import { refusesField } from "../../os/workflow/inspect/request.ts";
-import { WORKFLOW_ERROR_ID } from "../../os/workflow/replay/journal_entries.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
 import { CommandError } from "../../runtime/config/command_error.ts";
@@ -50,15 +48,10 @@ const MAX_UNREACHABLE_NODES = 3;
 /** How long a node has to begin its response, in ms. It may have to read a whole journal. */
 const DEFAULT_NODE_TIMEOUT = 5_000;
 /**
- * Limits on the requests for one count of failed runs. A count searches up to 200,000 runs for failures that older
- * nodes recorded, and groups up to 20,000 failed runs.
+ * Limits on the requests for one count of failed runs. A count searches up to 200,000 runs for failures without
+ * an index key, and groups up to 20,000 failed runs.
  */
 const COUNT_LIMITS = { searches: 40, pages: 40 } as const;
-/** The actions and request fields that nodes of muon's release "preview 4" understand. */
-const PREVIEW_4_SUPPORT: Readonly<Record<"actions" | "fields", readonly string[]>> = {
-  actions: ["list", "show", "export", "cancel", "resume", "delete"],
-  fields: ["id", "prefix", "state", "after", "limit"],
-};
 
 /** A client through which an operator's tools query and change the workflows of a mesh. */
 export class WorkflowOperatorClient {
@@ -106,33 +99,20 @@ export class WorkflowOperatorClient {
   }
 
   /**
-   * Sends a request to one of a workflow's nodes, and tries further nodes while a node or its store is unreachable. A
-   * node of preview 4 gets the request only if there is no newer node, because it does not know who owns a run.
+   * Sends a request to one of a workflow's nodes, and tries further nodes while a node or its store is unreachable.
    *
-   * @throws {MuonError} The error of the last node, or `unimplemented` if all nodes are too old for the request.
+   * @throws {MuonError} The error of the last node.
    */
   async sendRequest<A extends OperatorAction>(
-    target: DeployedWorkflow,
-    request: OperatorRequest<A>,
-  ): Promise<OperatorResponses[A]> {
-    if (request.action === "summary") return await this.#sendWithFailover(target, request);
-    try {
-      return await this.#sendWithFailover(target, { ...request, protocol: OPERATOR_PROTOCOL_VERSION });
-    } catch (error) {
-      if (!(error instanceof TooOld)) throw error;
-      if (isSupportedByAllReleases(request)) return await this.#sendWithFailover(target, request);
-      throw error.unreachable ?? error;
-    }
-  }
-
-  async #sendWithFailover<A extends OperatorAction>(
     { service, workflow, records }: DeployedWorkflow,
     request: OperatorRequest<A>,
   ): Promise<OperatorResponses[A]> {
     const { system, flags: { timeout = DEFAULT_NODE_TIMEOUT } } = this.#line;
     const nodeAccess = { caller: await this.#line.caller(), system, timeout };
     // Omit the fields without a value, because a node refuses any field that it does not know, even an empty one.
-    const fields = Object.entries({ ...request, workflow }).filter(([, value]) => value !== undefined);
+    const fields = Object.entries({ ...request, workflow, protocol: OPERATOR_PROTOCOL_VERSION }).filter((
+      [, value],
+    ) => value !== undefined);
     const callRequest = {
       endpoint: "Debug.Workflows",
       input: Object.fromEntries(fields),
@@ -141,22 +121,18 @@ export class WorkflowOperatorClient {
     const candidateNodes = registeredNodesOf(records).filter(({ node }) => !isOnEdge(node));
     const rankOf = ({ node }: RegisteredNode): number => this.#lastFailureByNode.get(node.id) ?? 0;
     const failures: MuonError[] = [];
-    let hasOldNode = false;
     for (const candidateNode of candidateNodes.sort((a, b) => rankOf(a) - rankOf(b))) {
       try {
         return await joinResponseMessages<A>(streamAsOwner(nodeAccess, candidateNode, callRequest));
       } catch (thrown) {
         this.#signal.throwIfAborted();
         const error = MuonError.from(thrown);
-        if (isTooNew(request, error)) hasOldNode = true;
-        else if (isUnreachable(error) && (error.notProcessed || isSafeToRepeat(request))) {
-          failures.push(error);
-        } else throw error;
+        if (!isUnreachable(error) || !(error.notProcessed || isSafeToRepeat(request))) throw error;
+        failures.push(error);
         this.#lastFailureByNode.set(candidateNode.node.id, ++this.#failureCount);
         if (failures.length === MAX_UNREACHABLE_NODES) break;
       }
     }
-    if (hasOldNode) throw new TooOld(service, failures.at(-1));
     throw failures.at(-1) ??
       new MuonError("unimplemented", `${service} runs on the edge: ask its Worker at /.muon/workflows`);
   }
@@ -180,17 +156,13 @@ export class WorkflowOperatorClient {
       `${service}/${workflow}`;
     const servedNames = knownWorkflows.map(nameOf);
     const orphansPerService = await Promise.all(
-      [...Map.groupBy(knownWorkflows, ({ service }) => service).values()].map(async (ofService) => {
-        for (const candidate of ofService) {
-          try {
-            return (await this.sendRequest(candidate, { action: "orphans", served: servedNames })).orphans;
-          } catch (error) {
-            this.#signal.throwIfAborted();
-            // If the nodes were too old, try the service's next workflow, which may run on newer nodes.
-            if (!(error instanceof TooOld)) break;
-          }
+      [...Map.groupBy(knownWorkflows, ({ service }) => service).values()].map(async ([workflow]) => {
+        try {
+          return (await this.sendRequest(workflow!, { action: "orphans", served: servedNames })).orphans;
+        } catch {
+          this.#signal.throwIfAborted();
+          return [];
         }
-        return [];
       }),
     );
     return [...new Map(orphansPerService.flat().map((orphan) => [nameOf(orphan), orphan])).values()];
@@ -242,15 +214,6 @@ export function isUnreachable({ status }: MuonError): boolean {
   return status === "unavailable" || status === "deadline_exceeded";
 }
 
-/** Whether a node has refused a request because the request is too new for the node's muon release. */
-function isTooNew({ action, protocol, for: purpose }: OperatorRequest, error: MuonError): boolean {
-  return error.status === "invalid_argument" &&
-    (action === "orphans" || action === "retried" ||
-      (protocol !== undefined && error.id !== WORKFLOW_ERROR_ID) ||
-      refusesField(error, "noEffect", "latest", "olderThan") ||
-      (purpose === "delete" && refusesField(error, "for")));
-}
-
 /**
  * Whether a request that may have been processed can be repeated on another node. `noEffect` gives a step a new key, so
  * a repeat could replace a key that has taken effect in the meantime. A request with selected `runs` is safe, because
@@ -258,22 +221,4 @@ function isTooNew({ action, protocol, for: purpose }: OperatorRequest, error: Mu
  */
 function isSafeToRepeat({ noEffect, runs }: OperatorRequest): boolean {
   return !noEffect || runs !== undefined;
-}
-
-function isSupportedByAllReleases({ action, ...fields }: OperatorRequest): boolean {
-  return PREVIEW_4_SUPPORT.actions.includes(action) &&
-    Object.entries(fields).every(([name, value]) =>
-      value === undefined || PREVIEW_4_SUPPORT.fields.includes(name)
-    );
-}
-
-/** The error for a request that is too new for all the nodes that responded. */
-class TooOld extends MuonError {
-  /** The error of a node that could not be reached, and that may run a newer release. */
-  readonly unreachable: MuonError | undefined;
-
-  constructor(service: string, unreachable: MuonError | undefined) {
-    super("unimplemented", `The nodes of ${service} are too old for this: deploy one with a newer muon`);
-    this.unreachable = unreachable;
-  }
 }

@@ -21,6 +21,8 @@ export interface InspectedStore {
   readonly isCreated: boolean;
   /** Whether the store can list its keys. A cache cannot. */
   readonly canList: boolean;
+  /** The store's driver. Any read or write may create or migrate the store. */
+  readonly driver: Kv;
 }
 
 /** Creates only the driver of a store. Opening the full store would read from it at once, and so create its tables. */
@@ -53,6 +55,7 @@ export class OpenedStores implements AsyncDisposable {
       url: displayUrl(url, namespace),
       isCreated: await kv.isCreated?.() ?? true,
       canList: kv.can.list !== false,
+      driver: kv,
     };
   }
 

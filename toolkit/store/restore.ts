@@ -6,7 +6,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { type LiveStore, liveStoreOf } from "../../os/store/live_store.ts";
+import type { LiveStore } from "../../os/store/live_store.ts";
 import { notUniqueField } from "../../os/store/unique.ts";
 import { utf8Length } from "../../runtime/util/bytes.ts";
 import { onInterruption } from "./interruption.ts";
@@ -35,7 +35,7 @@ export function restore(
   target: TargetStore,
   options: TransferOptions,
 ): Promise<TransferResult> {
-  const liveStore = liveStoreOf(target.kv);
+  const liveStore = target.kv.live;
   return liveStore === undefined
     ? writeAllEntries(source, target, options)
     : restoreLive(source, { ...target, live: liveStore }, options);

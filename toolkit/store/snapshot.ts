@@ -8,7 +8,7 @@
 import { join } from "node:path";
 import { byUtf8, type KvDumped } from "../../os/store/kv.ts";
 import type { LiveStore } from "../../os/store/live_store.ts";
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
+import { messageOf } from "../../runtime/model/errors.ts";
 import { backupSource, writeBackup } from "./backup_file.ts";
 import { temporaryFolder } from "./pipes.ts";
 import type { TransferContext, TransferEntry } from "./transfer_types.ts";
@@ -34,8 +34,7 @@ export interface SnapshotContext extends TransferContext {
 }
 
 /**
- * Takes a snapshot of a store that is in use. Returns `undefined` if the store runs an earlier release, or if the
- * temporary files cannot be written.
+ * Takes a snapshot of a store that is in use. Returns `undefined` if the temporary files cannot be written.
  */
 export async function takeSnapshot(live: LiveStore, context: SnapshotContext): Promise<Snapshot | undefined> {
   const { signal, note } = context;
@@ -53,8 +52,8 @@ export async function takeSnapshot(live: LiveStore, context: SnapshotContext): P
     return { ...folder, ...await writeFiles(readPages(), folder.path, context) };
   } catch (error) {
     await folder?.[Symbol.asyncDispose]();
-    if (error !== storeError) note(`A snapshot needs temporary files: set TMPDIR. ${messageOf(error)}`);
-    else if (!(error instanceof MuonError && error.status === "unimplemented")) throw error;
+    if (error === storeError) throw error;
+    note(`A snapshot needs temporary files: set TMPDIR. ${messageOf(error)}`);
     return undefined;
   }
 }

@@ -5,7 +5,7 @@
  */
 
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
-import { destinationOf } from "../../runtime/server/shortcuts.ts";
+import { isRequestPeer } from "../../runtime/server/request_peer.ts";
 import type { BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import type { Arrival } from "../../runtime/rest/entry_checks.ts";
@@ -22,9 +22,9 @@ export function withRequestRecording<Q extends BareRequest, A extends Arrival, R
   if (recorder === undefined) return respond;
   return (request, context) => {
     // Give each request its own peer object, by which the recorder identifies it. The requests of a connection share
-    // one peer, unless the entry point has already created a peer with a destination for each request.
+    // one peer, unless the entry point has already created a peer for each request.
     const { address, identity } = context.peer;
-    const peer: Peer = destinationOf(context.peer) ? context.peer : { address, identity };
+    const peer: Peer = isRequestPeer(context.peer) ? context.peer : { address, identity };
     return recorder.around(
       request,
       { peer, statusOf },

@@ -14,11 +14,10 @@ import {
   type SiteEntryPointOptions,
   type Web,
 } from "../../runtime/rest/web.ts";
-import { setDestination } from "../../runtime/server/shortcuts.ts";
-import type { BareRequest, Peer } from "../../runtime/system/host.ts";
+import { asRequestPeer } from "../../runtime/server/request_peer.ts";
+import type { Peer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import type { SiteNeeds } from "../../runtime/system/protocol_router.ts";
-import { sentUrlOf } from "../../runtime/system/web_messages.ts";
 import { exposureOf, patternMatchesAnyRecord } from "../routing/exposure.ts";
 import { limitsOf } from "../../runtime/model/policy.ts";
 import { Admission, PROXY_HEADERS } from "../access/admission.ts";
@@ -122,11 +121,11 @@ function openEntryPoint(
     ...serverNeedsOf({ ...web, server: options.server ?? web.server }),
     answer: (request, peer) =>
       site.answer(request, {
-        peer: app === undefined ? peer : withDestination(peer, request, sentUrlOf(request)),
+        peer: app === undefined ? peer : copyForRequest(peer),
         isReady: options.isReady,
       }),
     fetch: (request: Request, peer: Peer, connection?: NativeConnection) =>
-      site.fetch(request, withDestination(peer, request, request.url), connection),
+      site.fetch(request, copyForRequest(peer), connection),
     upgrade: async (request, peer) =>
       refuseUpgrade(request) ?? await site.answer(request, { peer, isUpgrade: true }),
     async respond(request, edgeContext) {
@@ -148,10 +147,7 @@ function openEntryPoint(
   };
 }
 
-/**
- * Returns a new peer that records the request's URL and host. A cache must know the host, because a middleware may
- * distinguish tenants by it. The peer is copied because the requests of a connection may share it.
- */
-function withDestination({ address, identity }: Peer, { headers }: BareRequest, url: string): Peer {
-  return setDestination({ address, identity }, { url, host: headers.get("host") });
+/** Returns a peer that identifies one request. It is a copy, because the requests of a connection may share their peer. */
+function copyForRequest({ address, identity }: Peer): Peer {
+  return asRequestPeer({ address, identity });
 }

@@ -40,7 +40,6 @@ import {
   type RecentWrites,
   type RecentWritesQuery,
   writePositionOf,
-  WRITTEN_SINCE,
 } from "../../../os/store/written_since.ts";
 
 /**
@@ -169,7 +168,7 @@ export class EtcdKv implements Kv {
    * Returns the entries that were written since a position. This works for any old position, because etcd keeps the
    * revision of each existing entry. But etcd reads all entries of the prefix to compare their revisions.
    */
-  async [WRITTEN_SINCE](
+  async writtenSince(
     { prefix, since, limit }: RecentWritesQuery,
     options?: KvOptions,
   ): Promise<RecentWrites> {

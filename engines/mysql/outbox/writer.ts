@@ -44,8 +44,8 @@ const DELETE_TOKEN = "DELETE FROM muon_outbox_locks WHERE name = SHA2($1, 256)";
 const TOKEN_ROW = "muon_outbox_locks AS token WHERE token.name = SHA2($1, 256)";
 /**
  * A lock's `owner` column also stores a position, after a prefix. Returns the SQL for that prefix: the lock's time and
- * a hash of the namespace $3. Earlier releases and other namespaces share the lock row. When they take the lock, they
- * change its time or this prefix, so the stored position is ignored.
+ * a hash of the namespace $3. Other namespaces share the lock row. When they take the lock, they change its time or
+ * this prefix, so the stored position is ignored.
  */
 const positionRecordPrefix = (time: string): string => `CONCAT(${time}, ' ', LEFT(SHA2($3, 256), 16), ' ')`;
 

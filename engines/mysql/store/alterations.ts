@@ -114,7 +114,7 @@ export class Alterations {
   ): Promise<void> {
     const isWaitingSql = `SELECT 1 FROM information_schema.processlist
       WHERE id = ${id} AND state = 'Waiting for table metadata lock'
-      AND (info LIKE '%ALTER TABLE muon%' OR info LIKE '%CREATE TRIGGER IF NOT EXISTS muon%')`;
+      AND info LIKE '%ALTER TABLE muon%'`;
     for (let blockedPollCount = 0; blockedPollCount <= maxPolls;) {
       await sleep(this.#options.clock, LOCK_POLL_INTERVAL, { signal });
       await this.#observerClient.run(async (query) => {

@@ -2,10 +2,6 @@
  * The unique fields of the `mysql` store. Each has a unique index on a generated column that holds the hash of the
  * field's value.
  *
- * A unique index alone would destroy data. Earlier releases of muon write with `INSERT … ON DUPLICATE KEY UPDATE`,
- * which updates the row that conflicts in any unique index, so a duplicate value would overwrite the other row. Two
- * triggers turn that into an error. They are created before the first index.
- *
  * @module
  */
 
@@ -24,8 +20,6 @@ import { IS_ALIVE_SQL, KEY_COLUMN, type Row } from "./table.ts";
 
 /** The error code for a duplicate in a unique index. */
 export const DUPLICATE_ENTRY_CODE = "1062";
-/** The error code if only administrators may create triggers, because the server has a binary log. */
-const NEEDS_SUPER_CODE = "1419";
 
 /** The dependencies of {@link MysqlConstraints}. */
 export interface MysqlConstraintsDependencies {
@@ -41,7 +35,6 @@ export interface MysqlConstraintsDependencies {
 export class MysqlConstraints implements UniqueConstraints {
   readonly #table: string;
   readonly #dependencies: MysqlConstraintsDependencies;
-  #mayCreateTriggers = true;
 
   constructor(table: string, dependencies: MysqlConstraintsDependencies) {
     this.#table = table;
@@ -70,7 +63,6 @@ export class MysqlConstraints implements UniqueConstraints {
     const columnValueSql = `IF(${keyInTableSql(unique.table, KEY_COLUMN)}, ${hashSqlOf(unique.field)}, NULL)`;
     try {
       await this.#runAlterations([
-        ...await this.#findMissingTriggers(),
         ...hasColumn
           ? []
           : [`ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(32) AS (${columnValueSql}) VIRTUAL`],
@@ -83,22 +75,7 @@ export class MysqlConstraints implements UniqueConstraints {
     }
   }
 
-  /**
-   * Recreates the triggers if they are missing, as they may be in a copy of the database. Ignores a missing permission,
-   * because an account that may not create triggers cannot see existing ones either.
-   */
-  async restoreTriggers(): Promise<void> {
-    if (!this.#mayCreateTriggers) return;
-    await this.#runAlterations(await this.#findMissingTriggers()).catch((error) => {
-      if (failureOf(error) !== "denied") throw error;
-      this.#mayCreateTriggers = false;
-    });
-  }
-
-  /**
-   * Drops the unique index only. The triggers stay, because another process may be adding an index. The generated
-   * column stays, because it takes no space.
-   */
+  /** Drops the unique index only. The generated column stays, because it takes no space. */
   drop({ name }: UniqueConstraint): Promise<void> {
     return this.#runAlterations([`ALTER TABLE ${this.#table} DROP INDEX ${name}`]);
   }
@@ -124,21 +101,11 @@ export class MysqlConstraints implements UniqueConstraints {
     return rows.map(({ key }) => text(key));
   }
 
-  async #findMissingTriggers(): Promise<string[]> {
-    const triggerRows = await this.#selectRows<{ name: string }>(
-      `SELECT trigger_name AS name FROM information_schema.triggers
-      WHERE event_object_schema = DATABASE() AND event_object_table = '${this.#table}'`,
-    );
-    return Object.entries(triggerDefinitionsOf(this.#table))
-      .filter(([name]) => !triggerRows.some((trigger) => trigger.name === name))
-      .map(([name, definition]) => `CREATE TRIGGER IF NOT EXISTS ${name} ${definition}`);
-  }
-
   async #runAlterations(statements: readonly string[]): Promise<void> {
     for (const [index, statement] of statements.entries()) {
       await this.#dependencies.alterations.run(statement).catch((error) => {
-        if (failureOf(error) !== "denied" && codeOf(error.cause) !== NEEDS_SUPER_CODE) throw error;
-        const script = ["DELIMITER", ...statements.slice(index)].map((line) => `${line} //`).join("\n");
+        if (failureOf(error) !== "denied") throw error;
+        const script = statements.slice(index).map((line) => `${line};`).join("\n");
         const reason =
           `this account may not change which fields are unique. Run as an administrator:\n${script}`;
         throw this.#dependencies.reader.error("denied", reason);
@@ -157,21 +124,4 @@ export class MysqlConstraints implements UniqueConstraints {
  */
 function hashSqlOf(field: string): string {
   return `UNHEX(SHA2(NULLIF(${fieldExpressionOf(checkedField(field))}, X''), 256))`;
-}
-
-/**
- * Returns the definitions of the two triggers, by name. The first appends the inserted key to the column `fields`,
- * under a name that no field can have. If the insert turns into an update, the second trigger reads that key, and
- * raises an error if a different row would be updated.
- */
-function triggerDefinitionsOf(table: string): Record<string, string> {
-  const keyMarker = literal("\0/=");
-  return {
-    [`${table}_mark`]: `BEFORE INSERT ON ${table} FOR EACH ROW ` +
-      `SET NEW.fields = CONCAT(NEW.fields, ${keyMarker}, NEW.${KEY_COLUMN})`,
-    [`${table}_guard`]: `BEFORE UPDATE ON ${table} FOR EACH ROW ` +
-      `IF NEW.fields <> OLD.fields AND LOCATE(${keyMarker}, NEW.fields) ` +
-      `AND SUBSTRING_INDEX(NEW.fields, ${keyMarker}, -1) <> OLD.${KEY_COLUMN} THEN SIGNAL SQLSTATE '23000' ` +
-      `SET MYSQL_ERRNO = ${DUPLICATE_ENTRY_CODE}, MESSAGE_TEXT = 'another row has the same value in a unique field'; END IF`,
-  };
 }

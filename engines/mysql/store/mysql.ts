@@ -14,7 +14,6 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { COMPOUND_INDEXES } from "../../../os/store/compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import {
   type KvAbilities,
@@ -27,7 +26,7 @@ import {
 } from "../../../os/store/kv.ts";
 import { countAmongCandidates, findAmongCandidates } from "../../../os/store/list_scan.ts";
 import { listFieldOf } from "../../../os/store/names.ts";
-import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
+import type { WithOrigin } from "../../../os/store/origin.ts";
 import { SqlUniqueFields } from "../../../os/store/sql_unique.ts";
 import { WatchRunner } from "../../../os/store/watches.ts";
 import { Alterations } from "./alterations.ts";
@@ -48,7 +47,7 @@ import {
 import { MysqlWatches } from "./watch.ts";
 import { acquireWriterNumber, MysqlWriter } from "./writer.ts";
 import { endOfRange } from "../../../os/store/ranges.ts";
-import { type RecentWrites, type RecentWritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
+import type { RecentWrites, RecentWritesQuery } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
 
 /**
@@ -77,7 +76,7 @@ export interface MysqlKvOptions {
 export class MysqlKv implements Db, WithOrigin {
   readonly name = "mysql";
   readonly queryOptions = ["has", "offset"] as const;
-  readonly [COMPOUND_INDEXES] = true;
+  readonly hasCompoundIndexes = true;
   readonly #options: MysqlKvOptions;
   readonly #pool: MysqlPool;
   readonly #closeController = new AbortController();
@@ -193,11 +192,11 @@ export class MysqlKv implements Db, WithOrigin {
     yield* this.#entries(client, "", options);
   }
 
-  [WRITTEN_SINCE](request: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites> {
+  writtenSince(request: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites> {
     return this.#reader.run((query) => writtenSince(query, this.#options.table, request), options);
   }
 
-  [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
+  readOrigin({ create }: { readonly create: boolean }): Promise<number | undefined> {
     return this.#reader.run((query) => readOrigin(query, this.#options.table, create));
   }
 
@@ -228,9 +227,8 @@ export class MysqlKv implements Db, WithOrigin {
     return countRow!.count;
   }
 
-  async addUnique(unique: DbField): Promise<void> {
-    await this.#uniqueFields.add(unique);
-    await this.#constraints.restoreTriggers();
+  addUnique(unique: DbField): Promise<void> {
+    return this.#uniqueFields.add(unique);
   }
 
   listUnique(): Promise<DbField[]> {

@@ -33,7 +33,7 @@ const REVISION_STRIDE = 64;
 const SWEEP_SETTINGS = { every: 10_000, rows: 1_000 } as const;
 /**
  * The error codes of a single-statement write that conflicts with another row in a unique index: the error for NULL in
- * `writer`, and the error that the trigger raises.
+ * `writer`, and the error of the trigger `muon_kv_guard`, which a store of 0.1.0 may have.
  */
 const UNIQUE_CONFLICT_CODES: readonly string[] = ["1048", DUPLICATE_ENTRY_CODE];
 
@@ -169,8 +169,8 @@ export class MysqlWriter {
         ? query<WriteResult>(statements.update, [...sqlParameters, revision])
         : query<WriteResult>(statements.upsert, [...sqlParameters, lastRevision]));
     if (affectedRows === 0) return undefined;
-    // `insertId` normally holds the revision that was passed to `LAST_INSERT_ID`. If someone has added a trigger to the
-    // table, it does not, and the revision must be queried.
+    // `insertId` normally holds the revision that was passed to `LAST_INSERT_ID`. If the table has a trigger,
+    // it does not, and the revision must be queried.
     return insertId || (await query<[{ id: number }]>("SELECT LAST_INSERT_ID() AS id"))[0].id;
   }
 

@@ -165,7 +165,8 @@ describe("the tables of the postgres broker", { skip }, () => {
     assert.match(lines.join(), /could not be updated.*muon sql broker/);
   });
 
-  test("a role that may not run the newest function takes events as a released process does", async () => {
+  test("a role that may not run the newest function takes events with the stored one", async () => {
+    await sql(url, (await readFixture("d7ac3eb1", "broker_postgres")).records.join("\n"));
     await sql(url, brokerSql("public"));
     const address = await restricted("hooks");
     await sql(

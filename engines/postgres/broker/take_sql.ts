@@ -25,19 +25,6 @@ const MAX_INLINE_BYTES = 49_152;
  */
 const RETAKE_DELAY = { time: 200, look: 25 } as const;
 
-/** What differs between the overloads of the function, as pieces of SQL. */
-type OverloadSqlParts = Readonly<Record<"parameter" | "variable" | "column" | "value", string>>;
-
-/**
- * Processes of earlier releases call the second overload, which chooses at random whether a retry or a new event gets
- * the odd slot of a batch. That overload does not call the first, because the role of such a process may lack the
- * privilege to run a new function.
- */
-const OVERLOADS: readonly OverloadSqlParts[] = [
-  { parameter: ", prefers_new bool", variable: "", column: ", retries int", value: ", retried" },
-  { parameter: "", variable: "prefers_new bool := random() < 0.5;", column: "", value: "" },
-];
-
 /** Returns SQL that tests whether the event `e` and the events before it together fit into {@link MAX_INLINE_BYTES}. */
 function fitsInlineSql(position: string): string {
   return `sum(octet_length(e.header) + coalesce(octet_length(e.key), 0) + 2 * octet_length(e.body))
@@ -68,24 +55,20 @@ function takeDueSql(condition: string, count: string): string {
 }
 
 /**
- * Returns the statements that create the function.
+ * Returns the statement that creates the function.
  *
  * @param schema The quoted name of the function's schema.
  */
 export function takeSql(schema: string): string {
-  return OVERLOADS.map((overload) => overloadSql(schema, overload)).join("\n");
-}
-
-function overloadSql(schema: string, { parameter, variable, column, value }: OverloadSqlParts): string {
   const remainingCapacitySql = "most - coalesce(cardinality(taken), 0)";
   return `
-CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint${parameter})
+CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint, prefers_new bool)
 RETURNS TABLE (wait float8, members int, "position" bigint, attempt int, interrupted bool, id text, key text, header text,
-  body bytea${column}) ${functionSettingsSql(schema)} AS $$
+  body bytea, retries int) ${functionSettingsSql(schema)} AS $$
 #variable_conflict use_column
 DECLARE
   own muon_broker_queue; now timestamptz := clock_timestamp(); soonest timestamptz; page int; seen int; reached bigint;
-  taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0; ${variable}
+  taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0;
 BEGIN
   SELECT * INTO own FROM muon_broker_queue WHERE id = q;
   IF NOT FOUND THEN RETURN; END IF;
@@ -123,7 +106,7 @@ BEGIN
     ), moved AS (
       UPDATE muon_broker_queue SET next = reached FROM plain WHERE id = q
     )
-    SELECT 0::float8, members, position, 1, false, id, key, CASE WHEN fits THEN header END, CASE WHEN fits THEN body END${value}
+    SELECT 0::float8, members, position, 1, false, id, key, CASE WHEN fits THEN header END, CASE WHEN fits THEN body END, retried
     FROM plain, events ORDER BY position;
     IF FOUND THEN RETURN; END IF;
   END IF;
@@ -156,7 +139,7 @@ BEGIN
 
   RETURN QUERY
     SELECT 0::float8, members, position, attempt + interrupted::int, interrupted, id,
-      CASE WHEN fits THEN key END, CASE WHEN fits THEN header END, CASE WHEN fits THEN body END${value}
+      CASE WHEN fits THEN key END, CASE WHEN fits THEN header END, CASE WHEN fits THEN body END, retried
     FROM (
       SELECT e.*, w.attempt, coalesce(t.position = ANY (stalled), false) AS interrupted,
         ${fitsInlineSql("t.position")} AS fits

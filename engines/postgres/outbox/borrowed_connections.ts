@@ -35,8 +35,6 @@ export function connectionBorrowerOf(
   if (isBuiltInLayer && hasMethods(pool, "query", "connect") && "totalCount" in Object(pool)) {
     return () => borrowFromPg(pool as PgPool);
   }
-  // Reserve connections only in version 4 of the package `postgres`, which has `stats`. In version 3, nothing shows
-  // that a reserved connection was lost.
   if (isBuiltInLayer && hasMethods(pool, "unsafe", "reserve") && "stats" in Object(pool)) {
     return () => borrowFromPostgres4(pool as Postgres4Pool);
   }

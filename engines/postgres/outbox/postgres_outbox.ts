@@ -46,8 +46,7 @@ import { CallOrder } from "./call_order.ts";
 import { retryOnSerializationFailure } from "./conflicts.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { connectionBorrowerOf, type RunSql } from "./borrowed_connections.ts";
-import { isPostgres3, trackTransactions } from "../../../os/outbox/orm/postgres_3.ts";
-import { ADVISORY_LOCK_KEYS, PostgresConnection } from "./query.ts";
+import { PostgresConnection } from "./query.ts";
 import { findStrandedEvents } from "./stranded_events.ts";
 import { addIndexes, advanceSequence, ensureTables, locateTables, type OutboxTables } from "./tables.ts";
 import { OUTBOX_CHANNEL, PostgresWriter, type PostgresWriterHost, SELECT_HANDLED_TIME } from "./writer.ts";
@@ -80,14 +79,11 @@ const SQL_EXPRESSIONS: SqlExpressions = {
   },
 };
 
-/**
- * Returns the statement that sets the mark (the column `refused`) of a page of unmarked rows. It changes nothing while
- * an earlier release is publishing, which that release shows by holding the advisory lock named $2.
- */
+/** Returns the statement that sets the mark (the column `refused`) of a page of unmarked rows. */
 const markUnmarkedSql = (where: string): string =>
   `UPDATE muon_outbox SET refused = coalesce(substring(header FROM '"${MARK_HEADER}":"([^"]*)"'), $1)
   WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${ROWS_PER_STATEMENT})
-    AND refused IS NULL AND (SELECT pg_try_advisory_xact_lock(${ADVISORY_LOCK_KEYS.relay}, hashtext($2)))
+    AND refused IS NULL
   RETURNING position`;
 
 /** Deletes and returns a batch of due timers. Locked rows are skipped, because they are being canceled. */
@@ -132,9 +128,10 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
 
   constructor(pool: unknown, options: PostgresOutboxOptions) {
     super(SQL_EXPRESSIONS, options);
-    const { clock, layer, log } = options;
+    const { clock, layer } = options;
     // Use `LISTEN` only with the package `postgres`. No other client can listen without occupying a connection of the
     // program's pool.
+    refusePostgres3(pool);
     this.usesNotifications = hasMethods(pool, "unsafe", "listen");
     this.#client = pool;
     this.#options = options;
@@ -148,13 +145,6 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     this.#commitPolls = new CommitPolls(clock, () => this.wakeRelays());
     this.#writeCheck = new WriteCheck(this.#borrowedPool, { clock, write: () => this.#checkWritable() });
     this.#lastEventAt = clock.now();
-    if (isPostgres3(pool)) {
-      trackTransactions(pool, options.platform);
-      log.warn(
-        "after a lost connection, the package postgres 3 may commit your rows without their events, or end the process; " +
-          "install postgres 4",
-      );
-    }
   }
 
   get wait(): number {
@@ -217,13 +207,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
-    // A role that may not lock rows of `muon_handled` does not record changes of timers. Return the current time then,
-    // so that any timer counts as possibly canceled.
-    const [row] = await this.read(
-      this.tables?.mayLockRows
-        ? [SELECT_HANDLED_TIME, id, timerHandlerNameOf(topic, this.namespace)]
-        : ["SELECT now() AS time"],
-    );
+    const [row] = await this.read([SELECT_HANDLED_TIME, id, timerHandlerNameOf(topic, this.namespace)]);
     return row && String(row.time);
   }
 
@@ -232,7 +216,6 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   async recordTimerChange({ topic, id }: EventName): Promise<void> {
-    if (!this.tables?.mayLockRows) return;
     await this.#pool.change([
       "INSERT INTO muon_handled (event, handler) VALUES ($1, $2) ON CONFLICT (event, handler) DO UPDATE SET time = clock_timestamp()",
       ...[id, timerHandlerNameOf(topic, this.namespace)],
@@ -258,9 +241,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   async forget(before: number): Promise<void> {
     await this.#pool.change([
       `DELETE FROM muon_handled WHERE (event, handler) IN (SELECT event, handler FROM muon_handled
-        WHERE time < ${SQL_EXPRESSIONS.handledTime} ${
-        this.tables?.mayLockRows ? "FOR UPDATE SKIP LOCKED" : ""
-      })`,
+        WHERE time < ${SQL_EXPRESSIONS.handledTime} FOR UPDATE SKIP LOCKED)`,
       before,
     ]);
   }
@@ -329,15 +310,10 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
         log,
       });
     }
-    if (isFirstRepair && !tables.mayLockRows) {
-      log.warn(
-        "grant UPDATE on muon_handled to this role; without it, transactions above READ COMMITTED that move the same timer may leave two",
-      );
-    }
   }
 
   protected async markUnmarkedRows(where: string): Promise<number> {
-    return (await this.read([markUnmarkedSql(where), waitingMarkOf(ANY_BROKER), this.tables!.lockName]))
+    return (await this.read([markUnmarkedSql(where), waitingMarkOf(ANY_BROKER)]))
       .length;
   }
 
@@ -369,4 +345,16 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
 /** Returns a connection that runs statements directly on a transaction or a pool, without a timeout. */
 function directConnectionOf(layer: PostgresLayer<never>, target: unknown): PostgresConnection {
   return new PostgresConnection((sql, values) => layer.run(target as never, sql, values));
+}
+
+/**
+ * Refuses a pool of version 3 of the package `postgres`, which lacks `stats`. After a lost connection, that version
+ * sends the rest of a transaction over the next connection, where it is committed at once.
+ */
+function refusePostgres3(pool: unknown): void {
+  if (typeof pool !== "function" || !("largeObject" in pool) || "stats" in pool) return;
+  throw new TypeError(
+    "An outbox cannot use version 3 of the package postgres, which may commit your rows without their events after a " +
+      "lost connection. Install postgres@4",
+  );
 }

@@ -256,10 +256,11 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       );
       await pool.unsafe(`${createOutboxTablesSql("postgres").join(";")};
         GRANT SELECT, INSERT, DELETE ON muon_outbox, muon_handled TO clerk; GRANT UPDATE ON muon_outbox TO clerk`);
+      const refusal = await shop.write("a", "x").catch((error) => error);
+      await pool.unsafe(/owner: (GRANT UPDATE ON .*muon_handled TO) role/.exec(refusal.detail)[1] + " clerk");
       await shop.write("a", "kept", { delay: DAY });
       await Promise.all(numbers(6).map((word) => shop.write("a", word, { id: "trial", delay: DAY })));
       assert.equal((await shop.state()).lanes[0].scheduled, 2);
-      assert.equal(world.logged(/grant UPDATE on muon_handled/), 1);
       await pool`ALTER TABLE muon_outbox ALTER position RESTART`;
       const { detail } = await shop.write("a", "x").catch((error) => error);
       await pool.unsafe(/is behind its rows.*owner: (.*)/.exec(detail)[1]);
@@ -463,7 +464,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       );
     });
 
-    test("tables of an earlier release get their indexes", async () => {
+    test("tables that lack their indexes get them", async () => {
       await using world = await start(() => storageIn(pool));
       await world.leave("a", []);
       await pool`DROP INDEX muon_outbox_marks, muon_outbox_scheduled`;
@@ -491,18 +492,14 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       await world.until(async () => (await world.column(valid)).length === 3);
     });
 
-    test("rows of an earlier release wait while that release holds its lock, and have the time of their insert", async () => {
+    test("rows without a mark are published, and have the time of their insert", async () => {
       await using world = await start(() => storageIn(pool));
-      const shop = await world.process("a");
-      await pool.begin(async (earlier) => {
-        await earlier`SELECT pg_advisory_xact_lock(1836412002, hashtext(current_schema()))`;
-        await world.putOld("old", "{}", '"old"');
-        await shop.write("a", "own");
-        await world.until(() => shop.heard.includes("own"));
-        assert.deepEqual(shop.heard, ["own"]);
-        const [{ time }] = await pool`SELECT time FROM muon_outbox WHERE id = 'old'`;
-        assert.equal((await shop.state()).lanes[0].oldest, time.getTime());
-      });
+      let isDown = true;
+      const shop = await world.process("a", () => isDown ? new Error("down") : undefined);
+      await world.putOld("old", "{}", '"old"');
+      const [{ time }] = await pool`SELECT time FROM muon_outbox WHERE id = 'old'`;
+      assert.equal((await shop.state()).lanes[0].oldest, time.getTime());
+      isDown = false;
       await world.until(() => shop.heard.includes("old"));
     });
   });

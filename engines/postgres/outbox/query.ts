@@ -17,7 +17,6 @@ import type { RunSql } from "./borrowed_connections.ts";
  */
 export const ADVISORY_LOCK_KEYS = {
   tables: 1_836_412_001,
-  relay: 1_836_412_002,
   key: 1_836_412_003,
   notify: 1_836_412_004,
 } as const;

@@ -1,5 +1,5 @@
 /**
- * Finds unpublished events in the outbox tables of other schemas. Earlier releases wrote events there when a
+ * Finds unpublished events in the outbox tables of other schemas. Releases before 0.1.0 have stored events there when a
  * connection's search path changed.
  *
  * @module

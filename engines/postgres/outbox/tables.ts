@@ -79,7 +79,7 @@ const ADVANCE_IF_BEHIND = `${ADVANCE_SEQUENCE} HAVING CASE
 export interface OutboxLocation extends TableSchemas {
   /** The name of the database. */
   readonly database: string;
-  /** The first schema of the search path. Earlier releases use it as the name of their advisory locks. */
+  /** The first schema of the search path. It names the advisory lock under which the tables are created. */
   readonly lockName: string;
   /** Whether the program has set the search path with `SET`. Other connections may then have a different path. */
   readonly isOfSession: boolean;
@@ -89,11 +89,6 @@ export interface OutboxLocation extends TableSchemas {
 export interface OutboxTables extends OutboxLocation {
   /** Whether `muon_outbox` has its indexes. */
   readonly indexed: boolean;
-  /**
-   * Whether the role may lock rows of `muon_handled`. That needs the `UPDATE` privilege, which earlier releases did not
-   * require.
-   */
-  readonly mayLockRows: boolean;
 }
 
 /**
@@ -125,7 +120,8 @@ export async function locateTables(connection: PostgresConnection, log: Logger):
  * Creates the tables that are missing in `location`, and returns the state of the tables afterwards.
  *
  * @param onMissing Called with the names of the missing tables before they are created.
- * @throws {MuonError} If the tables have a newer format, or the role may not create them.
+ * @throws {MuonError} If the tables have a newer format, or the role may not create them, or may not update
+ *   `muon_handled`.
  */
 export async function ensureTables(
   connection: PostgresConnection,
@@ -157,7 +153,7 @@ function createTableSql(table: string): string {
 }
 
 /**
- * Adds the indexes to a table that an earlier release created. Only the table's owner may do that. If the table is
+ * Adds the indexes to a table that lacks them, as those of d510b07 do. Only the table's owner may do that. If the table is
  * large or in use, the indexes are built concurrently: the build continues after this function returns, and does not
  * block writers.
  *
@@ -228,6 +224,13 @@ interface TableState {
   readonly lock: number;
 }
 
+function cannotLockRowsError(location: OutboxLocation): MuonError {
+  const detail =
+    "The outbox locks its timers through rows of muon_handled, which this role may not do. Run as the " +
+    `owner: GRANT UPDATE ON ${qualifiedTableName(location, "muon_handled")} TO role`;
+  return new MuonError("failed_precondition", detail, { id: "muon.outbox" });
+}
+
 async function readTableState(connection: PostgresConnection, location: OutboxLocation): Promise<TableState> {
   const [row] = await connection.query([
     `${SELECT_TABLE_STATE}, hashtext($4) AS lock`,
@@ -237,8 +240,9 @@ async function readTableState(connection: PostgresConnection, location: OutboxLo
   if (typeof row?.indexed !== "boolean") throw unexpectedRowsError();
   // The format version is stored in the table's comment, which every role may read.
   checkFormat("the table muon_outbox", formatMarkerIn(String(row.comment)));
+  if (row.mayLockRows === false) throw cannotLockRowsError(location);
   return {
-    tables: { ...location, indexed: row.indexed, mayLockRows: row.mayLockRows === true },
+    tables: { ...location, indexed: row.indexed },
     missing: tableNames("postgres").filter((name) => !row[name]),
     mayCreate: row.mayCreate === true,
     lock: Number(row.lock),

@@ -202,13 +202,12 @@ export class PostgresWriter implements OutboxWriter {
     return { ...row, expectedTables } as TransactionInfo;
   }
 
-  async #lockTimers({ id, tables }: OpenTransaction, timers: readonly EventName[]): Promise<void> {
+  async #lockTimers({ id }: OpenTransaction, timers: readonly EventName[]): Promise<void> {
     const lockRows = timers.map(({ topic, id }) => ({
       id,
       handler: timerHandlerNameOf(topic, this.#owningOutbox.namespace),
     }));
-    if (tables.mayLockRows) await this.#runWrite([LOCK_TIMERS, id, toJson(lockRows)]);
-    else await this.#inspectAndLock(lockRows.map(toJson));
+    await this.#runWrite([LOCK_TIMERS, id, toJson(lockRows)]);
   }
 
   /**

@@ -20,9 +20,7 @@ import { poolSizeOf } from "../client/pool_share.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
-import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../../os/store/announcements.ts";
 import {
-  COMPOUND_INDEXES,
   compoundFieldsOf,
   type IndexPlan,
   indexPlansFor,
@@ -47,7 +45,7 @@ import {
   type KvStep,
   type KvWatchOptions,
 } from "../../../os/store/kv.ts";
-import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
+import type { WithOrigin } from "../../../os/store/origin.ts";
 import { WatchRunner } from "../../../os/store/watches.ts";
 import { isFullyIndexed, isInOrder, readPage } from "./compound_index.ts";
 import { PostgresConstraints } from "./constraints.ts";
@@ -69,7 +67,7 @@ import { CANDIDATES_DIALECT, IS_ALIVE_SQL, STORE_FORMAT_VERSION, withinBytes } f
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { type CommitOptions, PostgresWriter } from "./writer.ts";
 import { endOfRange, PAGE_BYTES, readInPages } from "../../../os/store/ranges.ts";
-import { type RecentWrites, type RecentWritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
+import type { RecentWrites, RecentWritesQuery } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
 
 const SELECT_ALIVE_SQL = `SELECT key, value, revision FROM muon_kv WHERE ${IS_ALIVE_SQL}`;
@@ -110,7 +108,7 @@ export interface PostgresKvOptions {
 }
 
 /** A store in PostgreSQL. */
-export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
+export class PostgresKv implements Db, WithOrigin {
   readonly name = "postgres";
   readonly can = {
     steps: 1_000,
@@ -121,7 +119,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     ranges: true,
   };
   readonly queryOptions = ["has", "offset"] as const;
-  readonly [COMPOUND_INDEXES] = true;
+  readonly hasCompoundIndexes = true;
   readonly #options: PostgresKvOptions;
   readonly #clients = new PostgresClientGroup<StoreTables>();
   readonly #reader: PostgresStoreClient;
@@ -225,11 +223,11 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     );
   }
 
-  [WRITTEN_SINCE](query: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites> {
+  writtenSince(query: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites> {
     return this.#reader.run((session) => writtenSince(session, query), options);
   }
 
-  [FOLLOW_ANNOUNCEMENTS](bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean> {
+  followAnnouncements(bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean> {
     return this.#postgresWatches.followAnnouncements(bucket, announced, signal);
   }
 
@@ -255,7 +253,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     yield* dumpEntries(client, options);
   }
 
-  [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
+  readOrigin({ create }: { readonly create: boolean }): Promise<number | undefined> {
     return this.#reader.run(async (session) => {
       const knownOrigin = this.#origin;
       if (knownOrigin !== undefined && !await session.mayHold(HAS_OTHER_ORIGIN_SQL, [String(knownOrigin)])) {

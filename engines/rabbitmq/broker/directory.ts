@@ -21,7 +21,7 @@ export interface QueueEntry extends Pick<QueueState, "topic" | "queue"> {
   readonly name: string;
 }
 
-/** The entry of a retry queue in the list of queues. Earlier releases ignore such entries. */
+/** The entry of a retry queue in the list of queues. */
 export interface RetryEntry {
   /** The retry queue's name on the server. */
   readonly name: string;

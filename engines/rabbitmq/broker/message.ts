@@ -43,8 +43,7 @@ export const COPY_HEADERS = {
    */
   occurrence: "Muon-Original",
   /**
-   * The header with a retry's due time and delay. Its value is an AMQP table, so earlier releases leave it out of the
-   * event.
+   * The header with a retry's due time and delay. Its value is an AMQP table.
    */
   retry: "Muon-Retry",
 } as const;
@@ -267,8 +266,8 @@ export function withRetryDelay(
 export function retryDueTimeOf({ properties: { headers, expiration } }: AmqpMessage): number | undefined {
   const retryHeader = headers?.[COPY_HEADERS.retry];
   if (!Number.isSafeInteger(retryHeader?.due)) return undefined;
-  // Trust the header only if its delay matches the expiration. An earlier release copies the header into the next
-  // retry, which has a different delay.
+  // Trust the header only if its delay matches the expiration. A waiting retry from before 0.1.0 may have a copy of the
+  // header of the retry before it, which had a different delay.
   return expiration === undefined || Number(expiration) === retryHeader.delay ? retryHeader.due : undefined;
 }
 

@@ -413,8 +413,8 @@ function isNamedFlag({ queue }: ConsumerId): number {
 
 /**
  * Decodes an id or a key, for which another program may have written any bytes. Valid UTF-8 is returned unchanged, and
- * only other bytes get muon's text encoding. muon itself stores binary ids and keys in that encoding, because earlier
- * releases can read only UTF-8, so text must not be encoded a second time.
+ * only other bytes get muon's text encoding. muon itself stores binary ids and keys in that encoding, so text must not
+ * be encoded a second time.
  */
 function textOfField(bytes: Uint8Array): string {
   try {

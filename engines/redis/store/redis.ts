@@ -34,7 +34,6 @@ import {
   type RecentWrites,
   type RecentWritesQuery,
   writePositionOf,
-  WRITTEN_SINCE,
 } from "../../../os/store/written_since.ts";
 
 /** How often a watch polls for changes when none is announced, in ms. */
@@ -135,7 +134,7 @@ export class RedisKv implements Kv {
     return this.#watchRunner.run((session) => this.#sharedWatches.follow(prefix, session, options), options);
   }
 
-  async [WRITTEN_SINCE](
+  async writtenSince(
     { prefix, since, limit }: RecentWritesQuery,
     caller: KvOptions = {},
   ): Promise<RecentWrites> {

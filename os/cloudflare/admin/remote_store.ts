@@ -5,7 +5,6 @@
  */
 
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
 import { ownError } from "../../../runtime/model/own_errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { WorkerConnection } from "../../../runtime/service/worker/connection.ts";
@@ -15,8 +14,7 @@ import { untilAborted } from "../../../runtime/util/async.ts";
 import type { DbField } from "../../store/db.ts";
 import { SingleFlight } from "../../store/drivers/rows.ts";
 import type { KvDumped, KvOptions, KvStep } from "../../store/kv.ts";
-import { LIVE_STORE, type LiveStore, type SnapshotPage } from "../../store/live_store.ts";
-import { workflowOfDueKey } from "../../workflow/store/keys.ts";
+import type { LiveStore, SnapshotPage } from "../../store/live_store.ts";
 import type { DurableObjectClient } from "../object_client.ts";
 import { MAX_KEY_BYTES, ObjectStore } from "../store.ts";
 import type { CommitOutcome, ObjectAdminClient } from "./operations.ts";
@@ -39,7 +37,7 @@ class RemoteStore extends ObjectStore {
   #hasChangedDuringDump = false;
   #fence: KvStep | undefined;
 
-  readonly [LIVE_STORE]: LiveStore = {
+  readonly live: LiveStore = {
     maxKey: MAX_KEY_BYTES,
     changedDuringDump: () => this.#hasChangedDuringDump,
     snapshot: (options) => this.#readSnapshotPages(options),
@@ -58,13 +56,7 @@ class RemoteStore extends ObjectStore {
 
   override async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
     if (this.#fence === undefined) return await super.commit(steps, options);
-    const revision = await super.commit([...steps, this.#fence], options).catch((cause) => {
-      const workflow = steps.map(({ key }) => workflowOfDueKey(key)).find((name) => name !== undefined);
-      if (workflow === undefined || Object(cause).status !== "failed_precondition") throw cause;
-      const text = `The Worker lacks the workflow ${workflow}, and its muon is too old to take such runs: ` +
-        "deploy the Worker with this version of muon";
-      throw new MuonError("failed_precondition", text, { id: "muon.cloudflare", cause });
-    });
+    const revision = await super.commit([...steps, this.#fence], options);
     if (revision !== undefined || steps.some((step) => step.revision !== undefined)) return revision;
     throw ownError("aborted", "Another restore has written to the store meanwhile");
   }

@@ -5,7 +5,6 @@
  * @module
  */
 
-import { checkConnected } from "./postgres_3.ts";
 import { checkDrizzle, isDrizzleTracked } from "./drizzle_sessions.ts";
 import { checkKysely, isKyselyTracked } from "./kysely_transactions.ts";
 import type { PostgresLayer, PostgresQueries } from "./layer_types.ts";
@@ -25,15 +24,12 @@ export interface DatabaseLayer<On = never> extends PostgresLayer<On> {
 
 const POSTGRES_LAYER: DatabaseLayer<PostgresQueries> = {
   isPostgresPool: (candidate) => hasMethods(candidate, "unsafe", "begin"),
-  // Accept a reserved connection only from version 4 on, where it is disposable. In earlier versions, nothing shows
+  // Accept a reserved connection only from version 4 on, where it is disposable. In version 3, nothing shows
   // that the connection was lost.
   isTransaction: (candidate) =>
     hasMethods(candidate, "unsafe", "savepoint") ||
     (hasMethods(candidate, "unsafe", "release") && Symbol.asyncDispose in candidate),
-  async run(target, sql, values) {
-    checkConnected(target);
-    return await target.unsafe(sql, values as never[]) as object[];
-  },
+  run: async (target, sql, values) => await target.unsafe(sql, values as never[]) as object[],
 };
 
 const PG_LAYER: DatabaseLayer<{ query(sql: string, values: string[]): Promise<{ rows: object[] }> }> = {

@@ -10,7 +10,7 @@ import type { BrokerIdStatements, SqlTable } from "./sql_table.ts";
 
 /**
  * The timestamp of a row that stores a broker's id, in ms since the epoch: the year 2200. No release deletes such a
- * row, because every release deletes only rows whose time is long past.
+ * row, because the clean-up deletes only rows whose time is long past.
  */
 export const BROKER_ID_ROW_TIME = 7_258_118_400_000;
 

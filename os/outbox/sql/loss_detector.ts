@@ -139,8 +139,8 @@ export class LossDetector {
     for (const timer of expectedTimers) {
       if (await this.#isLost(timer)) lostTimers.push(`${timer.topic} ${timer.id}`);
     }
-    // Report a loss only if most of the sampled timers are gone. A single timer may have been canceled by an earlier
-    // release, which does not record that.
+    // Report a loss only if most of the sampled timers are gone. A single timer may have been canceled without a record
+    // of that, as by an operator.
     if (lostTimers.length > expectedTimers.length / 2) {
       this.#logEmptiedTable("muon_outbox", { examples: lostTimers.join(", ") });
     }

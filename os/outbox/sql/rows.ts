@@ -5,19 +5,18 @@
  *
  * | mark                            | meaning                                                              |
  * | ------------------------------- | -------------------------------------------------------------------- |
- * | `NULL`                          | An earlier release wrote the row, or somebody has requested a retry. |
+ * | `NULL`                          | d510b07 has written the row, or somebody has requested a retry.      |
  * | `waits for BROKER`              | The event is due, and is in the lane of that broker.                 |
  * | `waits for BROKER until TIME`   | The event is delayed, and is not due yet.                            |
  * | `lease`                         | The row is not an event, but the lease of a lane in PostgreSQL.      |
  * | `left to SERVICE for BROKER: …` | Another service could not publish the event, so SERVICE will try.    |
  * | anything else                   | The event was refused, and the mark is the reason.                   |
  *
- * Earlier releases publish only rows whose mark is `NULL`, so they never send a marked row to the wrong broker, or
- * before it is due. Unlike a new column or table, a mark needs no role that may change the schema. The row's header
- * holds a copy of the mark, from which the mark can be restored.
+ * Unlike a new column or table, a mark needs no role that may change the schema. The row's header holds a copy of the
+ * mark, from which the mark can be restored.
  *
  * The lane of a service is part of a broker's lane: its rows have the same mark, and a header that begins with the id
- * of the service's lane. So earlier releases publish these rows too, and preserve the order of all keys.
+ * of the service's lane.
  *
  * @module
  */

@@ -57,10 +57,7 @@ import type { OutboxWriter } from "./writer.ts";
  */
 const INSPECTION_INTERVAL = { least: 5_000, times: 20 };
 
-/**
- * The owner name in a broker's shared lease while relays publish the broker's lanes. No process of an earlier release
- * uses this name.
- */
+/** The owner name in a broker's shared lease while relays publish the broker's lanes. No process has this name. */
 export const SHARED_LEASE_OWNER = "lanes";
 
 /** What an SQL outbox needs from its process. */
@@ -95,8 +92,8 @@ export interface SqlOutboxOptions {
 }
 
 /**
- * The two leases that a relay needs to publish a lane. Earlier releases publish all events of a broker under one lease
- * for that broker. To exclude them, the relays of all the broker's lanes hold that lease together, under the owner name
+ * The two leases that a relay needs to publish a lane. A process that knows the broker by another name publishes all its
+ * events under one lease for that broker. To exclude such a process, the relays of all the broker's lanes hold that lease together, under the owner name
  * {@link SHARED_LEASE_OWNER}. Each relay also holds an exclusive lease for its own lane.
  */
 export interface LaneLease {
@@ -131,7 +128,6 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   readonly #brokerAliases: BrokerAliases;
   /** The callbacks that wake the relays, by lane id. */
   readonly #wakeByLane = new Map<string, () => void>();
-  #hasMarkedOldRows = false;
   /** The promise of the last check of the tables. It is cleared after a failure, so that the tables are checked again. */
   #tablesCheck: Promise<void> | undefined;
   /** When the tables were last inspected, on the monotonic clock. */
@@ -195,8 +191,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
    */
   protected abstract repair(): Promise<void>;
   /**
-   * Sets the mark on a page of the oldest unmarked rows, so that this release publishes them. Does nothing while an
-   * earlier release is publishing them. Returns the number of marked rows.
+   * Sets the mark on a page of the oldest unmarked rows, so that they are published. Returns the number of marked rows.
    *
    * @param where An SQL condition that only unmarked rows meet.
    */
@@ -289,13 +284,9 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     return movedCount;
   }
 
-  /**
-   * Removes the marks that this process set on rows of earlier releases, because only processes of those releases may
-   * remain to publish them.
-   */
-  async [Symbol.asyncDispose](): Promise<void> {
+  [Symbol.asyncDispose](): Promise<void> {
     this.#wakeByLane.clear();
-    if (this.#hasMarkedOldRows) await this.#unmarkAnyBrokerRows();
+    return Promise.resolve();
   }
 
   /** Returns the oldest events of a lane. */
@@ -345,8 +336,8 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
 
   async #findLanes(broker: string): Promise<OutboxPollResult> {
     const { clock, services } = this.#options;
-    // In a namespace, take over only unmarked rows that were written in a namespace. A mark would hide any other row
-    // from earlier releases, and this process would not publish it instead.
+    // In a namespace, take over only unmarked rows that were written in a namespace, because this process publishes no
+    // others.
     const adoptableCondition = this.namespace === undefined
       ? IS_UNMARKED
       : `${IS_UNMARKED} AND ${HAS_NAMESPACE}`;
@@ -355,7 +346,6 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     const [waitingMark, now] = [waitingMarkOf(broker), Math.floor(clock.wall())];
     let enqueuedCount = 0;
     if (hasUnmarked || nextDueAt <= now || servicesWithLeftEvents.length > 0) {
-      this.#hasMarkedOldRows ||= hasUnmarked;
       if (hasUnmarked) await this.markUnmarkedRows(adoptableCondition);
       if (nextDueAt <= now) {
         enqueuedCount = await this.enqueueDueTimers({

@@ -30,8 +30,6 @@ const TABLE_DEFINITIONS: Readonly<Record<Dialect, Readonly<Record<string, string
     muon_handled: `(
   event text, handler text, time timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (event, handler))`,
   },
-  // `muon_outbox` is created last, because earlier releases check only for that table, and then assume that the others
-  // exist.
   mysql: {
     muon_handled: `(
   name BINARY(64) PRIMARY KEY, time BIGINT NOT NULL, INDEX (time)) ${MYSQL_OPTIONS}`,
@@ -48,7 +46,6 @@ const TABLE_DEFINITIONS: Readonly<Record<Dialect, Readonly<Record<string, string
   id TEXT NOT NULL, topic TEXT NOT NULL, key TEXT, header TEXT NOT NULL, body BLOB NOT NULL, refused TEXT)`,
     muon_handled:
       "(event TEXT, handler TEXT, time REAL NOT NULL, PRIMARY KEY (event, handler)) WITHOUT ROWID",
-    muon_relay: "(one INTEGER PRIMARY KEY CHECK (one = 1), owner TEXT NOT NULL, until REAL NOT NULL)",
     muon_lease: "(lane TEXT PRIMARY KEY, owner TEXT NOT NULL, until REAL NOT NULL) WITHOUT ROWID",
   },
 };

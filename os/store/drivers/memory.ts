@@ -194,8 +194,7 @@ export class MemoryKv implements Db {
 
   constructor(system: Pick<System, "clock" | "platform">, memory: KvMemory = new KvMemory(system)) {
     this.#memory = memory;
-    // `attach` may be missing, because an earlier release in the same process may have created the shared memory.
-    memory.attach?.(this.#closeController.signal);
+    memory.attach(this.#closeController.signal);
     this.#loop = new FairLoop(system.platform);
   }
 

@@ -58,7 +58,7 @@ const INDEX_GROUPS_BY_ACTION: Readonly<Record<BulkAction, readonly RunIndexGroup
 
 /**
  * Returns the runs that match a filter, and to which an action applies. The index of failed runs is not used, because
- * it may lack runs that a node of an older release has just ended.
+ * it may lack the runs that eefecb9 has ended.
  */
 export async function selectRuns(
   engine: Engine,

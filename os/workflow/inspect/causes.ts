@@ -17,7 +17,7 @@ export interface FailureCause {
   readonly step: string | undefined;
   /** The error message, in which the run's id is replaced with `…`. */
   readonly error: string;
-  /** The status of the error. @default {the run is blocked, or an earlier release has ended it} */
+  /** The status of the error. @default {the run is blocked, or its reason has no fields} */
   readonly status?: Status;
   /** Whether the error is a declared error. @default {false} */
   readonly isDeclared?: true;

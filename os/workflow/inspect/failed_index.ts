@@ -1,6 +1,6 @@
 /**
- * Completes and reads the index of failed runs. The index can be out of date, because nodes of the release preview 4
- * neither write nor remove its keys.
+ * Completes and reads the index of failed runs. The runs that eefecb9 has failed have no key in it, and the keys of
+ * runs that it has deleted remain.
  *
  * @module
  */
@@ -20,8 +20,6 @@ import { findRuns } from "./search.ts";
  * failed runs it checks against the index.
  */
 const SEARCH_SLICE_LIMITS = { heads: 5_000, failed: 1_000 } as const;
-/** How long the index counts as complete after a finished search, in ms for each slice of the search after the first. */
-const TRUST_TIME_PER_SLICE = 30_000;
 /** How many index keys one commit repairs. Each key takes two of the commit's steps. */
 const REPAIR_BATCH_SIZE = 50;
 const DAY = 86_400_000;
@@ -32,8 +30,7 @@ export class FailedRunIndex {
   readonly #runIndex: RunIndex;
   /** The stored run id after which the search continues. */
   #searchCursor: string | undefined;
-  #searchedSlices = 0;
-  #trustedUntil = -Infinity;
+  #isSearchDone = false;
   #pendingSearch: Promise<boolean> | undefined;
 
   constructor(dependencies: EngineDependencies, index: RunIndex) {
@@ -43,11 +40,10 @@ export class FailedRunIndex {
 
   /**
    * Returns whether the index of failed runs is complete, which it is whenever the index of all runs is complete.
-   * Otherwise this continues the search for failed runs that have no index key. A finished search is repeated after a
-   * while, because a node of an older release may still be running. The more runs there are, the later it is repeated.
+   * Otherwise this continues the search for failed runs that have no index key.
    */
   async search(): Promise<boolean> {
-    if (await this.#runIndex.update() || this.#dependencies.system.clock.now() < this.#trustedUntil) {
+    if (await this.#runIndex.update() || this.#isSearchDone) {
       return true;
     }
     return await (this.#pendingSearch ??= this.#searchSlice().finally(() => this.#pendingSearch = undefined));
@@ -83,7 +79,7 @@ export class FailedRunIndex {
   }
 
   async #searchSlice(): Promise<boolean> {
-    const { runs, system: { clock } } = this.#dependencies;
+    const { runs } = this.#dependencies;
     const searchCursor = this.#searchCursor;
     const { found, next } = await findRuns(runs, {
       area: "run",
@@ -107,9 +103,7 @@ export class FailedRunIndex {
       }
     }
     this.#searchCursor = next;
-    if (next === undefined) this.#trustedUntil = clock.now() + this.#searchedSlices * TRUST_TIME_PER_SLICE;
-    this.#searchedSlices = next === undefined ? 0 : this.#searchedSlices + 1;
-    return next === undefined;
+    return this.#isSearchDone = next === undefined;
   }
 
   /** Adds the index keys of failed runs. Returns `false` if one of their run records has changed. */

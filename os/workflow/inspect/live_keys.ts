@@ -1,6 +1,6 @@
 /**
- * Finds the keys of live runs (runs that have not ended) in the due index. For compatibility with earlier releases, the
- * keys of ended runs lie between them.
+ * Finds the keys of live runs (runs that have not ended) in the due index. The keys of ended runs, which are due for
+ * their deletion, lie between them.
  *
  * @module
  */

@@ -105,10 +105,7 @@ export interface OperatorRequest<A extends OperatorAction = OperatorAction> exte
   readonly runs?: readonly SelectedRun[] | undefined;
   /** With `orphans`: the workflows that at least one node serves, as `service/name`. */
   readonly served?: readonly string[] | undefined;
-  /**
-   * Makes a node of the release preview 4 refuse the request, because that release does not know which account a run
-   * belongs to.
-   */
+  /** Has no effect. Tools send it, also those of 0.1.0, and a node refuses each field that it does not know. */
   readonly protocol?: typeof OPERATOR_PROTOCOL_VERSION | undefined;
 }
 

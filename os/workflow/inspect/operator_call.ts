@@ -1,6 +1,6 @@
 /**
  * Lets a program retry a run, or resume it with a new key, in the same way as `muon workflows` does. These operations
- * have no endpoints, because gateways of earlier releases could expose them.
+ * have no endpoints, so that no gateway can expose them.
  *
  * @module
  */
@@ -15,7 +15,6 @@ import { isUnavailable } from "../../store/kv.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../schemas.ts";
 import type { OperatorRequest } from "./messages.ts";
-import { refusesField } from "./request.ts";
 
 /** Identifies a run of a service, and the operator's action to apply to it. */
 export interface OperatorRunChange
@@ -31,7 +30,7 @@ const nodeAccess: Resource<Pick<ResourceContext, "caller" | "registry" | "system
   open: (context) => context,
 };
 
-/** Sends an operator's action to the service's nodes one after another, until a node that supports the action responds. */
+/** Sends an operator's action to the service's nodes one after another, until one responds. */
 export async function changeAsOperator(
   process: Pick<Caller, "use">,
   { service, account, ...run }: OperatorRunChange,
@@ -53,16 +52,11 @@ export async function changeAsOperator(
     try {
       return void await callAsOwner({ caller, system, timeout }, nodeLocation, call);
     } catch (error) {
-      const refusal = MuonError.from(error);
-      const isTooOld = refusal.status === "invalid_argument" &&
-        (refusal.id !== WORKFLOW_ERROR_ID || refusesField(refusal, "noEffect"));
       // With `noEffect`, try another node only if the request was certainly not processed. Otherwise that node could
       // replace a key whose step has taken effect meanwhile.
-      const mayTryNextNode = isUnavailable(error) && (!run.noEffect || refusal.notProcessed);
-      if (signal.aborted || !(mayTryNextNode || isTooOld)) throw error;
-      failure = refusesField(refusal, "noEffect")
-        ? ownError("unimplemented", `The nodes of ${service} are too old for noEffect`)
-        : error;
+      const mayTryNextNode = isUnavailable(error) && (!run.noEffect || MuonError.from(error).notProcessed);
+      if (signal.aborted || !mayTryNextNode) throw error;
+      failure = error;
     }
   }
   throw failure;

@@ -20,7 +20,11 @@ test("the owner passes the guards of a workflow, and a stranger gets nothing", a
     if (workflowCallOf(call).operation === "start") return next(call);
     throw new MuonError("permission_denied", "Not yours");
   };
-  const { run, mesh } = await world.node(sleeps, { interceptors: [onlyStarts], expose: ["status"] });
+  const { run, mesh } = await world.node(sleeps, {
+    interceptors: [onlyStarts],
+    perAccount: false,
+    expose: ["status"],
+  });
   await run().start(true);
   await world.clock.advance(0);
   for (const action of ["summary", "list", "show", "export", "cancel", "resume", "delete"]) {

@@ -96,22 +96,7 @@ export function parseOperatorRequest(input: unknown): OperatorRequest {
   }
 }
 
-/**
- * Whether a node's error says that one of the named request fields is invalid. If the values sent were valid, this
- * means that the node's release does not know the field.
- */
-export function refusesField(
-  { details = [] }: MuonError,
-  ...names: readonly (keyof OperatorRequest)[]
-): boolean {
-  const issues = details.find(({ type }) => type === "muon.Issues")?.value;
-  return Array.isArray(issues) && issues.some(({ path }) => names.includes(path));
-}
-
-/**
- * Returns the error for an invalid request. Tools use its `id` to distinguish it from the error of a node that is too
- * old.
- */
+/** Returns the error for an invalid request. */
 export function invalidRequestError(detail: string, details: MuonError["details"] = []): MuonError {
   return new MuonError("invalid_argument", detail, { id: WORKFLOW_ERROR_ID, details });
 }

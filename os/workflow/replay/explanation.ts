@@ -15,7 +15,7 @@ export interface ReasonFields {
   readonly step?: string | undefined;
   /** The status of the error that made the run fail. @default {the run is blocked} */
   readonly status?: Status | undefined;
-  /** Whether the error is a declared error. @default {it is not, or an earlier release did not record it} */
+  /** Whether the error is a declared error. @default {it is not, or the stored reason does not say} */
   readonly isDeclared?: true;
   /** The index in the `reason` text at which the error message begins. */
   readonly errorAt: number;
@@ -26,10 +26,10 @@ export interface RunExplanation {
   /** Why the run is blocked, has failed, or waits for a limit, for people. */
   readonly reason?: string | undefined;
   /**
-   * The fields of the reason. They are valid only if `digest` matches `reason`, because an earlier release leaves them
-   * in place when it replaces the reason in a run record.
+   * The fields of the reason. They are valid only if `digest` matches `reason`, because 793fbd99 has left them in place
+   * when it replaced the reason in a run record.
    *
-   * @default {the reason has no fields, or an earlier release wrote it}
+   * @default {the reason has no fields, or 793fbd99 or before has stored it}
    */
   readonly reasonFields?: ReasonFields & { readonly digest: string } | undefined;
 }

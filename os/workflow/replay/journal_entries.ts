@@ -72,11 +72,11 @@ export interface JournalTaskEntry {
   readonly until?: number | undefined;
   /** The name of the signal that a wait has received. */
   readonly signal?: string;
-  /** The last part of the store key of the received signal. The release preview 4 did not record it. */
+  /** The last part of the store key of the received signal. Absent in the entries of eefecb9. */
   readonly digest?: string;
   /** The run that a call has started. */
   readonly child?: ChildRun;
-  /** Whether the child that returned this error has called an undo. Earlier releases do not record this. */
+  /** Whether the child that returned this error has called an undo. Entries from before 0.1.0 may lack this. */
   readonly hasUndone?: true;
   /** Whether this failed attempt blocked the run until an operator resumes it, because a call may have taken effect. */
   readonly neededOperator?: true;

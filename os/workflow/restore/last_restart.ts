@@ -62,7 +62,6 @@ export async function alignWithLastRestart(
       ...runRecord,
       ...resetFields,
       ...lastStartFields,
-      format: runRecord.format ?? 2,
       state: "running",
       due: now,
     }),

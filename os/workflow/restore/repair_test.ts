@@ -288,7 +288,7 @@ test("a run that restarts takes each signal once after a mixed backup, if all ar
   }
 });
 
-test("a run that has restarted keeps the unread signals that a node of preview 4 has stored", async () => {
+test("a run that has restarted keeps the unread signals that a node of eefecb9 has stored", async () => {
   const moments = await record(sendsSix, collects);
   const at = momentWhen(moments, "1", ({ restarts, inbox }) => restarts === 2 && inbox.length > 0);
   for (const [key, value] of moments[at]) {
@@ -298,7 +298,7 @@ test("a run that has restarted keeps the unread signals that a node of preview 4
   assert.deepEqual(await restore(world, moments, () => at), { repairs: 0, losses: new Map() });
 });
 
-test("a head from before a restart does not offer a signal of preview 4 a second time", async () => {
+test("a head from before a restart does not offer a signal of eefecb9 a second time", async () => {
   const moments = await record(sendsSix, collects);
   const early = momentWhen(moments, "1", ({ inbox }) => inbox.length > 0);
   const restarted = momentWhen(moments, "1", ({ restarts }) => restarts === 1);

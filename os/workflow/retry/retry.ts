@@ -65,9 +65,8 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
     state: "running",
     rewrites: (endedRecord.rewrites ?? 0) + 1,
     due: Math.floor(clock.wall()),
-    // Use at least format 2, because the release preview 4 expects only new runs at a limiter, not retried runs.
     ...limiterEntry &&
-      { due: undefined, ...limiterEntry.admission, requeued: true, format: endedRecord.format ?? 2 },
+      { due: undefined, ...limiterEntry.admission, requeued: true },
   };
   const revision = await runs.commit([
     ...runs.replacing(storedRun, runRecord),

@@ -278,7 +278,7 @@ describe("a run that is retried under a limit", () => {
     assert.deepEqual(world.keys("gate"), []);
   });
 
-  test("stays in the queue if a node of preview 4 wakes it", async () => {
+  test("stays in the queue if a node of eefecb9 wakes it", async () => {
     await using world = new WorkflowWorld();
     const { run, mail } = await behindAnother(world);
     const due = Math.floor(world.clock.wall());

@@ -84,8 +84,8 @@ export function nextChildTask(
 }
 
 /**
- * Returns when to check the children next. The checks become rarer over time. They are needed because a restore, a
- * failover or a node of the release preview 4 can end or lose a child without a notification.
+ * Returns when to check the children next. The checks become rarer over time. They are needed because a restore or a
+ * failover can end or lose a child without a notification.
  */
 function nextCheckTime(calls: readonly ChildCall[], { checked = 0 }: RunRecord): number {
   const oldestStart = calls.reduce((earliest, { began }) => Math.min(earliest, began!), Infinity);

@@ -26,8 +26,7 @@ export class ClaimOwners {
   }
 
   /**
-   * Returns the `owner` for a new claim of this node: `UUID@ADDRESS`. Earlier releases do not parse this text, but only
-   * compare it.
+   * Returns the `owner` for a new claim of this node: `UUID@ADDRESS`. A stored owner may lack the address.
    */
   newOwner(): string {
     const address = this.#context.address();

@@ -79,7 +79,7 @@ export class DueRunScanner {
   #cursor = 0;
   #lastFullScanAt = -Infinity;
   #batchExpiriesUntil = -Infinity;
-  /** Whether the next scan also reads run records, to distinguish live runs from runs that an earlier release has ended. */
+  /** Whether the next scan also reads run records, to distinguish live runs from ended runs that fca51196 has left unmarked. */
   #shouldReadRecords = false;
 
   /** @param version The version of this node's code. Runs of a higher version are left to other nodes. */

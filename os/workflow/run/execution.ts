@@ -333,7 +333,6 @@ export class Execution {
     const journalEntries = firstCommitBatchOf(childTaskResult.journalEntries);
     const recordWithNotices: RunRecord = {
       ...runRecord,
-      format: runRecord.format ?? 2,
       notices: childTaskResult.notices ?? runRecord.notices,
       checked: now,
     };

@@ -214,8 +214,8 @@ export class RunSlots {
   async #claimRun(slot: Slot, storedRun: StoredRunRecord): Promise<void> {
     const { runs, limiters, log, system: { clock } } = this.#options.parts;
     if (storedRun.head.ended !== undefined) return this.#options.onEnded();
-    // Put a queued run back to sleep. A node of the release preview 4 has woken it, because that release does not know
-    // that a retried run can be queued.
+    // Put a queued run back to sleep. Its record may be due since eefecb9 has woken it, which did not know that a
+    // retried run can be queued.
     if (storedRun.head.queued !== undefined) {
       return void await runs.replace(storedRun, { ...storedRun.head, due: undefined });
     }

@@ -9,7 +9,6 @@ import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { savesStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { sleep, type Timer } from "../../../runtime/system/clock.ts";
-import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../store/announcements.ts";
 import { bucketOf } from "../../store/kv.ts";
 import type { EngineDependencies } from "../dependencies.ts";
 import { RunIndex } from "../store/run_index.ts";
@@ -237,9 +236,9 @@ export class WorkflowWorker {
   async #followAnnouncements(onAnnouncement: () => void, stopping: AbortSignal): Promise<void> {
     const { runs: { store, keys }, workflow, system: { clock } } = this.#dependencies;
     if (!savesStatements(clock) || workflow.settings.lease < SLOW_POLL_INTERVAL) return;
-    const kv = await store.open().catch((): undefined => undefined) as WithAnnouncements | undefined;
+    const kv = await store.open().catch((): undefined => undefined);
     this.#receivesAnnouncements =
-      await kv?.[FOLLOW_ANNOUNCEMENTS]?.(bucketOf(keys.of("due")), onAnnouncement, stopping) === true;
+      await kv?.followAnnouncements?.(bucketOf(keys.of("due")), onAnnouncement, stopping) === true;
     if (!this.#receivesAnnouncements) onAnnouncement();
   }
 

@@ -43,5 +43,5 @@ test("a shift begins no step after nine minutes, and leaves its run due", async 
     for (const name of "abcd") await flow.step(name, () => world.sleep(4 * MINUTE));
   });
   await start("1");
-  assert.deepEqual([await shift(), await shift()], [[12 * MINUTE, 0], [4 * MINUTE, 7 * DAY]]);
+  assert.deepEqual([await shift(), await shift()], [[12 * MINUTE, 0], [4 * MINUTE, 30 * DAY]]);
 });

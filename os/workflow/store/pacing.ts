@@ -22,16 +22,8 @@ export interface RunRateState extends TimeSlotUsage {
    * @default {the last slot was not in the future}
    */
   booked?: { readonly id: string; readonly at: number; readonly before: TimeSlotUsage } | undefined;
-  /**
-   * The value of `restedAt` when these fields were last written. A difference shows a write by the release preview 4,
-   * which changes only `restedAt`.
-   */
+  /** A copy of `restedAt`. If the two differ, a node of 0.1.0 forgets `booked`. */
   counted?: number;
-  /**
-   * Until when runs may hold time slots that the release preview 4 has assigned. These slots cannot be found or
-   * revoked. @default {0}
-   */
-  fixedUntil?: number;
 }
 
 /**
@@ -39,12 +31,6 @@ export interface RunRateState extends TimeSlotUsage {
  * commit.
  */
 const BOOKING_WINDOW = 500;
-
-/** Updates a limiter state for the time slots that an earlier release has assigned. Call it after each read. */
-export function adoptLegacyTimeSlots(limiter: RunRateState): void {
-  if (limiter.restedAt === limiter.counted) return;
-  Object.assign(limiter, { counted: limiter.restedAt, fixedUntil: limiter.restedAt, booked: undefined });
-}
 
 /** Whether further runs must stay in the queue, because a run already holds a distant time slot. */
 export function isBookedOut({ booked }: RunRateState, now: number): boolean {
@@ -55,15 +41,9 @@ export function isBookedOut({ booked }: RunRateState, now: number): boolean {
 export function bookTimeSlot(limiter: RunRateState, id: string, { pace, now }: RateAndTime): number {
   limiter.booked = undefined;
   if (pace.rate === Infinity) return now;
-  const hasLegacySlots = (limiter.fixedUntil ?? 0) > now;
-  const { at, restedAt } = nextTimeSlot(
-    hasLegacySlots ? limiter.restedAt : burstRefilledAt(limiter, { pace, now }),
-    pace,
-    now,
-  );
+  const { at, restedAt } = nextTimeSlot(burstRefilledAt(limiter, { pace, now }), pace, now);
   if (at > now) limiter.booked = { id, at, before: { restedAt: limiter.restedAt, raised: limiter.raised } };
-  if (hasLegacySlots) limiter.restedAt = restedAt;
-  else takeTimeSlot(limiter, restedAt, { pace, now });
+  takeTimeSlot(limiter, restedAt, { pace, now });
   limiter.counted = limiter.restedAt;
   return at;
 }

@@ -7,7 +7,7 @@
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { digest } from "../../responses/digest.ts";
 
-/** The maximum length of an id that a caller gives, in bytes. It is the same in all releases. */
+/** The maximum length of an id that a caller gives, in bytes. Stored ids depend on it. */
 export const MAX_RUN_ID_BYTES = 128;
 const ACCOUNT_DIGEST_LENGTH = 32;
 

@@ -1,10 +1,10 @@
 /**
  * Maintains the run index, which finds runs by their state and their start time. This is a stored format.
  *
- * The commits of a run do not write the index, because nodes of earlier releases would not write it either. Instead, a
- * node queries the store for the run records that were written since a stored position, and indexes them. So the index
- * is exact, whichever release wrote the records. If the store cannot list those writes, all run records are compared
- * with the index, and lists scan the records until that is done.
+ * The commits of a run do not write the index, because nodes of 0.1.0 would not write it either. Instead, a node
+ * queries the store for the run records that were written since a stored position, and indexes them. So the index is
+ * exact, whichever release wrote the records. If the store cannot list those writes, all run records are compared with
+ * the index, and lists scan the records until that is done.
  *
  * @module
  */
@@ -13,7 +13,7 @@ import { savesStatements, timeUntilPollTick } from "../../../runtime/system/poll
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { byUtf8, isUnavailable, type KvEntry, type KvStep } from "../../store/kv.ts";
-import { type RecentWrites, type WithWrittenSince, WRITTEN_SINCE } from "../../store/written_since.ts";
+import type { RecentWrites } from "../../store/written_since.ts";
 import { decode, encode } from "../replay/journal_entries.ts";
 import { decodeRunRecord, groupOfState, runIndexValueOf, type StoredRunRecord } from "./run_record.ts";
 import { idOfKey, indexRankOf, RUN_INDEX_GROUPS, type RunIndexGroup } from "./keys.ts";
@@ -142,7 +142,7 @@ export class RunIndex {
   }
 
   async #isSupportedByStore(): Promise<boolean> {
-    return await this.#runs.store.use((kv) => Promise.resolve(WRITTEN_SINCE in kv));
+    return await this.#runs.store.use((kv) => Promise.resolve(kv.writtenSince !== undefined));
   }
 
   /**
@@ -231,9 +231,7 @@ export class RunIndex {
     const clock = this.#clock;
     const beganAt = clock.now();
     const query = { prefix: this.#runs.keys.of("run"), since, limit: MAX_INCREMENTAL_WRITES };
-    const writes = await this.#runs.store.use((kv, options) =>
-      (kv as WithWrittenSince)[WRITTEN_SINCE]!(query, options)
-    );
+    const writes = await this.#runs.store.use((kv, options) => kv.writtenSince!(query, options));
     this.#nextRound = {
       latest: savesStatements(clock) ? Infinity : beganAt + writes.askAgainIn,
       earliest: beganAt +
@@ -316,7 +314,7 @@ export class RunIndex {
           key,
           value: null,
         })),
-        // Also write the key in the index of failed runs, which the release preview 4 does not write.
+        // Also write the key in the index of failed runs, which the runs of eefecb9 lack.
         ...group === "failed" ? [{ key: runs.keys.of("failed", id), value: runIndexValueOf(runRecord) }] : [],
       ];
     };
@@ -327,8 +325,8 @@ export class RunIndex {
 }
 
 /**
- * Removes the index keys that no longer match their runs. An earlier release leaves such keys behind when it deletes a
- * run.
+ * Removes the index keys that no longer match their runs. fca51196 and before have left such keys behind when they
+ * deleted a run.
  */
 export async function removeStaleIndexKeys(
   runs: RunStore,

@@ -3,8 +3,7 @@
  * its start, and passes the permit on in the commit of its end. So no permit is lost when a node dies.
  *
  * Runs that wait for the rate limit use the same queue. While runs are queued, a run that has been given a time slot
- * also holds a permit, and admits the next runs when it begins. If a node of an earlier release begins that run, the
- * next runs are admitted when it ends, at the latest.
+ * also holds a permit, and admits the next runs when it begins.
  *
  * @module
  */
@@ -21,7 +20,6 @@ import type { NamedWorkflow } from "../replay/replay.ts";
 import { isWaitingToBegin, type ParentRunRef, type RunRecord, toDueTime } from "./run_record.ts";
 import { idOfKey } from "./keys.ts";
 import {
-  adoptLegacyTimeSlots,
   bookTimeSlot,
   canBeginSooner,
   cancelBookedTimeSlot,
@@ -40,8 +38,8 @@ interface RunLimiterState extends RunRateState {
   last: number;
   /**
    * The queue position of the run that was admitted last. A read of the queue begins after this position, because a
-   * store may retain traces of deleted keys for a long time. Earlier releases do not update it, which only makes that
-   * read longer. @default {0}
+   * store may retain traces of deleted keys for a long time. A stored value may be too low, which only makes that read
+   * longer. @default {0}
    */
   passed?: number;
 }
@@ -240,7 +238,7 @@ export class RunLimiters {
   async #rebookTimeSlot(name: string, limiter: RunLimiterState): Promise<KvStep[]> {
     const { id, at } = limiter.booked!;
     const storedRun = await this.#runs.head(id);
-    // Check that the run still waits for this slot, because a node of an earlier release may have canceled it.
+    // Check that the run still waits for this slot, because the stored state may name a run that eefecb9 has canceled.
     if (
       storedRun === undefined || !isWaitingToBegin(storedRun.head) || storedRun.head.gate !== name ||
       storedRun.head.due !== at
@@ -318,6 +316,5 @@ export class RunLimiters {
 
 function decodeLimiterState(value: Uint8Array): RunLimiterState {
   const limiter = decode<RunLimiterState>(value);
-  adoptLegacyTimeSlots(limiter);
   return limiter;
 }

@@ -30,7 +30,7 @@ export interface StoredSignal {
   readonly value?: Uint8Array;
   /** The digest of the data as it was sent. */
   readonly digest: string;
-  /** How often the run had restarted when the signal was sent. The release preview 4 does not record this. */
+  /** How often the run had restarted when the signal was sent. Absent in the signals of eefecb9. */
   readonly restarts?: number;
   /**
    * The index of a journal batch that proves that the signal was received. It is set only in a run that restarts, where
@@ -72,12 +72,12 @@ export interface RunRecord extends RunExplanation {
   readonly version: number;
   /**
    * The stored format, which is 3 for each run that begins or restarts. Only a deliberate error fails such a run. 2
-   * marks a stored run with a parent, a child, an account in its id, a restart or a retry under a limit. @default {1}
+   * marks a run of 0.1.0 or before with a parent, a child, an account in its id, a restart or a retry under a limit. @default {1}
    */
   readonly format?: 2 | 3;
   /** The time of the first journal entry. */
   readonly started: number;
-  /** The account that started the run. The release preview 4 did not record it. */
+  /** The account that started the run. Absent in the runs of eefecb9. */
   readonly account?: string | undefined;
   /** Digests of the causes of this run's start, and of the starts of the runs that it has replaced, newest first. */
   readonly causes?: readonly string[] | undefined;
@@ -101,8 +101,8 @@ export interface RunRecord extends RunExplanation {
   /** The index of the journal batch that holds the last restart. @default {0} */
   readonly firstEntry?: number | undefined;
   /**
-   * The size of the journal in whole MiB, so that a node knows it before it claims the run. The release preview 5 does
-   * not update it. @default {0}
+   * The size of the journal in whole MiB, so that a node knows it before it claims the run. A stored value may be too
+   * low. @default {0}
    */
   readonly mebibytes?: number | undefined;
   /** The run that has started this run with `flow.call`. */
@@ -148,7 +148,7 @@ export interface RunRecord extends RunExplanation {
   readonly lastEntry?: number | undefined;
   /**
    * Whether the run, or a child that has ended with it, has called an undo.
-   * @default {it has not, or an earlier release did not record it}
+   * @default {it has not, or the record is from before 0.1.0}
    */
   readonly hasUndone?: true;
   /** Whether the deletion of the run has begun. For callers, the run no longer exists. */
@@ -166,13 +166,11 @@ export interface StoredRunRecord {
 }
 
 /**
- * The offset that is added to a run's stored version for each format. Earlier releases ignore `format`, but they leave
- * a run with a higher version to other nodes.
+ * The offset that is added to a run's stored version for each format. Run records and index values contain it.
  */
 const VERSION_OFFSETS = { 2: 1e15, 3: 2e15 } as const;
 /**
- * A further offset for the stored version of a run whose steps have new keys. It keeps earlier releases away, which
- * would give a step and its undo the old key.
+ * A further offset for the stored version of a run whose steps have new keys.
  */
 const NEW_KEYS_OFFSET = 4e15;
 /** After this many takeovers, the run is suspected of crashing its nodes. A node executes only one such run at a time. */
@@ -183,8 +181,8 @@ export const MAX_TAKEOVERS = 10;
 const MAX_EXTENDED_LEASE = 300_000;
 
 /**
- * The CBOR tag "self-described CBOR", which marks the index value of an ended run. Decoders skip the tag, so every
- * release can still read the number that follows.
+ * The CBOR tag "self-described CBOR", which marks the index value of an ended run. Decoders skip the tag, and read the
+ * number that follows.
  */
 const ENDED_TAG = Uint8Array.of(0xd9, 0xd9, 0xf7);
 
@@ -208,7 +206,7 @@ export function runIndexValueOf(runRecord: RunRecord): Uint8Array {
   return runRecord.ended === undefined ? version : Uint8Array.of(...ENDED_TAG, ...version);
 }
 
-/** Whether a value of {@link runIndexValueOf} marks its run as ended. Earlier releases never write that mark. */
+/** Whether a value of {@link runIndexValueOf} marks its run as ended. The runs that fca51196 has ended lack that mark. */
 export function isMarkedAsEnded(value: Uint8Array): boolean {
   return ENDED_TAG.every((byte, position) => value[position] === byte);
 }
@@ -224,8 +222,8 @@ export function versionOfIndexValue(value: Uint8Array): number {
 }
 
 /**
- * Splits a stored version into the real version and the format. The format is taken from the version, because an
- * earlier release may write another value into the field `format`.
+ * Splits a stored version into the real version and the format. The format is taken from the version, because 793fbd99
+ * may have written another value into the field `format`.
  */
 function splitVersion(versionWithOffsets: number): Pick<RunRecord, "version" | "format"> {
   const version = versionWithOffsets % NEW_KEYS_OFFSET;

@@ -11,11 +11,13 @@ import { connect } from "@nats-io/transport-node";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
+import { ROOT } from "../../../tools/runtimes.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
 import { mirror, openStore } from "../../support/engines.ts";
 import { lastRelease } from "../../support/releases.ts";
 import { ENGINES } from "./engines.ts";
 import { readFixture } from "./fixture.ts";
+import { optionsOf, outputOf, releaseIn } from "./release.ts";
 
 const old = lastRelease();
 const notesOf = ({ kv }) => Array.fromAsync(kv.list("notes/"), ({ key, value }) => `${key}=${text(value)}`);
@@ -36,7 +38,23 @@ function notesOfSeveral(url) {
   }));
 }
 
+async function migrate({ url }, ...flags) {
+  const muon = await releaseIn(ROOT);
+  return await outputOf(muon, await optionsOf(muon, {}), ["store", "migrate", url, ...flags]);
+}
+
 for (const kind of ["postgres", "nats"]) {
+  test(`${kind}: muon store migrate says what it does, and its dry run changes nothing`, {
+    skip: without(kind),
+  }, async () => {
+    await using engine = await inFormat1(kind);
+    const before = await engine.dump();
+    assert.match(await migrate(engine, "--dry_run"), /would be migrated from format 1 to 2/);
+    assert.deepEqual(await engine.dump(), before);
+    assert.match(await migrate(engine), /is migrated from format 1 to 2/);
+    assert.match(await migrate(engine), /needs no migration/);
+  });
+
   test(`${kind}: a process of ${old.commit} keeps writing while a current one migrates`, {
     skip: without(kind) || old.skip,
   }, async () => {
@@ -54,7 +72,6 @@ for (const kind of ["postgres", "nats"]) {
       }
     }
     await using current = await openStore(engine.url);
-    assert.deepEqual(await current.kv.migrate({ dryRun: true }), { from: 1, to: 2 });
     let isOver = false;
     await Promise.all([
       count(released, () => isOver),
@@ -103,11 +120,7 @@ describe("postgres", { skip: without("postgres") }, () => {
     });
     assert.deepEqual(await engine.dump(), before);
 
-    await using tool = await openStore(engine.url);
-    assert.deepEqual([await tool.kv.migrate(), await tool.kv.migrate()], [{ from: 1, to: 2 }, {
-      from: 2,
-      to: 2,
-    }]);
+    await migrate(engine);
     assert.deepEqual(await notesOf(shop), NOTES);
     assert.ok(await shop.kv.commit([{ key: "notes/b", value: null }]));
     // Otherwise the owner could not update the function.
@@ -187,8 +200,7 @@ describe("nats", { skip: without("nats") }, () => {
     await using store = await openStore(asUser(engine.url, "reader"));
     await assert.rejects(notesOf(store), { status: "failed_precondition", detail: /Run muon store migrate/ });
     assert.deepEqual(await engine.dump(), before);
-    await using tool = await openStore(engine.url);
-    assert.deepEqual(await tool.kv.migrate(), { from: 1, to: 2 });
+    await migrate(engine);
     assert.deepEqual(await notesOf(store), NOTES);
   });
 });

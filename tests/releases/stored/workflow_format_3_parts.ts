@@ -1,5 +1,5 @@
 /**
- * The runs that have format 3: they have begun with the edition.
+ * The runs that have format 3: they have begun with the edition of 0.1.0, or later.
  *
  * @module
  */
@@ -30,6 +30,7 @@ interface DepotNode extends AsyncDisposable {
 }
 
 interface DepotOptions extends MeshOptions {
+  /** Releases up to 0.1.0 store format 3 only with this option. */
   readonly edition?: 2027;
   /** The address for which shipping has a fault. */
   readonly faultAt: string;
@@ -88,7 +89,6 @@ export const RUNS_OF_THE_EDITION: Part = {
   },
   async check(muon, options, { unwantedCharge, blockedShip }) {
     {
-      // This node has no edition, so only the stored format can make a fault block a run.
       await using depot = await startDepot(muon, { ...options, faultAt: "Köln" });
       const { deliver } = depot.runs;
       // The next attempt of the blocked run is due by now.
@@ -99,7 +99,7 @@ export const RUNS_OF_THE_EDITION: Part = {
       await deliver("waiting").send("address", "Köln");
       await reaches(deliver("waiting"), "blocked");
     }
-    await using depot = await startDepot(muon, { ...options, edition: 2027, faultAt: "Köln" });
+    await using depot = await startDepot(muon, { ...options, faultAt: "Köln" });
     const failed = depot.runs.deliver("failed");
     // The stored cause tells a repeated start from a new one.
     await failed.start(100, { idempotencyKey: "first" });

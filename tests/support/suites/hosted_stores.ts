@@ -48,8 +48,6 @@ export function testHostedStore(engine: SqlEngine): HostedTest {
         ? "GRANT CREATE ON SCHEMA muon TO shop; ALTER TABLE muon_kv OWNER TO shop"
         : "GRANT ALTER ON muon_kv TO shop",
     );
-  const allowUniqueFields = ({ run }: HostedDatabase): Promise<unknown> =>
-    run("GRANT TRIGGER ON muon_kv TO shop; SET GLOBAL log_bin_trust_function_creators = ON");
   const hostedTest: HostedTest = (name, run) =>
     void test(
       `hosted ${engine}: ${name}`,
@@ -64,7 +62,6 @@ export function testHostedStore(engine: SqlEngine): HostedTest {
     async create() {
       const database = await emptyDatabase();
       await allowIndexes(database);
-      if (!isPostgres) await allowUniqueFields(database);
       return await harnessOf({ kv: database.url });
     },
   });

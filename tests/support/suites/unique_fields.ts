@@ -1,5 +1,5 @@
 /**
- * The tests of unique fields that need several nodes, a backup, an earlier release or the database's own client.
+ * The tests of unique fields that need several nodes, a backup, the last release or the database's own client.
  *
  * @module
  */
@@ -21,7 +21,7 @@ import type { Io } from "../../../toolkit/cli/command.ts";
 import { main } from "../../../toolkit/cli/main.ts";
 import { without } from "../../../tools/programs.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
-import type { Unpacked } from "../releases.ts";
+import { lastRelease } from "../releases.ts";
 import { sharedServers, withStore } from "../stores.ts";
 
 const User = z.object({ email: z.string(), tags: z.array(z.string()).optional() });
@@ -59,8 +59,8 @@ async function store(...args: string[]): Promise<string> {
   return output;
 }
 
-/** @param old A release without unique fields. */
-export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "mysql", old: Unpacked): void {
+export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "mysql"): void {
+  const old = lastRelease();
   const { serverOf } = sharedServers();
   const folder = mkdtempSync(join(tmpdir(), "muon-unique-"));
   after(() => rmSync(folder, { recursive: true, force: true }));
@@ -125,7 +125,7 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
             revision: 0,
           }]
         ) {
-          await assert.rejects(released.kv.commit([step]), /unique|Duplicate/);
+          await assert.rejects(released.kv.commit([step]), DUPLICATE);
         }
         for (const step of [put("bob", "b"), put("cy", "c")]) {
           assert.equal(await released.kv.commit([step]), (await node.db.get(step.key))!.revision);
@@ -249,31 +249,31 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
     }
 
     if (engine === "mysql") {
-      test("with a binary log, the owner of the database gets the SQL for an administrator, and no index", async () => {
+      test("with a binary log, the owner of the database needs no administrator", async () => {
         const url = await newDatabase();
         await administer(url, "CREATE USER keeper; GRANT ALL ON * TO keeper");
         await using node = await nodeOf(url.replace("root", "keeper"));
-        await assert.rejects(
-          node.users.set("ann", { email: "a" }),
-          /Run as an administrator.*CREATE TRIGGER/s,
-        );
-        assert.deepEqual(await node.db.listUnique!(), []);
-        await administer(url, "SET GLOBAL log_bin_trust_function_creators = ON");
         await node.users.set("ann", { email: "a" });
+        await assert.rejects(node.plain.set("twin", { email: "a" }), DUPLICATE);
       });
     }
 
-    test("without the triggers, a duplicate replaces no row, and the next check creates them", {
+    test("a duplicate replaces no row, also beside the triggers that the last release creates", {
       skip: old.skip,
     }, async () => {
       const url = await newDatabase();
       await using node = await nodeOf(url);
       await node.users.set("ann", { email: "a" });
-      await administer(url, "DROP TRIGGER muon_kv_mark; DROP TRIGGER muon_kv_guard");
       await assert.rejects(node.plain.set("twin", { email: "a" }), DUPLICATE);
-      await node.db.addUnique!(EMAIL);
       await using released = await old.openStore(url);
-      await assert.rejects(released.kv.commit([put("twin", "a")]), /unique field/);
+      await assert.rejects(released.kv.commit([put("twin", "a")]), DUPLICATE);
+      await (released.kv as typeof node.db).addUnique!(EMAIL);
+      await assert.rejects(node.plain.set("twin", { email: "a" }), DUPLICATE);
+      await node.users.set("bob", { email: "b" });
+      assert.deepEqual([await node.users.get("ann"), await node.users.get("twin")], [
+        { email: "a" },
+        undefined,
+      ]);
     });
   });
 }

@@ -27,7 +27,6 @@ import {
   type RecentWrites,
   type RecentWritesQuery,
   writePositionOf,
-  WRITTEN_SINCE,
 } from "../../../os/store/written_since.ts";
 
 export const MINUTE = 60_000;
@@ -135,7 +134,7 @@ export class WorkflowWorld extends AuthWorld {
         },
         watch: (prefix, how) => kv.watch(prefix, how),
         ...this.#knowsWrites &&
-          { [WRITTEN_SINCE]: (query: RecentWritesQuery) => Promise.resolve(this.#written(query)) },
+          { writtenSince: (query: RecentWritesQuery) => Promise.resolve(this.#written(query)) },
         [Symbol.asyncDispose]: () => kv[Symbol.asyncDispose](),
       };
     };

@@ -2,7 +2,6 @@
 import { stores } from "../../../os/kv/stores.ts";
 import { parseStoreUrls } from "../../../os/kv/urls.ts";
 import type { Db, DbField } from "../../../os/store/db.ts";
-import { liveStoreOf } from "../../../os/store/live_store.ts";
 import { isName } from "../../../os/store/names.ts";
 import type { Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
@@ -76,7 +75,7 @@ export default defineCommand({
   details: "ACTION is backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE].\n" +
     "A store is a URL, as for --kv, which is the default. Entries keep their expiries; locks are left out.\n" +
     "FILE may be - for stdout or stdin. backup is safe while services run. Stop them before restore and copy.\n" +
-    "migrate converts a store to the newest format. Processes of earlier releases fail afterwards.\n" +
+    "migrate converts a store to the newest format. A process that may do so also migrates it at its start.\n" +
     "The action drop_unique TABLE FIELD [STORE] allows duplicates in a field that no program declares unique any more.\n" +
     "The actions buckets [STORE], get BUCKET KEY and find TABLE [QUERY] show your data, but no entry of muon's own.\n" +
     "QUERY is pairs such as team=red score:=700, or the JSON of a table's query, with where, order and limit.",
@@ -161,7 +160,7 @@ export default defineCommand({
       if (!flags.force && !await hasEntries(store, transferContext)) {
         throw preconditionError(`${store.url} ${NO_ENTRIES_TEXT}, or add --force`);
       }
-      const liveStore = liveStoreOf(store.kv);
+      const liveStore = store.kv.live;
       return liveStore && await takeSnapshot(liveStore, { ...transferContext, progress: reportProgress });
     };
     const openSource = async (url: string): Promise<OpenStore> => {
@@ -174,7 +173,7 @@ export default defineCommand({
       snapshot: Snapshot | undefined,
       outputNoun: string,
     ): void => {
-      if (!(snapshot?.lacksChanges ?? liveStoreOf(kvStore)?.changedDuringDump())) return;
+      if (!(snapshot?.lacksChanges ?? kvStore.live?.changedDuringDump())) return;
       transferContext.note(`${url} has changed meanwhile, so the ${outputNoun} is no snapshot of one moment`);
     };
     if (action === "get") return await printEntry(io, actionArgs, { mesh, openedStores, namespace });
@@ -192,11 +191,20 @@ export default defineCommand({
       for (const url of actionArgs.length > 0 ? actionArgs : storeUrls) {
         const store = await openedStores.inspect(url, namespace);
         const canBeMigrated = store.isCreated && store.canList;
+        const options = { ...transferContext, dryRun: flags.dry_run === true };
+        const plan = canBeMigrated
+          ? await store.driver.migrate?.({ dryRun: true, signal: io.signal })
+          : undefined;
+        if (plan !== undefined && plan.from !== plan.to) {
+          // Use the driver alone, because opening the store would migrate it.
+          await migrateStore(io, { url: store.url, kv: store.driver }, options);
+          continue;
+        }
         const openStore = canBeMigrated ? await openedStores.open(url, namespace) : undefined;
         if (!store.isCreated || (openStore && !await hasEntries(openStore, transferContext))) {
           transferContext.note(`${store.url} ${NO_ENTRIES_TEXT}`);
         }
-        await migrateStore(io, openStore ?? store, { ...transferContext, dryRun: flags.dry_run === true });
+        await migrateStore(io, openStore ?? store, options);
       }
       return 0;
     }
@@ -235,7 +243,7 @@ export default defineCommand({
     const unfilteredSource = sourceStore === undefined
       ? backupSource(spooledFile?.path ?? actionArgs[0]!, actionArgs[0]!)
       : storeSource(sourceStore, readOptions, snapshot);
-    const isTargetWorker = liveStoreOf(targetStore.kv) !== undefined;
+    const isTargetWorker = targetStore.kv.live !== undefined;
     const selectedSource = withWarnings(applySelection(unfilteredSource, targetStore), {
       namespace,
       broker: mesh.use(brokerNameResource),

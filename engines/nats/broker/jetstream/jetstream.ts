@@ -7,7 +7,6 @@
 import { BROKER_ABILITIES } from "../../../../runtime/broker/abilities.ts";
 import {
   type Broker,
-  type DeadLetter,
   type DeadLetters,
   type Message,
   type ReadFrom,
@@ -31,7 +30,7 @@ import { JETSTREAM_CODES, JetStreamApi } from "../../client/jetstream.ts";
 import { connectNats, type Nats } from "../../client/nats.ts";
 import { checkSize, checkSubject, type OutgoingNatsMessage, writeMessage } from "../message.ts";
 import { jetStreamSchedule } from "./delayed_events.ts";
-import { JetStreamDeadLetters, type LetterSource } from "./dead_letters.ts";
+import { JetStreamDeadLetters } from "./dead_letters.ts";
 import { JetStreamSubscriber } from "./member.ts";
 import { EventMetadataStore } from "./event_metadata.ts";
 import { consumerLocationOf, deleteConsumers, listQueueStates } from "./queues.ts";
@@ -95,8 +94,6 @@ export interface JetStreamBroker extends Broker {
      * process last read or changed the dead letters.
      */
     count(): Promise<void>;
-    /** @deprecated Subscriptions store their dead letters themselves. */
-    add(letter: Omit<DeadLetter, "time">, source: LetterSource): Promise<void>;
   };
 }
 

@@ -1,6 +1,7 @@
 /**
  * The log of changed keys that do not fit into the head entry. Without the log, a burst of writes would make every
- * watch of their bucket read all its entries again. The log may have gaps, because earlier releases do not write it.
+ * watch of their bucket read all its entries again. The log may have gaps, where a commit had no room for a page, or
+ * came from dc387ef8 or before.
  *
  * @module
  */

@@ -12,13 +12,7 @@ import { type DenoKvStore, isRemoteKv } from "../../../../runtime/system/kv_stor
 import type { Logger } from "../../../../runtime/system/log.ts";
 import type { ModuleLoading, System } from "../../../../runtime/system/platform.ts";
 import type { KvChange, KvWatchOptions } from "../../kv.ts";
-import {
-  MAX_VALUE_HEADER_BYTES,
-  type RangedBackend,
-  READ_RANGE,
-  type Versioned,
-  VersionedKv,
-} from "../../versioned.ts";
+import { type Backend, MAX_VALUE_HEADER_BYTES, type Versioned, VersionedKv } from "../../versioned.ts";
 import { EmptyReadCache } from "./empty_read_cache.ts";
 import { DenoKvConnection, Silence } from "./connection.ts";
 import { DenoKvDatabase } from "./database.ts";
@@ -70,7 +64,7 @@ function backendOf(
     readonly system: System;
     readonly log: Logger;
   },
-): RangedBackend {
+): Backend {
   const database = new DenoKvDatabase(connection, namespace, system);
   const queue = new WriterQueue(connection, namespace, system);
   const headPoll = new HeadPoll(database, system.clock, log);
@@ -85,7 +79,7 @@ function backendOf(
     yield await database.read(key);
   });
   const prefixReads = new EmptyReadCache(headPoll, (prefix, options) => database.range(prefix, options));
-  const readRange: RangedBackend[typeof READ_RANGE] = (prefix, options) =>
+  const readRange: Backend["readRange"] = (prefix, options) =>
     options.routine && !options.after ? prefixReads.read(prefix, options) : database.range(prefix, options);
   return {
     name: "deno",
@@ -102,7 +96,7 @@ function backendOf(
       return (await Array.fromAsync(keyReads.read(key, options)))[0] ?? { key, data: undefined, version: 0 };
     },
     scan: (prefix, options = {}) => Array.fromAsync(readRange(prefix, options)),
-    [READ_RANGE]: readRange,
+    readRange: readRange,
     swap: (steps, options) => groupCommit.write(steps, options?.signal),
     changes: (prefix, signal) => headPoll.changes(prefix, signal),
     async [Symbol.asyncDispose]() {

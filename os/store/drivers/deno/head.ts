@@ -1,7 +1,7 @@
 /**
  * The head entry: the one entry that every commit checks and writes. It begins with the latest version, because a
  * versionstamp of Deno KV is too long for a number. A list of recent changes follows, so that a watch reads only what
- * has changed. Earlier releases read only the version, and write a head entry without the list.
+ * has changed. A stored head entry may lack the list.
  *
  * @module
  */

@@ -1,6 +1,6 @@
 /**
  * Hides the writes of a process from its own running lists. A list is read page by page, so a loop that renames each
- * entry would otherwise also see the new names. Earlier releases read the whole list first, and programs rely on that.
+ * entry would otherwise also see the new names.
  *
  * @module
  */

@@ -3,7 +3,7 @@
  * shortest round trip would otherwise always commit first.
  *
  * A process that has been trying for a while stores a ticket, and busy processes wait until all earlier tickets are
- * gone. A ticket is only a request for a pause: no commit depends on it, and earlier releases ignore it.
+ * gone. A ticket is only a request for a pause: no commit depends on it.
  *
  * @module
  */

@@ -21,7 +21,6 @@ import {
   writeAtomically,
 } from "../../../../runtime/system/database.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
-import { COMPOUND_INDEXES } from "../../compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../db.ts";
 import { SqlUniqueFields } from "../../sql_unique.ts";
 import { buildIndex, findIndex } from "../../sqlite_index.ts";
@@ -39,7 +38,7 @@ import {
 } from "../../kv.ts";
 import { isUniqueViolation, SqliteConstraints } from "./constraints.ts";
 import { CREATE_TABLES_SQL, NOT_EXPIRED_SQL, prepareTables, SqliteKvTable } from "./table.ts";
-import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
+import type { WithOrigin } from "../../origin.ts";
 import type { BucketFeed } from "../../bucket_feed.ts";
 import { SharedWatches } from "../../shared_watches.ts";
 import { WatchRunner } from "../../watches.ts";
@@ -53,7 +52,6 @@ import {
   type RecentWrites,
   type RecentWritesQuery,
   writePositionOf,
-  WRITTEN_SINCE,
 } from "../../written_since.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
@@ -115,7 +113,7 @@ export class SqliteKv implements Db, WithOrigin {
     ranges: true,
   };
   readonly queryOptions = ["has", "offset"] as const;
-  readonly [COMPOUND_INDEXES] = true;
+  readonly hasCompoundIndexes = true;
   readonly #uniqueFields: SqlUniqueFields;
   readonly #path: string;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
@@ -219,7 +217,7 @@ export class SqliteKv implements Db, WithOrigin {
     }
   }
 
-  async [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
+  async readOrigin({ create }: { readonly create: boolean }): Promise<number | undefined> {
     const { database, table, writer } = this.#currentFile() ?? await this.#open();
     const read = (): number | undefined => table.get("", 0)?.revision;
     const origin = this.#read(read);
@@ -230,8 +228,8 @@ export class SqliteKv implements Db, WithOrigin {
     });
   }
 
-  async [WRITTEN_SINCE]({ prefix, since, limit }: RecentWritesQuery): Promise<RecentWrites> {
-    const origin = `sqlite ${await this[READ_ORIGIN]({ create: true })}`;
+  async writtenSince({ prefix, since, limit }: RecentWritesQuery): Promise<RecentWrites> {
+    const origin = `sqlite ${await this.readOrigin({ create: true })}`;
     const { table } = this.#currentFile() ?? await this.#open();
     const from = Number(momentOfPosition(since, origin) ?? -1);
     const { changes, revision } = this.#read(() =>

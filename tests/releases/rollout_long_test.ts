@@ -1,9 +1,5 @@
-/**
- * Moves three nodes under load to the edition, one at a time, and back.
- *
- * @module
- */
-
+/** Under load, nodes of 0.1.0 without its edition are killed, and current nodes finish all that they have begun. */
+// test: once
 import assert from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { join } from "node:path";
@@ -14,24 +10,19 @@ import postgres from "postgres";
 import { connect, type Mesh, SILENT } from "../../mod.ts";
 import { workflows } from "../../os/mod.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
+import { without } from "../../tools/programs.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import type { Shop } from "../fixtures/edition/shop.ts";
+import type { Shop } from "../fixtures/releases/shop.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
-import { releasesSince } from "../releases/stored/fixture.ts";
 import { release } from "../support/releases.ts";
 import { directory } from "../support/sqlite_brokers.ts";
 
 type Engine = "sqlite" | "postgres";
 type Row = Record<string, string | number>;
 
-const SHOP = "tests/fixtures/edition/shop.ts";
+const SHOP = "tests/fixtures/releases/shop.ts";
 const KEYS = ["ada", "bob", "eve"];
-/** Runs that the nodes with the edition cannot finish: the step with the fault, and the run that it blocks. */
-const FAULTY = [
-  { id: "own-fault", faultIn: "send", workflow: "fulfil", blocked: "own-fault" },
-  { id: "child-fault", faultIn: "wrap", workflow: "pack", blocked: "child-fault-parcel" },
-] as const;
 
 /** The shop's database, and the variables with which a node also uses its engine as broker and store. */
 async function databaseOf(engine: Engine, folder: string, stack: AsyncDisposableStack) {
@@ -82,11 +73,10 @@ function steadyLoad(mesh: Mesh) {
   };
 }
 
-/**
- * @param earlier The source of the nodes without the edition.
- * @param options `knowsEdition`: whether that source can go on with runs that have begun with the edition.
- */
-async function rollOutAndBack(engine: Engine, earlier: string, { knowsEdition = true } = {}): Promise<void> {
+const old = release("d7ac3eb1");
+
+async function rollOut(engine: Engine): Promise<void> {
+  cpSync(join(ROOT, SHOP), join(old.folder, SHOP));
   await using stack = new AsyncDisposableStack();
   const { path } = stack.use(directory());
   const { query, variables } = await databaseOf(engine, path, stack);
@@ -94,12 +84,8 @@ async function rollOutAndBack(engine: Engine, earlier: string, { knowsEdition = 
   const home = { TMPDIR: path, XDG_STATE_HOME: path, XDG_RUNTIME_DIR: path };
   const programs: Spawned[] = [];
   const state = (): string => programs.map(({ stderr }) => stderr).join("\n");
-  const start = async (
-    name: string,
-    hasEdition: boolean,
-    cwd = hasEdition ? ROOT : earlier,
-  ): Promise<Spawned> => {
-    const own = { NODE: name, EDITION: hasEdition ? "2027" : "", MUON_SERVER_ADDRESS: "127.0.0.1:0" };
+  const start = async (name: string, cwd: string): Promise<Spawned> => {
+    const own = { NODE: name, MUON_SERVER_ADDRESS: "127.0.0.1:0" };
     const env = { ...home, ...variables, ...own, MUON_REGISTRY_ADDRESS: registryAddress };
     const node = stack.use(spawnOn(currentRuntime(), join(cwd, SHOP), { cwd, env }));
     programs.push(node);
@@ -114,7 +100,7 @@ async function rollOutAndBack(engine: Engine, earlier: string, { knowsEdition = 
   };
 
   const nodes: Spawned[] = [];
-  for (const at of [0, 1, 2]) nodes.push(await start(`before-${at}`, false));
+  for (const at of [0, 1, 2]) nodes.push(await start(`before-${at}`, old.folder));
   const mesh = stack.use(
     await connect({
       registryAddress,
@@ -133,41 +119,16 @@ async function rollOutAndBack(engine: Engine, earlier: string, { knowsEdition = 
       grows("shipments", 30),
       grows("effects WHERE step = 'send'", 2),
     ]);
-  const replaceAll = async (phase: string, hasEdition: boolean): Promise<void> => {
-    for (const [at, node] of nodes.entries()) {
-      assert.equal(await node.stop(), 0, node.stderr);
-      nodes[at] = await start(`${phase}-${at}`, hasEdition);
-      await worksWith(`${phase}-${at}`);
-    }
-  };
-  const stateOf = (workflow: "fulfil" | "pack", id: string): Promise<string> =>
-    until(async () => (await flows[workflow](id).status()).state, { despiteErrors: true });
 
   await worksWith("before-2");
-  await replaceAll("edition", true);
-  await Promise.all(FAULTY.map(async ({ id, faultIn, workflow, blocked }) => {
-    await until(() => flows.fulfil(id).start({ amount: 7, faultIn }).then(() => true), {
-      despiteErrors: true,
-    });
-    await until(async () => ["blocked", "failed"].includes(await stateOf(workflow, blocked)), { state });
-    assert.notEqual(await stateOf(workflow, blocked), "failed");
-  }));
-  await replaceAll("after", false);
-  if (!knowsEdition) {
-    // These nodes leave the runs of the edition alone.
-    for (const { workflow, blocked } of FAULTY) assert.equal(await stateOf(workflow, blocked), "blocked");
-    nodes.push(await start("after-3", false, ROOT));
-  }
-  for (const { workflow, blocked } of FAULTY) {
-    // After a minute, muon tries a blocked run again by itself, so it may have ended.
-    await until(async () => {
-      if (await stateOf(workflow, blocked) !== "blocked") return true;
-      await flows[workflow](blocked).resume();
-    }, { despiteErrors: true, state });
+  for (const [at, node] of nodes.entries()) {
+    await node.stop("SIGKILL");
+    await start(`after-${at}`, ROOT);
+    await worksWith(`after-${at}`);
   }
   const { runs, orders } = await load.stop();
 
-  const amounts = new Map<string, number>(FAULTY.map(({ id }) => [id, 7]));
+  const amounts = new Map<string, number>();
   for (let amount = 0; amount < runs; amount++) amounts.set(`run-${amount}`, amount);
   for (const [id, amount] of amounts) {
     assert.equal(await flows.fulfil(id).result({ timeout: realLimit(60_000) }), 2 * amount + 1, id);
@@ -193,20 +154,19 @@ async function rollOutAndBack(engine: Engine, earlier: string, { knowsEdition = 
   const lanes = await query("SELECT DISTINCT node, lane FROM orders");
   assert.deepEqual(
     [...new Set(lanes.map(({ node, lane }) => `${String(node).split("-")[0]} ${lane}`))].sort(),
-    ["after common", "before common", "edition own"],
+    ["after own", "before common"],
   );
   await until(async () => await count("muon_outbox WHERE topic = 'placed'") === 0, { state });
 }
 
-/** Tests the way to the edition and back, from the current source and from each release since 793fbd99. */
-export function testRollout(engine: Engine, skip: string | false = false): void {
-  const name = `on ${engine}, three nodes move to the edition and back, and lose no event and no run`;
-  const timeout = realLimit(600_000);
-  test(name, { skip, timeout }, () => rollOutAndBack(engine, ROOT));
-  for (const old of releasesSince("793fbd99").map(release)) {
-    test(`${name}, if the nodes without it run ${old.commit}`, { skip: skip || old.skip, timeout }, () => {
-      cpSync(join(ROOT, SHOP), join(old.folder, SHOP));
-      return rollOutAndBack(engine, old.folder, { knowsEdition: old.commit !== "793fbd99" });
-    });
-  }
+for (const engine of ["sqlite", "postgres"] as const) {
+  const options = {
+    skip: old.skip || (engine === "postgres" && without(engine)),
+    timeout: realLimit(600_000),
+  };
+  test(
+    `on ${engine}, three nodes are replaced one at a time, and lose no event and no run`,
+    options,
+    () => rollOut(engine),
+  );
 }
