@@ -51,7 +51,7 @@ export class Parents extends Orders {
   }
 
   @Workflow({ signals })
-  async forEver(_: void, flow: FullFlow<typeof signals>): Promise<Restart<void>> {
+  async forEver(_: void, flow: Flow<typeof signals>): Promise<Restart<void>> {
     (await flow.call("count", this.count, 1)).toUpperCase();
     (await flow.call<number>("by name", "count", 1)).toFixed();
     // @ts-expect-error The input does not fit the child.
@@ -61,7 +61,7 @@ export class Parents extends Orders {
 
   // @ts-expect-error The new input does not fit the method.
   @Workflow({ input: z.number() })
-  wrong(_: number, flow: FullFlow) {
+  wrong(_: number, flow: Flow) {
     return flow.restart("one");
   }
 }
@@ -74,7 +74,7 @@ const Plan = z.object({
 
 export class Plans extends Orders {
   @Workflow({ input: Plan })
-  async plan(plan: Input<typeof Plan>, flow: FullFlow) {
+  async plan(plan: Input<typeof Plan>, flow: Flow) {
     await flow.call("without input", this.tidy);
     await flow.call("with a default", this.fulfil, { item: "tea" });
     if (plan.phase === "paid") return flow.restart({ ...plan, items: [] });
@@ -82,11 +82,11 @@ export class Plans extends Orders {
   }
 
   @Workflow({ input: z.json() })
-  nested(json: z.infer<ReturnType<typeof z.json>>, flow: FullFlow) {
+  nested(json: z.infer<ReturnType<typeof z.json>>, flow: Flow) {
     return json === null ? flow.restart([{ json }]) : flow.restart(json);
   }
 
-  async calls(flow: FullFlow) {
+  async calls(flow: Flow) {
     await flow.call("as it is sent", this.plan, { phase: "trial", at: "2030" });
     // @ts-expect-error The schema takes a text.
     await flow.call("parsed", this.plan, { phase: "trial", at: new Date(0) });

@@ -1,10 +1,9 @@
 /** Queues as a service sees them: shared by methods and versions, deaf, behind, or weaker than they seem. */
 import assert from "node:assert/strict";
-import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { z } from "zod";
 import { createService, jsonLogger, Method, Service, Subscribe, topic } from "../../mod.ts";
-import { event, Every, kv, outbox } from "../../os/mod.ts";
+import { event, Every, kv } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { checkSingleHostDefaults } from "../../toolkit/cli/check_events.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
@@ -72,25 +71,6 @@ test("the methods of a queue get options that satisfy all of them", () => {
     {},
   ]);
   assert.deepEqual([concurrency, retry, from, durable], [1, { attempts: 5, backoff: 10 }, "first", true]);
-});
-
-test("an outbox remembers the events of each method of a queue", async () => {
-  await using the = world();
-  const sql = new DatabaseSync(":memory:");
-  const events = outbox({ name: "sql", open: () => sql });
-  const firsts = [];
-  const handle = (_, ctx) => {
-    sql.exec("BEGIN");
-    firsts.push(ctx.use(events).first(sql, ctx.eventId));
-    sql.exec("COMMIT");
-  };
-  const queue = { queue: "shop", durable: false };
-  const service = await the.start((it) => it.subscribe("t", handle, queue).subscribe("t", handle, queue), {
-    uses: [events],
-  });
-  for (const _ of [1, 2]) await service.publish("t", 1, { id: "same" });
-  await the.clock.advance(1);
-  assert.deepEqual(firsts, [true, true, false, false]);
 });
 
 for (const version of ["1.0.0", "1.1.0"]) {

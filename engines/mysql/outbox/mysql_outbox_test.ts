@@ -210,7 +210,7 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
       assert.deepEqual(await world.column("SELECT name FROM muon_outbox_locks ORDER BY name"), hashes.sort());
     });
 
-    test("a repeat of an earlier release's key stays a repeat, and delays no other key", async () => {
+    test("a key with a common row stays a repeat, and delays no other key", async () => {
       await using world = await start(() => storageIn(pool));
       const events = (await world.process("a")).mesh.use(world.events);
       const first = (key) => transaction(pool, (open) => events.first(open, { key, scope: "tests" }));

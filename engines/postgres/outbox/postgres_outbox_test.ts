@@ -492,6 +492,22 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       await world.until(async () => (await world.column(valid)).length === 3);
     });
 
+    test("serializable transactions that call first for different keys do not conflict", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = (await world.process("a")).mesh.use(world.events);
+      const bothAsked = Promise.withResolvers();
+      let asked = 0;
+      const ask = (key) =>
+        pool.begin("isolation level serializable", async (open) => {
+          const isFirst = await events.first(open, { key, scope: "tests" }).finally(() =>
+            ++asked === 2 && bothAsked.resolve()
+          );
+          await bothAsked.promise;
+          return isFirst;
+        });
+      assert.deepEqual(await Promise.all([ask("1"), ask("2")]), [true, true]);
+    });
+
     test("rows without a mark are published, and have the time of their insert", async () => {
       await using world = await start(() => storageIn(pool));
       let isDown = true;

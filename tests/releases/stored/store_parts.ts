@@ -210,6 +210,11 @@ export const SESSIONS: Part = {
 
 /** What a repeat gets if the first call has stored no result of `compare`. */
 const UNKNOWN_CALLER = { status: "aborted", detail: /cannot tell whether it came from this caller/ };
+/** Also allows the refusal for an entry of 7c65f33, whose digest covers the metadata, and so matches no input. */
+const REFUSED_REPEAT = {
+  id: "muon.once",
+  detail: /may have taken effect, and (the service cannot tell|this call differs)/,
+};
 
 /** Returns `once()`, or what the changelog makes of it. */
 function onceWithoutBy(muon: Release, compare: (context: Context) => string): Interceptor {
@@ -241,11 +246,11 @@ export const IDEMPOTENCY_KEYS: Part = {
         detail: "no money",
       });
     } else {
-      await assert.rejects(payments.pay("paid", 1), UNKNOWN_CALLER);
-      await assert.rejects(payments.pay("declined", 0), UNKNOWN_CALLER);
+      await assert.rejects(payments.pay("paid", 1), REFUSED_REPEAT);
+      await assert.rejects(payments.pay("declined", 0), REFUSED_REPEAT);
     }
     await assert.rejects(payments.pay("paid", 2), { status: "invalid_argument" });
-    await assert.rejects(payments.pay("crashed", -1), { status: "aborted" });
+    await assert.rejects(payments.pay("crashed", -1), compared ? { status: "aborted" } : REFUSED_REPEAT);
     assert.deepEqual(payments.runs, [], "a call has run again");
   },
 };
