@@ -50,13 +50,11 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
       (path) => rmSync(path, { recursive: true }),
     );
     const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
-    const service = stack.use(
-      createService({ ...memory, web: defineWeb(), publicAddress: "127.0.0.1:0", cors: [PAGE] }),
-    )
-      .handle(Shop)
-      .app((app) =>
-        app.post("/shop/mine", (c) => c.text("no", 401)).get("/shop/mine", (c) => c.text("mine"))
-      );
+    const ownRoutes = () =>
+      new Hono().post("/shop/mine", (c) => c.text("no", 401)).get("/shop/mine", (c) => c.text("mine"));
+    const web = defineWeb({ app: ownRoutes() });
+    const service = stack.use(createService({ ...memory, web, publicAddress: "127.0.0.1:0", cors: [PAGE] }))
+      .handle(Shop).app(ownRoutes());
     await service.start();
     const flags =
       `--api_address 127.0.0.1:0 --api_auth none --api_cors ${PAGE} --api_handler http --expose shop`;

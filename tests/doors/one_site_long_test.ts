@@ -1,6 +1,6 @@
 /**
  * One class, one `web.ts` and one page pass the same visit in Chromium at each door, with the built package. The
- * commands and settings are those of the guides. So does the page as a release has built it, which calls by name.
+ * commands and settings are those of the guides. So does the page with the client of the last release.
  */
 // test: once
 // test: posix
@@ -41,9 +41,9 @@ async function buildSite(project: Project, { isNative = false } = {}): Promise<v
   await mkdir(join(project.folder, "old"));
   await project.write(
     "old/index.html",
-    (await readFile(join(project.folder, "index.html"), "utf8")).replace(", routes: true", "")
+    (await readFile(join(project.folder, "index.html"), "utf8"))
       .replaceAll(/^.*createSocketClient.*$/gm, "")
-      .replace("@muon/muon/browser", join(OLD.folder, "toolkit/browser/mod.ts")),
+      .replace("@muon/muon/browser", join(OLD.folder, "web/client/mod.ts")),
   );
   await project.sh("node node_modules/vite/bin/vite.js build old --base /old/ --outDir ../www/old");
 }
@@ -129,7 +129,7 @@ async function assertOldPageWorks(page: Page, url: string): Promise<void> {
   await page.goto(`${url}/old/`);
   await logIn(page, "k3Jd9xQ2");
   await shows(page, "status", "ada, a member since 2020, at /old/");
-  assert.equal(await requestForMe(page), "POST /album/me");
+  assert.equal(await requestForMe(page), "GET /me");
   await assertMiddlewareGuards(page);
 }
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startWorkers } from "../support/miniflare.ts";
 
-test("a call by name and a forwarded request have the country and the address", async () => {
+test("a direct and a forwarded request have the country and the address", async () => {
   await using workers = await startWorkers([{ name: "shop", main: "tests/fixtures/edge/located_site.ts" }]);
   const factsOf = async (path, headers) => {
     const response = await fetch(new URL(path, workers.url), { method: "POST", headers, body: "{}" });
@@ -14,7 +14,6 @@ test("a call by name and a forwarded request have the country and the address", 
   const json = { "content-type": "application/json" };
   const direct = await factsOf("/orders", json);
   assert.match(direct, /^[A-Z]{2} 127\.0\.0\.1 http:$/);
-  assert.equal(await factsOf("/shop/order", { "content-type": "application/vnd.muon.tagged" }), direct);
   assert.equal(
     await factsOf("/orders", { ...json, "x-forwarded-proto": "https" }),
     direct.replace("http", "https"),

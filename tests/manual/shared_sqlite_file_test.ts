@@ -23,7 +23,10 @@ test("two processes that start together with a new file answer all calls", async
   const [program, file] = [join(scratch, "main.ts"), join(data, "trials.db")];
   const service = await readFile(join(ROOT, "tests/fixtures/trials/trials.ts"), "utf8");
   await mkdir(scratch);
-  await writeFile(program, `import { run } from "@muon/muon";\n${service}\nawait run(Trials);`);
+  await writeFile(
+    program,
+    `import { run } from "@muon/muon";\nimport { defineWeb } from "@muon/muon/web";\n${service}\nawait run(Trials, { web: defineWeb() });`,
+  );
 
   const ports = await freePorts(2);
   await Promise.all(ports.map((port) =>

@@ -14,6 +14,7 @@ import { NEEDS_LINUX } from "../support/systems.ts";
 const UPGRADES = 10;
 const CLIENTS = 16;
 const SOURCE = `import { createService, Method, Service } from "${join(ROOT, "mod.ts")}";
+import { defineWeb } from "${join(ROOT, "web", "site", "mod.ts")}";
 import * as z from "${join(ROOT, "node_modules", "zod")}";
 @Service("front")
 class Front {
@@ -35,7 +36,7 @@ class Back {
   }
 }
 const afterStart = (): void => console.log("serves", service.publicAddress);
-const service = createService({ afterStart }).handle(Front).handle(Back);
+const service = createService({ afterStart, web: defineWeb() }).handle(Front).handle(Back);
 await service.run();
 `;
 

@@ -12,4 +12,4 @@ class Greeter {
   }
 }
 
-export default leanEdge(Greeter, [withRoutes], { public: "routes" });
+export default leanEdge(Greeter, [withRoutes]);

@@ -12,4 +12,4 @@ class Greeter {
   }
 }
 
-export default edge(Greeter, { public: "routes" });
+export default edge(Greeter);
