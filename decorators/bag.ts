@@ -88,8 +88,8 @@ export interface WorkflowOwner {
 export interface WorkflowNote {
   /** Distinguishes it from the other notes. */
   readonly as: "workflow";
-  /** Its options, for the comparison with a contract. A note from an earlier copy of muon lacks them. */
-  readonly options?: WorkflowContract;
+  /** Its options, for the comparison with a contract. */
+  readonly options: WorkflowContract;
   /** Returns what the decorated member adds. */
   partsOf(member: string, service: WorkflowOwner): WorkflowParts;
 }

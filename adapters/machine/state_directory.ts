@@ -19,9 +19,9 @@ import { warningLine } from "./output_writer.ts";
 const chosenDirectories = new Map<string, string>();
 
 /**
- * Returns `XDG_STATE_HOME`, or else the operating system's default directory. Earlier releases of muon ignore the
- * variable on macOS and Windows. So on those systems, if only the default directory has muon's data, that directory is
- * returned, with a warning.
+ * Returns `XDG_STATE_HOME`, or else the operating system's default directory. On macOS and Windows, data may have
+ * been stored in the default directory although the variable was set. So on those systems, if only the default
+ * directory has muon's data, that directory is returned, with a warning.
  *
  * @throws {Error} If the user has no home directory, or if a directory that may have the data cannot be read.
  */

@@ -6,9 +6,14 @@ import { inMemory } from "../../testing.ts";
 import { accountOf, allow, auth, cached, once } from "../mod.ts";
 
 /** Returns the function that the error of an incomplete interceptor suggests. */
-function suggestedBy(create) {
+async function suggestedBy(interceptor) {
+  @Service("shop")
+  class Shop {
+    @Method({ interceptors: [interceptor] })
+    run() {}
+  }
   try {
-    create();
+    await createService({ ...inMemory(), log: SILENT }).handle(Shop).start();
   } catch ({ message }) {
     return new Function("accountOf", `return ${/\(ctx\) => .*?(?=\. )/.exec(message)}`)(accountOf);
   }
@@ -18,7 +23,7 @@ function suggestedBy(create) {
 test("the suggested lines give no caller the response of another, with allow and with a guard of the program", async () => {
   const who = (ctx) => accountOf(ctx)?.claims.tenant ?? ctx.metadata.get("user");
   const guard = (next) => (call) => call.metadata.has("user") ? next(call) : assert.fail();
-  const [by, compare] = [suggestedBy(() => cached({ ttl: 1 })), suggestedBy(() => once())];
+  const [by, compare] = [await suggestedBy(cached({ ttl: 1 })), await suggestedBy(once())];
   @Service("shop")
   class Shop {
     @Method({ interceptors: [allow("*"), cached({ ttl: 60_000, by })] })
@@ -46,5 +51,5 @@ test("the suggested lines give no caller the response of another, with allow and
   }
   const pay = (user) => shop.pay(undefined, { metadata: { user }, idempotencyKey: "one" });
   assert.equal(await pay("ada"), "ada");
-  await assert.rejects(pay("bob"), { status: "invalid_argument" });
+  await assert.rejects(pay("bob"), { status: "aborted" });
 });

@@ -11,8 +11,8 @@ import { sha256 } from "../util/sha256.ts";
 import type { DeadLetter, Message } from "./broker.ts";
 
 /**
- * The header with the result of {@link occurrenceOf}. Earlier muon releases treat a header of this name as metadata, so
- * their relays pass it on. They would drop a header whose name begins with `Micro-`.
+ * The header with the result of {@link occurrenceOf}. Stored events have it under this name, which does not begin with
+ * `Micro-`.
  */
 export const OCCURRENCE_HEADER = "muon-occurrence";
 

@@ -247,8 +247,7 @@ class Memory implements MemoryBroker {
     this.#bus = options.bus ?? new MemoryBus();
     this.deadLetters = new MemoryDeadLetters({ clock: options.system.clock, log: options.log ?? SILENT });
     const { system, log } = options;
-    // An earlier release in the same process may have made the schedule.
-    if (!system.clock.virtual) scheduleOf(this.#bus).attach?.(system.clock);
+    if (!system.clock.virtual) scheduleOf(this.#bus).attach(system.clock);
     const { eventKeeping } = system as { readonly eventKeeping?: EventKeeping };
     if (eventKeeping === undefined) return;
     const events = KEPT.get(this.#bus) ?? eventKeeping.createEvents(system.clock);

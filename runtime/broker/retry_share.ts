@@ -8,7 +8,6 @@
 /**
  * The amount that a broker subtracts from the due time of an event that was only waiting for an earlier event with the
  * same key, in ms. The due time becomes negative, so a single index can distinguish these new events from retries.
- * Processes of earlier muon releases simply see an event that is due.
  */
 export const UNBLOCKED_OFFSET = 36_000_000_000_000;
 

@@ -172,7 +172,7 @@ function keyOf({ address, metadata }: Node, service: string): string {
   return `${service} ${address} ${metadata[AUTHORITY] ?? ""}`;
 }
 
-/** Calls `Debug.Describe`. Earlier releases ignore {@link ONLY_OPTIONS}, and their description has no timeouts. */
+/** Calls `Debug.Describe` with {@link ONLY_OPTIONS}. */
 function describe(
   connection: Connection,
   service: string,

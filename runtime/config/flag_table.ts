@@ -55,7 +55,7 @@ export interface Flag {
   readonly mesh?: boolean;
   /**
    * Whether a program or a plugin may have a flag of this name, which then replaces this one. Each new flag needs it, as
-   * released programs may use the name. @default {false}
+   * programs may already use the name. @default {false}
    */
   readonly yields?: boolean;
   /** Whether 0 means that it is not set, as in Go Micro. @default {false} */

@@ -34,8 +34,8 @@ const EXACT_EVENT_HEADER = "Muon-Event";
 /**
  * The header with the hash of the body that the publisher sent together with `Muon-Event`. The hash shows whether the
  * body was changed later. Comparing the two encodings is not enough, because they may differ from the start, for
- * example if a `toJSON` adds the time. The name begins with `Micro-`, so that earlier releases do not treat the header
- * as metadata.
+ * example if a `toJSON` adds the time. The name begins with `Micro-`, so that the header does not become
+ * metadata.
  */
 const BODY_HASH_HEADER = "Micro-Body-Hash";
 /** The maximum size of the CBOR in the header `Muon-Event`, in bytes. A larger event is sent as CBOR only, without JSON. */
@@ -182,7 +182,7 @@ export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema
   const isExactWanted = message.header[BODY_HASH_HEADER] === fnv1a64(message.body) &&
     (schema === undefined || !hasNativeValueForScalar(inputShapeOf(schema), event));
   // Even without a matching hash, use the CBOR if the body has the same value. Another program may have written that
-  // value differently, and earlier releases send no hash.
+  // value differently, and old events in brokers and outboxes have no hash.
   if (!isExactWanted && !isSameAsJson(event, decodeBody(message, codecs))) {
     return decodeBody(message, codecs, schema);
   }

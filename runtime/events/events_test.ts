@@ -383,13 +383,12 @@ describe("a publication", () => {
     const refused = { status: "invalid_argument", message: /as its subscribers would read it/ };
     const home = new URL("http://a/");
     await assert.rejects(publisher.publish({ name: "t", schema: z.instanceof(URL) }, home), refused);
-    const at = { name: "t", schema: z.object({ at: z.date() }) };
-    await assert.rejects(
-      publisher.publish(at, { at: new Date(0) }, { contentType: "application/json" }),
-      refused,
-    );
     await assert.rejects(publisher.publish("t", { a: [new Error("x")] }), /at a\[0\]: it is an Error/);
     assert.equal(sent.length, 0);
+    // A subscriber converts the text of a date.
+    const at = { name: "t", schema: z.object({ at: z.date() }) };
+    await publisher.publish(at, { at: new Date(0) }, { contentType: "application/json" });
+    assert.equal(sent.length, 1);
   });
 
   test("an event cannot be published with reserved metadata keys", async () => {

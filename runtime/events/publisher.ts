@@ -29,7 +29,7 @@ import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { checkNames } from "../model/policy.ts";
 import { validateEvent } from "../model/schema/converted_json.ts";
-import { type AnySchema, schemaProblem, validate } from "../model/schema/schema.ts";
+import { type AnySchema, schemaProblem } from "../model/schema/schema.ts";
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../model/trace.ts";
@@ -397,10 +397,7 @@ export class Publisher {
       // every subscriber would refuse it, so fail here.
       const again = (): unknown => decodeEvent(message, codecs, schema);
       const what = `event for ${name}, as its subscribers would read it,`;
-      // The subscribers of earlier releases lack the conversions of `validateEvent`, and have no external topics.
-      await (isExternal
-        ? validateEvent(schema, { value: again(), again }, what)
-        : validate(schema, again(), what));
+      await validateEvent(schema, { value: again(), again }, what);
     }
     const receipt = await broker.publish(
       name,

@@ -115,8 +115,7 @@ export async function assembleComponents(
     for (const part of [registry, ownBroker, routedBroker, ...allBrokersOf(routedBroker)]) {
       unsharedFiles?.attachTo(part);
     }
-    // The key has a version, because earlier releases in the same process store objects with different members under
-    // other keys.
+    // The key has a version, because another copy of muon in the process may store an object with other members.
     const neighbours = sharedBy(
       system.clock,
       nameIn(options.namespace, "neighbours.v3"),

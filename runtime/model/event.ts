@@ -69,11 +69,11 @@ export function fromProblem(from: unknown): string | undefined {
 export interface ListedDeadLetter {
   /** Id of the event. */
   readonly id: string;
-  /** The unique id of the event. It is missing if a node of an earlier release lists the dead letter. */
+  /** The unique id of the event. It is missing if the event has no id. */
   readonly uniqueId?: string | undefined;
   /**
-   * An id that no other dead letter has, not even another dead letter of the same event. It is missing if a node of an
-   * earlier release lists the dead letter.
+   * An id that no other dead letter has, not even another dead letter of the same event. It is missing if the broker's
+   * list has no keys for its dead letters.
    */
   readonly letterId?: string | undefined;
   /** The topic of the event. */

@@ -86,7 +86,7 @@ export interface WorkflowDescription {
   readonly version: number;
   /** JSON Schema of a stored input; `null`: the workflow has no schema. */
   readonly input: Record<string, unknown> | null;
-  /** JSON Schema of a stored output. @default {the workflow has no schema, or an earlier release responds} */
+  /** JSON Schema of a stored output. @default {the workflow has no schema} */
   readonly output?: Record<string, unknown>;
   /** JSON Schemas of the stored data of the workflow's signals, by signal name. */
   readonly signals: Readonly<Record<string, Record<string, unknown>>>;

@@ -11,38 +11,38 @@ const BUSY = "429 shop has too many calls now";
 const ANSWERED = { answered: true };
 const UNSENT = { notProcessed: true };
 
-/** The texts are those of the releases up to 793fbd99, and stay so if today's wording changes. `…` stands for the text. */
+/** The cases of each reason. `…` stands for the text of the error. */
 const CASES = {
-  input_too_large: ["the input has 11 bytes, and the peer takes 10 (its limit maxMessage)", [
+  input_too_large: [
     [FULL, UNSENT, "413 …"],
     [FULL, ANSWERED, "429 …"],
     ["unavailable", {}, "503 shop is not available now"],
-  ]],
-  output_too_large: ["the output has more than 10 bytes: at most 10 are taken (limit maxMessage)", [
+  ],
+  output_too_large: [
     [FULL, {}, "500 internal error"],
     [FULL, ANSWERED, "500 internal error"],
     ["aborted", ANSWERED, "409 …"],
-  ]],
-  envelope_too_large: ["a message has 11 bytes: at most 10 are taken (limit maxMessage)", [
+  ],
+  envelope_too_large: [
     [FULL, {}, "500 internal error"],
     [FULL, ANSWERED, "429 …"],
-  ]],
-  body_too_large: ["the input has more than 10 bytes: at most 10 are taken (limit maxMessage)", [
+  ],
+  body_too_large: [
     [FULL, UNSENT, BUSY],
-  ]],
-  metadata_too_large: ["the metadata has 81 entries, more than 80", [
+  ],
+  metadata_too_large: [
     [FULL, UNSENT, "431 …"],
     [FULL, {}, BUSY],
     [FULL, { ...UNSENT, ...ANSWERED }, "429 …"],
-  ]],
-  unencodable: ["Cannot encode the input of Shop.Buy: it is a Map", [
+  ],
+  unencodable: [
     ["invalid_argument", {}, "400 …"],
     ["internal", {}, "500 internal error"],
-  ]],
-  engine_full: ["Redis at 10.0.0.2:6379: OOM", [
+  ],
+  engine_full: [
     [FULL, { id: "muon.redis", ...ANSWERED }, "429 Something that this service depends on has failed"],
     [FULL, { id: "shop", ...ANSWERED }, "429 …"],
-  ]],
+  ],
 };
 
 function shown(error) {
@@ -50,21 +50,15 @@ function shown(error) {
   return `${restStatusOf(outside)} ${outside.detail === error.detail ? "…" : outside.detail}`;
 }
 
-for (const [reason, [oldText, cases]] of Object.entries(CASES)) {
+for (const [reason, cases] of Object.entries(CASES)) {
   test(`${reason} decides what outsiders see, whatever the wording`, () => {
     for (const [status, options, expected] of cases) {
       assert.equal(shown(withReason(new MuonError(status, "Other words", options), reason)), expected);
     }
   });
-
-  test(`the text of an earlier release stands for ${reason}`, () => {
-    for (const [status, options, expected] of cases) {
-      assert.equal(shown(new MuonError(status, oldText, options)), expected);
-    }
-  });
 }
 
-test("an error that has neither a reason nor an old text is judged by its status", () => {
+test("an error that has no reason is judged by its status", () => {
   assert.equal(shown(new MuonError(FULL, "Other words", UNSENT)), BUSY);
   assert.equal(shown(new MuonError(FULL, "Other words", { id: "muon.redis", ...ANSWERED })), "429 …");
   assert.equal(
@@ -75,18 +69,12 @@ test("an error that has neither a reason nor an old text is judged by its status
   assert.equal(shown(new MuonError(FULL, "Other words", { id: "muon.rest", ...UNSENT })), "413 …");
 });
 
-test("a given reason counts, even if the new wording is an old text of another reason", () => {
-  const error = new MuonError(FULL, CASES.input_too_large[0], UNSENT);
-  assert.equal(shown(withReason(error, "output_too_large")), "500 internal error");
-});
-
 test("an EventSource connects again if a dependency is unavailable, also if the text has lost a secret", () => {
   const reconnects = (error) =>
     asRetryEventResponse({ status: 503, headers: {}, body: "", error: errorForOutside(error, "shop") })
       .status === 200;
   const away = (text) => new MuonError("unavailable", text, { id: "shop", ...ANSWERED });
   assert.equal(reconnects(away("Other words")), false);
-  assert.ok(reconnects(away("A service that this one depends on is unavailable")));
   assert.ok(reconnects(withReason(away("Other words"), "dependency_unavailable")));
   assert.ok(reconnects(withReason(away("No redis://ann:secret@host"), "dependency_unavailable")));
 });

@@ -351,7 +351,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
   }
 }
 
-/** The query has a field of its own, and replaces `id`. An earlier release then refuses it, and does not act on all queues. */
+/** Returns the query in the field `only`, which replaces `id`. */
 function queryIn(input: unknown): LetterQuery | undefined {
   const { only } = Object(input);
   if (only === undefined) return undefined;

@@ -2,7 +2,7 @@
  * Reports to a gateway whether a call that failed as `unauthenticated` has reached its handler. If it has not, a
  * browser may repeat the call with a new token.
  *
- * The report is a trailer. It cannot be `notProcessed`, because released services with `passOn` turn an error that has
+ * The report is a trailer. It cannot be `notProcessed`, because services with `passOn` turn an error that has
  * `notProcessed` into `internal`. Unlike the details of an error, a trailer is never passed on to other callers.
  *
  * @module

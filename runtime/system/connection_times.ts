@@ -45,7 +45,7 @@ export function renewalAge(maxConnectionAge: number, random: Random): number {
 
 /**
  * Whether a connection has so many open calls that further calls may be waiting at the caller. Such a connection is not
- * renewed, because callers of earlier muon releases would count the waiting calls as failures of the node.
+ * renewed, because the caller would have to move all its waiting calls to a new connection.
  */
 export function mayHaveWaitingCalls(open: number, maxStreams: number): boolean {
   return 2 * open >= maxStreams;

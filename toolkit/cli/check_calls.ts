@@ -184,7 +184,7 @@ function failureFindingOf(
     errorCount / Math.max(1, requestCount);
   const worstFailureRate = Math.max(...nodeCounters.map(failureRateOf));
   if (worstFailureRate < MIN_FAILURE_RATE) return undefined;
-  // A node of an earlier release reports only totals since its start, and no counts for the last minute.
+  // A node on the edge reports only totals since its start, and no counts for the last minute.
   const hasLastMinuteCounts = snapshot.watching !== undefined ||
     nodeCounters.every(({ nodeResponse }) => nodeResponse.value!.recent !== undefined);
   const periodText = hasLastMinuteCounts ? " in the last minute" : "";

@@ -38,9 +38,7 @@ export async function checkJobs(
           const lastStoredRun = parseLastRunText(jobFact?.note);
           const dueAt = parseNextRunText(jobFact?.value);
           const overdueMs = commandLine.system.clock.wall() - dueAt;
-          // Ignore a due time that is not later than the last stored run: while a job runs, a node of an earlier release
-          // reports the time of that run as the next due time.
-          if (overdueMs > MAX_OVERDUE_TIME && dueAt > (lastStoredRun?.time ?? 0)) {
+          if (overdueMs > MAX_OVERDUE_TIME) {
             return {
               ok: "warn",
               isUrgent: true,

@@ -46,9 +46,7 @@ export async function checkSigningKeys(
     );
     // Fall back to the node's metadata if its resources cannot be read, as may happen on another host. It is then
     // unknown whether the node uses tokens.
-    const storeKind = error === undefined
-      ? storeKindOfNode(node, resourceReports)
-      : storeKindFromMetadata(node);
+    const storeKind = error === undefined ? storeKindOfNode(resourceReports) : storeKindFromMetadata(node);
     return { name: record.name, node, storeKind };
   });
   // Include this command in place of `muon token` and `muon api`: they register no node, but usually have the same
@@ -85,7 +83,6 @@ function hasOtherKeys(keyUser: SigningKeyUser, node: Node): boolean {
 }
 
 function storeKindOfNode(
-  node: Node,
   resourceReports: readonly ResourceReport[],
 ): SigningKeyUser["storeKind"] {
   const authResource = resourceReports.find(({ name }) =>
@@ -95,8 +92,7 @@ function storeKindOfNode(
     authResource?.facts.find(({ name }) => name === factName)?.value;
   if (splitUrl(factValueOf("issuer") ?? "").name !== "store") return undefined;
   const storeUrl = factValueOf("store");
-  // Nodes of earlier releases do not report the store.
-  return storeUrl === undefined ? storeKindFromMetadata(node) : storeKindOf(storeUrl);
+  return storeUrl === undefined ? undefined : storeKindOf(storeUrl);
 }
 
 /**

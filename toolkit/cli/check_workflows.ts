@@ -104,7 +104,7 @@ async function retryFindingsOf(
   deployedWorkflow: DeployedWorkflow,
 ): Promise<readonly Finding[]> {
   const { service: serviceName, workflow: workflowName } = deployedWorkflow;
-  // Ignore errors here: older nodes do not know this action, and the overview already reports a store that is down.
+  // Ignore errors here, because the overview already reports a store that is down.
   const { runs = [] } = await operatorClient.sendRequest(deployedWorkflow, { action: "retried" }).catch(
     (): Partial<
       RunPage

@@ -17,7 +17,7 @@ export interface HealthResponse extends NodeResponse<Health> {
 
 /**
  * Queries the health of all nodes. Unless `runsChecks` is `false`, it also makes the nodes run their readiness checks,
- * because an idle node has only a stale result, and older releases store no result.
+ * because an idle node has only a stale result.
  */
 export async function healthOfNodes(
   commandLine: Parameters<typeof callEachNode>[0],

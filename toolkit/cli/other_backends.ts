@@ -104,8 +104,8 @@ async function otherStoreLabelOf(
   if (storeUrl !== undefined && storeNameOf(storeUrl) !== DEFAULT_STORE_NAME) {
     return storeNameOf(storeUrl) === commandStoreName ? undefined : storeNameOf(storeUrl);
   }
-  // Fall back to the nodes' metadata, which identifies a default file. Nodes of other users and of earlier releases do
-  // not report their store.
+  // Fall back to the nodes' metadata, which identifies a default file. Nodes of other users do not
+  // report their store.
   if (resourceReport === undefined) {
     const { describe: description } = await describeRecord(commandLine, record, signal);
     if (!description?.uses?.includes(resourceName)) return undefined;

@@ -1,7 +1,7 @@
 /**
  * The record that a restore into a Worker stores about itself, so that the same command can finish the restore even if
  * the source has changed. The record is a separate entry that no release copies or counts, because the object's own
- * marker of an unfinished restore must keep the format that earlier releases expect.
+ * marker of an unfinished restore has a fixed stored format.
  *
  * @module
  */

@@ -66,7 +66,7 @@ export interface ValueRecord {
 
 /**
  * Parses a record that another program may have written. As in Go, `null` means an empty list, map or string. Unknown
- * fields are left out, and the separate `port` of old nodes is appended to the address. The result is a copy.
+ * fields are left out, and the separate `port` of early Go Micro's nodes is appended to the address. The result is a copy.
  *
  * @param value Result of `JSON.parse`.
  * @throws {TypeError} If it is not a record; the message names the wrong field.

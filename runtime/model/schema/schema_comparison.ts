@@ -279,7 +279,7 @@ export class SchemaComparison {
         : union.flatMap((candidate) => this.#unionMembersOf(candidate, root, depth + 1))
       : Array.isArray(resolvedSchema.type)
       ? resolvedSchema.type.map((type) => ({ ...resolvedSchema, type }))
-      // Do not use the `x-type` of bytes, because older nodes describe bytes as any value.
+      // Do not use the `x-type` of bytes, because old files of `muon check --save` describe bytes as any value.
       : [
         typeof resolvedSchema["x-type"] === "string" && resolvedSchema["x-type"] !== "Uint8Array"
           ? { ...resolvedSchema, type: resolvedSchema["x-type"] }

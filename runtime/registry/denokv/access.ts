@@ -138,7 +138,7 @@ export class KvAccess {
 
   /**
    * Processes that have different files for one database do not see each other's writes, and may damage it. While a deleted file
-   * is only missing, all processes still share it, also those of earlier releases.
+   * is only missing, all processes still share it.
    */
   async #closeIfReplaced(): Promise<void> {
     const { identify, address, log } = this.#options;

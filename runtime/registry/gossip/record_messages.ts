@@ -46,7 +46,7 @@ export type RecordMessage =
  * Encodes the memberlist meta of a member whose records have this revision.
  *
  * @param lendsPort Whether the member holds the port of its host's seed without being configured for that port, so that
- *   another member may take the port over. Earlier releases ignore this byte.
+ *   another member may take the port over.
  */
 export function encodeMemberMeta(revision: number, lendsPort: boolean = false): Uint8Array {
   const bytes = [revision >> 24, revision >> 16, revision >> 8, revision];

@@ -11,7 +11,7 @@ import { sha256 } from "../../util/sha256.ts";
 
 /**
  * Returns the metadata for one call of a batch, with an idempotency key derived from the request's key. The first call
- * keeps the request's key, because older nodes store its result under that key.
+ * keeps the request's key, because stored results of `once` have that key.
  *
  * @param position The index of the call among the batch's calls that honour idempotency keys, from 0. The calls' ids
  *   cannot serve instead, because clients create new ids for a retry.

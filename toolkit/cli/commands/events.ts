@@ -311,7 +311,7 @@ function printTopics(
     { title: "REASON", flexible: true },
   ];
   const tableRows = deadLetterList.latest.map(({ id, uniqueId, letterId, topic, queue, reason }) => {
-    // Fall back to the event's id, because a node of an earlier release reports no id for the dead letter itself.
+    // Fall back to the event's id, because a plugin's broker may have no id for the dead letter itself.
     return [letterId ?? uniqueId ?? id, topic, queue, reason];
   });
   io.out(`\n${formatTable(columns, tableRows, { io })}`);
