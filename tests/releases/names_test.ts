@@ -15,9 +15,12 @@ const COMMENT_OR_STRING = /^ *(?:\/\/|\/\*\*|\*) .*|"(?:\\.|[^"\n])*"|'(?:\\.|[^
 
 const { commit, folder, skip } = lastRelease();
 
-/** Returns the identifiers of a text. A flag, a variable and a metric are identifiers, too. */
+/**
+ * Returns the identifiers of a text that have several words. A flag, a variable and a metric are identifiers, too. A single
+ * word, such as `quote`, is in any source by chance, and so proves nothing.
+ */
 function namesIn(text) {
-  return new Set(text.match(/[A-Za-z_]\w+/g));
+  return new Set(text.match(/\w+/g).filter((name) => /[a-z][A-Z]|[a-z]_[a-z]|[A-Z]_[A-Z]/.test(name)));
 }
 
 /** Returns the names in a checkout's source, without its comments and the sentences of its messages. */
@@ -33,7 +36,10 @@ function namesInCode(markdown) {
 }
 
 test(`the names in the manual of ${commit} are in the source or in the changelog`, { skip }, async () => {
-  const shown = namesInCode([...(await manualIn(folder)).values()].join("\n"));
+  // manual_test.ts compiles the blocks of TypeScript.
+  const shown = namesInCode(
+    [...(await manualIn(folder)).values()].join("\n").replace(/^```ts\n[^]*?^```$/gm, ""),
+  );
   const released = shown.intersection(await namesInSource(folder));
   assert.ok(["createService", "stopTimeout", "server_address"].every((name) => released.has(name)));
   const explained = namesInCode(await readFile(join(ROOT, "CHANGELOG.md"), "utf8"));

@@ -18,6 +18,15 @@ export interface UpgradeEdit {
 /** The edits, which are applied in this order. */
 export const UPGRADE_EDITS: readonly UpgradeEdit[] = [
   {
+    step: "Give the edge a site",
+    file: "docs/guides/edge.md",
+    from: 'import { Greeter } from "./greeter.ts";\n\nconst worker = edge(Greeter);',
+    to: `import { defineWeb } from "@muon/muon/web";
+import { Greeter } from "./greeter.ts";
+
+const worker = edge(Greeter, { web: defineWeb({ hosts: ["greeter.example"] }) });`,
+  },
+  {
     step: "Say who gets an event",
     file: "docs/guides/external_topics.md",
     from: "${JSON.stringify(event)}`),\n  );",
