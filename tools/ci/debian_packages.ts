@@ -1,5 +1,7 @@
 /**
- * Prints the Debian packages of the programs that tests need and this machine lacks. `.ci/run` installs them.
+ * Prints the Debian packages of the programs that tests need and this machine lacks. `.ci/setup` installs them.
+ *
+ * It runs before `npm ci`, so no file that it imports may import a package or muon's source.
  *
  * @module
  */

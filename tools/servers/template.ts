@@ -9,7 +9,6 @@ import { hash, randomUUID } from "node:crypto";
 import { existsSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
-import { hasCode } from "../../runtime/system/system_error.ts";
 
 /**
  * Lets `create` make the folder `data`, or copies what it has made for an earlier server of this run.
@@ -29,7 +28,7 @@ export function createOrCopy(program: string, data: string, create: () => void):
     renameSync(draft, template);
   } catch (error) {
     // Another process was faster.
-    if (!hasCode(error, ["ENOTEMPTY", "EEXIST"])) throw error;
+    if (!existsSync(template)) throw error;
   }
 }
 
