@@ -17,6 +17,7 @@ import { DebugPorts } from "./debug_ports.ts";
 import { rawRequest } from "../../../tests/support/raw_http.ts";
 
 const IMPORT = `import { createService } from "${pathToFileURL(join(ROOT, "mod.ts"))}";`;
+const IMPORT_WEB = `import { defineWeb } from "${pathToFileURL(join(ROOT, "web/site/mod.ts"))}";`;
 const word = (text: string) => `export const word = "${text}";`;
 const service = (options = {}, before = "") =>
   `${IMPORT} import { word } from "./word.ts"; ${before}
@@ -64,7 +65,10 @@ async function dev(t: TestContext, files: Record<string, string>, { runtimeArgs 
 }
 
 const FIXED = {
-  "a fixed public port": (port: number) => service({ publicAddress: `127.0.0.1:${port}` }),
+  "a fixed public port": (port: number) =>
+    `${IMPORT} ${IMPORT_WEB} import { word } from "./word.ts";
+    const web = defineWeb({ handlers: [() => ({ status: 200, headers: {}, body: word })] });
+    await createService({ name: "hello", web, publicAddress: "127.0.0.1:${port}" }).run();`,
   "the port of another server": (port: number) =>
     service(
       {},
