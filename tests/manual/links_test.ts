@@ -106,14 +106,23 @@ describe("the pages", () => {
     }
   });
 
-  test("name commits only in the guide to upgrading", () => {
+  test("name commits only where they stand for the data of a release", () => {
     // Git's short and full hashes. Without both a digit and a letter, a match would be a word or a number.
     const hash = /\b(?=[a-f]*\d)(?=\d*[a-f])(?:[\da-f]{7,10}|[\da-f]{40})\b/g;
     const muonInHex = "6d756f6e";
     const naming = [...pages]
       .filter(([, text]) => text.match(hash)?.some((found) => found !== muonInHex))
       .map(([page]) => page);
-    assert.deepEqual(naming, ["docs/guides/upgrading.md"]);
+    assert.deepEqual(naming, ["docs/guides/upgrading.md", "contributing/stored_formats.md"]);
+  });
+
+  test("speak of no preview, and of the edition only to upgrade", () => {
+    const aboutUpgrades = ["CHANGELOG.md", "docs/guides/upgrading.md", "contributing/stored_formats.md"];
+    const found = [...pages].filter(([page, text]) =>
+      /\bpreviews?\s+(?:up to )?\d/i.test(text) ||
+      (/\bedition\b/i.test(text) && !aboutUpgrades.includes(page))
+    );
+    assert.deepEqual(found.map(([page]) => page), []);
   });
 
   test("of docs/ speak of earlier releases only where these are the subject", () => {
@@ -122,7 +131,7 @@ describe("the pages", () => {
       "docs/reference/stored_formats.md",
       "docs/tested.md",
     ];
-    const history = /\bpreviews?\s+\d|\b(?:earlier|older|old|previous)\s+releases?\b/gi;
+    const history = /\b(?:earlier|older|old|previous)\s+releases?\b/gi;
     const found = [...pages]
       .filter(([page]) => page.startsWith("docs/") && !aboutReleases.includes(page))
       .flatMap(([page, text]) => (text.match(history) ?? []).map((words) => `${page}: ${words}`));
