@@ -14,6 +14,7 @@ export {
   type ScanOptions,
   type WriteOptions,
 } from "./kv/bucket.ts";
+export { DELETE_ENTRY } from "./kv/bucket_types.ts";
 export type {
   Db,
   DbAbilities,

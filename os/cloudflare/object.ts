@@ -185,7 +185,7 @@ class MuonObject {
   }
 
   readonly #operations: DurableObjectOperations = {
-    get: (key) => this.#sql.get(key),
+    get: (key) => this.#sql.get(key, { withExpiry: true }),
     list: (range) => this.#sql.list(range),
     changes: (watch) => this.#sql.changes(watch),
     report: (queries) => this.#sql.report(queries),

@@ -20,7 +20,15 @@ import {
   SQLITE_PAGE_SIZE,
   SqliteKvTable,
 } from "../store/drivers/sqlite/table.ts";
-import { byUtf8, type KvChange, type KvEntry, type KvRange, type KvStep, nextRevision } from "../store/kv.ts";
+import {
+  byUtf8,
+  type KvChange,
+  type KvEntry,
+  type KvOptions,
+  type KvRange,
+  type KvStep,
+  nextRevision,
+} from "../store/kv.ts";
 import { endOfRange } from "../store/ranges.ts";
 import { ChangeReports } from "./change_reports.ts";
 
@@ -154,8 +162,8 @@ export class ObjectSql {
   }
 
   /** Returns the entry with this key, unless it is missing or has expired. */
-  get(key: string): KvEntry | undefined {
-    return this.#table.get(key, this.#clock.wall());
+  get(key: string, options?: KvOptions): KvEntry | undefined {
+    return this.#table.get(key, this.#clock.wall(), options);
   }
 
   /** Applies all steps atomically, or none of them. */

@@ -114,7 +114,7 @@ test("the default of a date is stored by a write and by rewrite, at any depth an
   assert.equal(await links.count({ where: { created: (await links.get("1")).created } }), 1);
 });
 
-test("the default of a date is not stored if the schema accepts its text in another way", async () => {
+test("the default of a date is stored in a union and under a catch", async () => {
   await using mesh = await open();
   const at = z.date().default(day(1));
   const Plan = z.object({ plan: z.string(), at });
@@ -122,7 +122,7 @@ test("the default of a date is not stored if the schema accepts its text in anot
     const plans = mesh.use(table("plans", schema));
     await plans.set("1", { plan: "pro" });
     assert.deepEqual(await plans.get("1"), { plan: "pro", at: day(1) });
-    assert.equal(schema.parse(await mesh.use(table("plans", z.any())).get("1")).plan, "pro");
+    assert.deepEqual(await mesh.use(table("plans", z.any())).get("1"), { plan: "pro", at: day(1).toJSON() });
   }
 });
 

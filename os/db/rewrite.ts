@@ -68,11 +68,12 @@ export interface RewriteOptions {
 type ConvertFunction = (stored: never) => unknown;
 
 /**
- * Stores the defaults and conversions of the current schema in all values of a bucket or table, so that queries see
- * them. It preserves expiry times and unknown fields, loses no concurrent write, and can safely run again.
+ * Converts all values of a bucket or table with a function, and adds the schema's defaults. Without a function, it only
+ * adds the missing fields. It preserves expiry times and unknown fields, loses no concurrent write, and can safely run
+ * again.
  *
  * @param convert Receives a value as it is stored, and returns the new value. It is called several times for each
- *   value, and must leave an already converted value unchanged.
+ *   value, and must leave an already converted value unchanged. Its result is stored in the schema's spelling, such as in lower case.
  * @throws {TypeError} If `convert` changes its own result again.
  * @throws {MuonError} `unimplemented`, if the store cannot preserve expiry times; `failed_precondition`, if some values
  *   cannot be converted and there is no `onInvalid`.
@@ -239,7 +240,9 @@ class Rewriter {
     try {
       const value = await this.#newValue(entry);
       // Skip `storedInput` in a dry run, because it may create an index.
-      const row = value.isInput && !this.#isDryRun ? await this.#bucket.storedInput(key, value) : value;
+      const row = value.isInput && !this.#isDryRun
+        ? withFieldsOf(await this.#bucket.storedInput(key, value), value)
+        : value;
       this.#bucket.checkValue(key, row.stored);
       const storedValue = parseEntryValue(entry.key, entry.value);
       if (isSameValue(row.stored, storedValue)) return "skipped";
@@ -260,7 +263,9 @@ class Rewriter {
 
   async #newValue({ key, value }: KvEntry): Promise<StoredValue> {
     const storedValue = parseEntryValue(key, value);
-    if (this.#convert === undefined) return await upgradeStoredValue(this.#options.schema, text(value), key);
+    if (this.#convert === undefined) {
+      return await upgradeStoredValue(this.#options.schema, text(value), { key, respells: false });
+    }
     const result = await this.#applyConvertAndSchema(key, storedValue);
     if (await this.#leavesUnchanged(key, result.json)) return result;
     // Compare again with the schema applied, because `convert` may omit a field that the schema then adds back.
@@ -281,7 +286,7 @@ class Rewriter {
 
   async #applyConvertAndSchema(key: string, stored: unknown): Promise<StoredValue> {
     const { value, json } = await this.#applyConvert(key, stored);
-    const result = await upgradeStoredValue(this.#options.schema, json, key);
+    const result = await upgradeStoredValue(this.#options.schema, json, { key, respells: true });
     if (json.includes("null")) checkInvalidDates(invalidDatePathsOf(value), result.read, key);
     return result;
   }
@@ -295,4 +300,11 @@ class Rewriter {
     if (json === undefined) throw new TypeError(`The function of rewrite has returned no value for ${key}`);
     return { value, json };
   }
+}
+
+/** Returns a value with the fields that a table has added for its indexes. Its own fields stay as they are. */
+function withFieldsOf(indexable: StoredValue, value: StoredValue): StoredValue {
+  if (indexable === value) return value;
+  const stored = { ...Object(indexable.stored), ...Object(value.stored) };
+  return { ...value, json: JSON.stringify(stored), stored };
 }

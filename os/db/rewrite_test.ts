@@ -39,23 +39,14 @@ const Wish = z.object({ wish: z.string().optional(), state });
 
 const FORMS = {
   "a default beside an unknown field": [z.object({ state }), { old: 1 }, { old: 1, state: "open" }],
-  "conversions beside a transform": [z.object({ cents, zip, state }), { cents: 2, zip: 5 }, {
+  "a default beside a transform": [z.object({ cents, zip, state }), { cents: 2, zip: 5 }, {
     cents: 2,
-    zip: "5",
+    zip: 5,
     state: "open",
   }],
-  "the same in a list": [
-    z.object({ items: z.array(z.object({ cents, zip })) }),
-    { items: [{ cents: 0, zip: "4" }, { cents: 2, zip: 5 }] },
-    { items: [{ cents: 0, zip: "4" }, { cents: 2, zip: "5" }] },
-  ],
   "defaults in items with unknown fields": [z.object({ items: z.array(z.object({ state })) }), {
     items: [{ old: 1 }],
   }, { items: [{ old: 1, state: "open" }] }],
-  "a shorter list": [z.object({ tags: z.array(zip).transform((tags) => [...new Set(tags)]) }), {
-    tags: [1, 1],
-  }, { tags: ["1"] }],
-  "a date": [z.object({ at: z.coerce.date() }), { at: 0 }, { at: "1970-01-01T00:00:00.000Z" }],
   "defaults of all types": [z.object({ a: z.any().default({ b: [null, true, 1] }) }), {}, {
     a: { b: [null, true, 1] },
   }],
@@ -106,23 +97,47 @@ const LOSSY = {
     { note: "cot" },
   ],
   "a fallback for an object": [z.object({ a: z.number().catch(0) }), { a: { b: 1 } }],
+  "a fallback for a list": [z.object({ a: z.array(z.literal("gift")).catch([]) }), {
+    a: ["gift", "retired"],
+  }],
+  "a fallback for a text": [z.object({ a: z.literal("open").catch("open") }), { a: "held" }],
+  "coercions": [z.object({ at: z.coerce.date(), n: z.coerce.number() }), { at: null, n: "" }],
+  "a shorter list": [z.object({ tags: z.array(zip).transform((tags) => [...new Set(tags)]) }), {
+    tags: [1, 1],
+  }],
   "sorted items": [
     z.object({ a: z.array(z.object({ n: z.int() })).transform((a) => a.sort((x, y) => x.n - y.n)) }),
     { a: [{ n: 2, old: 2 }, { n: 1 }] },
   ],
 };
 for (const [what, [schema, old]] of Object.entries(LOSSY)) {
-  test(`only a function may remove a field, as for ${what}`, async () => {
+  test(`a stored value is replaced only if the function does so, as for ${what}`, async () => {
     await using w = await world([old]);
-    await assert.rejects(
-      rewrite(w.table(schema)),
-      /could remove or misplace a field: pass rewrite a function/,
-    );
-    assert.deepEqual(await w.stored(), [old]);
+    for (const convert of [undefined, (row) => row]) {
+      assert.deepEqual(await rewrite(w.table(schema), convert), { read: 1, written: 0, invalid: 0 });
+    }
     await rewrite(w.table(schema), (row) => schema.parse(row));
-    assert.deepEqual(await w.stored(), [schema.parse(old)]);
+    assert.deepEqual(await w.stored(), [JSON.parse(JSON.stringify(schema.parse(old)))]);
   });
 }
+
+test("only with a function does it store the schema's spelling, also of a unique field", async () => {
+  const old = { cents: 2, email: "Ann", at: 0, items: [{ zip: 5, old: 1 }] };
+  await using w = await world([old]);
+  const fields = {
+    cents,
+    email: z.string().toLowerCase(),
+    at: z.coerce.date(),
+    items: z.array(z.object({ zip })),
+  };
+  const rows = w.table(z.object(fields), { unique: ["email"] });
+  await rewrite(rows);
+  assert.deepEqual(await w.stored(), [old]);
+  await rewrite(rows, (row) => row);
+  assert.deepEqual(await w.stored(), [
+    { cents: 2, email: "ann", at: "1970-01-01T00:00:00.000Z", items: [{ zip: "5", old: 1 }] },
+  ]);
+});
 
 test("a function may change its argument, and leave out defaults", async () => {
   const inPlace = (row) => (row.wish ??= row.note, delete row.note, row);
@@ -245,7 +260,7 @@ test("a dry run changes nothing, and counts the replaced values of each field as
   const Order = z.object({ tags, zip, state, to: z.object({ city: zip, state }), cents: cents.prefault(1) });
   const rows = w.table(Order, { unique: ["zip"] });
   const convert = ({ old: _, ...row }) => row;
-  const replaced = { tags: 1, zip: 2, to: 1, old: 1 };
+  const replaced = { zip: 2, to: 1, old: 1 };
   w.driver.addUnique = w.driver.commit = () => assert.fail("a write");
   assert.deepEqual(await rewrite(rows, convert, { dryRun: true }), {
     read: 2,

@@ -11,13 +11,14 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
 import { isProtobufMessage } from "../kv/message_values.ts";
-import { foldText, isPlainObjectOrArray, type StoredValue } from "../kv/stored_value.ts";
+import { comparisonTextOf, foldText, type StoredValue } from "../kv/stored_value.ts";
 import type { DbCondition, DbValue } from "../store/db.ts";
 import type { KvEntry } from "../store/kv.ts";
 import { MAX_INDEXED_BYTES } from "../store/long_texts.ts";
 import { fieldValueOf, parseRow } from "../store/memory_search.ts";
 import { isFieldName } from "../store/names.ts";
 import { isSearchableText } from "../store/query.ts";
+import { DIGEST_SUFFIX } from "../store/unique.ts";
 import { acceptsDate } from "./date_fields.ts";
 import { directParserOf, type FieldParsers, fieldParsersOf, WHOLE_ROW } from "./field_parsers.ts";
 
@@ -28,9 +29,6 @@ interface TableSchema {
   readonly schema: StandardSchemaV1;
   readonly unique?: readonly string[];
 }
-
-/** The suffix of the extra field that holds the digest of a unique field. */
-const DIGEST_SUFFIX = "__sha256";
 
 /** Returns the name of the digest field, which enforces uniqueness for a field whose parsed value cannot be stored. */
 export function digestFieldOf(field: string): string {
@@ -323,10 +321,10 @@ async function normalizedVariantOf(schema: StandardSchemaV1, given: DbValue): Pr
 }
 
 /** Returns the schema's output for a value, or `undefined` if the schema refuses the value. */
-async function tryParseWith(schema: StandardSchemaV1, value: unknown, parse = parseStored): Promise<unknown> {
+async function tryParseWith(schema: StandardSchemaV1, value: unknown): Promise<unknown> {
   try {
     const json = JSON.stringify(value);
-    const result = await parse(schema, { value, again: () => JSON.parse(json) });
+    const result = await parseStored(schema, { value, again: () => JSON.parse(json) });
     return result.issues === undefined ? result.value : undefined;
   } catch {
     return undefined; // A transform may throw.
@@ -337,21 +335,4 @@ async function tryParseWith(schema: StandardSchemaV1, value: unknown, parse = pa
 function fitsIndex(value: unknown): boolean {
   if (typeof value === "string") return isSearchableText(value) && utf8(value).length <= MAX_INDEXED_BYTES;
   return value === null || typeof value === "boolean" || Number.isFinite(value);
-}
-
-/**
- * Returns a string with everything that can be observed of a value, for comparisons. A class instance, such as a `URL`,
- * contributes its JSON and its string value.
- */
-export function comparisonTextOf(value: unknown): string {
-  try {
-    return String(JSON.stringify(value, (_, part) => {
-      if (typeof part === "bigint") return `${part}n`;
-      if (typeof part !== "object" || part === null || Array.isArray(part)) return part;
-      if (Symbol.iterator in part) return [...part];
-      return isPlainObjectOrArray(part) ? part : [String(part), ...Object.values(part)];
-    }));
-  } catch {
-    return "a value that contains itself";
-  }
 }

@@ -21,15 +21,24 @@ import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { type CapturedEvent, checkEvent, topicOf } from "../outbox/waiting_event.ts";
-import type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
+import {
+  type Bucket,
+  type Change,
+  DELETE_ENTRY,
+  type Entry,
+  type InvalidEntry,
+  type ScanOptions,
+  type WriteOptions,
+} from "./bucket_types.ts";
 import { type BucketOptions, commitWrite, fencesFor, isRevisionConflict } from "./bucket_writes.ts";
 import type { Draft } from "./draft.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
-import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
+import { bucketOf, type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, fullKeyOf } from "../store/names.ts";
 import { bytesErrorHintOf, checkInvalidDates, invalidDatePathsOf, toStoredJson } from "./message_values.ts";
 import { checkReadsBack, type StoredValue, toStoredValue } from "./stored_value.ts";
 import { type StoreCall, stores } from "./stores.ts";
+import { UnchangedParts } from "./unchanged_parts.ts";
 import { CONFLICT } from "./key_mutexes.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
 
@@ -92,6 +101,15 @@ interface CapturedWriteOptions extends Omit<WriteOptions, "publish"> {
   readonly publish?: CapturedEvent | undefined;
 }
 
+/** The value of a `set`, or the result of the function of an `update`. */
+interface NewValue {
+  readonly key: string;
+  readonly value: unknown;
+  readonly isUpdate: boolean;
+  /** What an `update` must keep of the stored value. @default {nothing} */
+  readonly unchangedParts?: UnchangedParts | undefined;
+}
+
 /** Implements {@link Bucket}. */
 export class BucketCore implements Bucket<unknown> {
   readonly #options: BucketOptions;
@@ -136,12 +154,14 @@ export class BucketCore implements Bucket<unknown> {
     return storedEntry && this.decode(storedEntry);
   }
 
-  #readEntry(key: string): Promise<KvEntry | undefined> {
+  #readEntry(key: string, withExpiry = false): Promise<KvEntry | undefined> {
     const storeKey = this.#storeKeyOf(key);
-    if (this.#draft !== undefined) return this.#draft.read(storeKey);
+    if (this.#draft !== undefined) {
+      return withExpiry ? this.#draft.readWithExpiry(storeKey) : this.#draft.read(storeKey);
+    }
     // Pass no signal, because creating one is expensive, and a read that continues after the timeout does no harm.
     return this.#options.store.use(
-      (kv, { progressed }) => kv.get(storeKey, { progressed }),
+      (kv, { progressed }) => kv.get(storeKey, { progressed, withExpiry }),
       this.#call,
       `get ${this.#options.name}`,
     );
@@ -203,10 +223,15 @@ export class BucketCore implements Bucket<unknown> {
     const pendingPreparation = this.prepareWrite();
     if (pendingPreparation !== undefined) await pendingPreparation;
     const event = taken.publish?.passed;
+    const storeKey = this.#storeKeyOf(key);
     return await (this.#draft ?? this.#options.store.keyMutexes).run(
-      this.#storeKeyOf(key),
+      storeKey,
       async (onWaiting) => {
-        const oldEntry = await this.entry(key);
+        const storedEntry = await this.#readEntry(key, true);
+        const decodeResult = storedEntry && this.decode(storedEntry);
+        const oldEntry = isPromise(decodeResult) ? await decodeResult : decodeResult;
+        const unchangedParts = storedEntry &&
+          UnchangedParts.of(storeKey, { json: text(storedEntry.value), read: oldEntry!.value });
         // Let `change` modify the event and the ttl options, because it may want to set them from the value that it has
         // read.
         event?.lend();
@@ -219,9 +244,13 @@ export class BucketCore implements Bucket<unknown> {
           taken = { ...taken, ttl: given.ttl, keepTtl: given.keepTtl } as CapturedWriteOptions;
         }
         const revision = oldEntry?.revision ?? 0;
+        if (storedEntry !== undefined) checkUpdateIsMeant(storedEntry, value, taken);
         try {
-          if (value !== undefined) {
-            const pendingWrite = this.#set({ key, value, isUpdate: true }, { ...taken, revision });
+          if (value !== undefined && value !== DELETE_ENTRY) {
+            const pendingWrite = this.#set({ key, value, isUpdate: true, unchangedParts }, {
+              ...taken,
+              revision,
+            });
             event?.keep();
             return (await pendingWrite).value;
           }
@@ -261,7 +290,7 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async #set(
-    { key, value, isUpdate }: { readonly key: string; readonly value: unknown; readonly isUpdate: boolean },
+    { key, value, isUpdate, unchangedParts }: NewValue,
     options: CapturedWriteOptions,
   ): Promise<Entry<unknown>> {
     const storeKey = this.#storeKeyOf(key);
@@ -290,6 +319,9 @@ export class BucketCore implements Bucket<unknown> {
       checkInvalidDates(invalidDatePaths, checkedValue.read, storeKey);
       if (isUpdate) checkReadsBack(json, checkedValue, storeKey);
       row = checkedValue.isInput ? await this.storedInput(key, checkedValue) : checkedValue;
+      if (unchangedParts !== undefined) {
+        row = await unchangedParts.restoreIn(row, { returned: value, schema: this.#options.schema });
+      }
       this.checkValue(key, row.stored);
     } catch (error) {
       if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
@@ -471,6 +503,28 @@ export class BucketCore implements Bucket<unknown> {
   #storeKeyOf(key: string): string {
     return fullKeyOf(this.#options.name, key);
   }
+}
+
+/**
+ * Refuses an `update` of an existing entry that would delete it, or remove its expiry, without saying so. The errors name
+ * the bucket and not the key, which may be a secret.
+ */
+function checkUpdateIsMeant(
+  { key, isExpiring }: KvEntry,
+  value: unknown,
+  { ttl, keepTtl }: CapturedWriteOptions,
+): void {
+  if (value === undefined) {
+    throw new TypeError(
+      `The function of update has returned nothing for an existing entry of ${bucketOf(key)}. ` +
+        'Return the value to keep the entry, or DELETE_ENTRY of "@muon/muon/os" to delete it',
+    );
+  }
+  if (!isExpiring || value === DELETE_ENTRY || ttl !== undefined || keepTtl !== undefined) return;
+  throw new TypeError(
+    `This entry of ${bucketOf(key)} expires, so update needs an option: ` +
+      "{ keepTtl: true } to keep its expiry, { ttl } for a new one, or { keepTtl: false } to remove it",
+  );
 }
 
 /** Returns the parsed value of an entry, or `undefined` if it is not JSON. */

@@ -25,6 +25,7 @@ import { event } from "../outbox/waiting_event.ts";
 import { table } from "../db/table.ts";
 import { type InvalidEntry, kv } from "./bucket.ts";
 import { stores } from "./stores.ts";
+import { DELETE_ENTRY } from "./bucket_types.ts";
 
 const Order = z.object({ cents: z.number(), note: z.string().default("") });
 const orders = kv("orders", Order);
@@ -86,7 +87,7 @@ describe("a bucket", () => {
     const add = () => bucket.update("1", (old) => ({ cents: (old?.cents ?? 0) + 1, note: "" }));
     await Promise.all(Array.from({ length: 20 }, add));
     assert.equal((await bucket.get("1"))?.cents, 20);
-    assert.equal(await bucket.update("1", () => undefined), undefined);
+    assert.equal(await bucket.update("1", () => DELETE_ENTRY), undefined);
     assert.equal(await bucket.get("1"), undefined);
   });
 

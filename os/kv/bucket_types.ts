@@ -1,5 +1,5 @@
 /**
- * The public types of buckets.
+ * The public types of buckets, and the value that deletes an entry.
  *
  * @module
  */
@@ -8,6 +8,9 @@ import type { Topic } from "../../runtime/model/context.ts";
 import type { MuonError } from "../../runtime/model/errors.ts";
 import type { EventToPublish } from "../outbox/waiting_event.ts";
 import type { Fence } from "../store/fence.ts";
+
+/** The result with which the function of {@link Bucket.update} deletes the entry. */
+export const DELETE_ENTRY: unique symbol = /* @__PURE__ */ Symbol.for("muon.deleteEntry");
 
 /** An entry of a bucket. */
 export interface Entry<T> {
@@ -37,7 +40,7 @@ export interface WriteOptions {
   readonly ttl?: number;
   /**
    * If the entry already exists, its expiry time stays unchanged. `ttl` then applies only to a new entry.
-   * @default {false}
+   * @default {false; but `update` of an entry that expires needs `ttl` or `keepTtl`}
    */
   readonly keepTtl?: boolean;
   /** Writes only if the entry has this revision. With 0, writes only if the entry does not exist. @default {any} */
@@ -83,13 +86,14 @@ export interface Bucket<T> {
    */
   set(key: string, value: T, options?: WriteOptions): Promise<Entry<T>>;
   /**
-   * Replaces a value with the result of `change`, and retries if another writer changed the entry meanwhile. Returns
-   * the new value.
+   * Changes a value with a function, and retries if another writer changed the entry meanwhile. Returns the new value.
+   * What the function leaves alone stays as it is stored, including the fields that the schema does not know.
    *
-   * **If `change` returns nothing, as after an early `return;`, the entry is deleted.** Write `return row` to keep it.
-   *
-   * @param change Receives the current value, and returns the new one. May be called several times. If it throws,
-   *   `update` writes nothing, and rejects with that error.
+   * @param change Receives the current value, and returns the new one, or `DELETE_ENTRY` to delete the entry. For a
+   *   missing entry, it may return `undefined`. May be called several times. If it throws, `update` writes nothing, and
+   *   rejects with that error.
+   * @throws {TypeError} If `change` returns nothing for an existing entry, or if the entry expires and there is neither
+   *   `ttl` nor `keepTtl`.
    * @throws {MuonError} `invalid_argument`, if the schema would change the new value when it is read.
    *
    * @example
@@ -102,7 +106,9 @@ export interface Bucket<T> {
    */
   update(
     key: string,
-    change: (value: T | undefined) => T | undefined | Promise<T | undefined>,
+    change: (
+      value: T | undefined,
+    ) => T | typeof DELETE_ENTRY | undefined | Promise<T | typeof DELETE_ENTRY | undefined>,
     options?: Omit<WriteOptions, "revision">,
   ): Promise<T | undefined>;
   /** Deletes an entry. Does nothing if there is none. */

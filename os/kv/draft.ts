@@ -10,7 +10,7 @@ import type { Parent } from "../../runtime/server/server_call.ts";
 import { orderStepsForCommit } from "../outbox/outbox_entries.ts";
 import { missingAbilityError, storeWeaknessOf } from "../store/abilities.ts";
 import { fenceConditionOf } from "../store/fence.ts";
-import { bucketOf, type Kv, type KvEntry, type KvOptions, type KvStep } from "../store/kv.ts";
+import { bucketOf, type Kv, type KvEntry, type KvOptions, type KvStep, markExpiring } from "../store/kv.ts";
 import {
   type BucketOptions,
   type BucketWrite,
@@ -75,11 +75,24 @@ export class Draft {
           : { key, value: ownWrite.step.value!, revision: ownWrite.revision },
       );
     }
+    return this.#readStored(key);
+  }
+
+  /** Like {@link Draft.read}, and also says whether the entry expires after the transaction's own writes. */
+  async readWithExpiry(key: string): Promise<KvEntry | undefined> {
+    const step = this.#writtenByKey.get(key)?.step;
+    const entry = await this.read(key);
+    if (entry === undefined || step === undefined) return entry;
+    const keptEntry = step.keepTtl ? await this.#readStored(key) : undefined;
+    return markExpiring(entry, keptEntry === undefined ? step.ttl !== undefined : keptEntry.isExpiring);
+  }
+
+  #readStored(key: string): Promise<KvEntry | undefined> {
     if (!this.#readsByKey.has(key)) {
       const readCount = this.#readsByKey.size + 1;
       const loadEntry = async (kv: Kv, { progressed }: KvOptions): Promise<KvEntry | undefined> => {
         this.#checkSupported(kv, readCount);
-        const entry = await kv.get(key, { progressed });
+        const entry = await kv.get(key, { progressed, withExpiry: true });
         this.#readRevisions.set(key, entry?.revision ?? 0);
         return entry;
       };

@@ -41,7 +41,8 @@ export class ServiceKv implements Kv {
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    return await this.#client.get({ key }, callOptionsOf(options)).catch(rethrowAsStoreError) ?? undefined;
+    const input = options?.withExpiry ? { key, withExpiry: true } : { key };
+    return await this.#client.get(input, callOptionsOf(options)).catch(rethrowAsStoreError) ?? undefined;
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {

@@ -28,7 +28,10 @@ export interface StoreMethods {
   /** Returns the abilities of the store. */
   abilities(input: void, ctx: Context): Promise<KvAbilities>;
   /** Returns the entry with this key, or `undefined` if there is none. */
-  get(input: { readonly key: string }, ctx: Context): Promise<KvEntry | undefined>;
+  get(
+    input: { readonly key: string; readonly withExpiry?: boolean },
+    ctx: Context,
+  ): Promise<KvEntry | undefined>;
   /** Applies all steps atomically, or none of them. The locks that the call holds (its fences) are added as conditions. */
   commit(
     input: { readonly steps: readonly KvStep[] },
@@ -84,7 +87,16 @@ export function createStoreMethods<T extends { of(bucket: string): Store }>(
     get(input, ctx) {
       const key = checkedKeyText("key", input?.key);
       checkAccess(ctx, "read", key);
-      return storeOf(ctx, key).use((kv, options) => kv.get(key, options), ctx, `get ${bucketOf(key)}`);
+      const withExpiry = input.withExpiry === true;
+      return storeOf(ctx, key).use(
+        (kv, options) =>
+          kv.get(
+            key,
+            withExpiry ? { signal: options.signal, progressed: options.progressed, withExpiry } : options,
+          ),
+        ctx,
+        `get ${bucketOf(key)}`,
+      );
     },
     async commit(input, ctx) {
       if (!Array.isArray(input?.steps)) throw invalidInputError("steps must be an array");

@@ -6,9 +6,11 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
+import { LIMITS } from "../../runtime/model/policy.ts";
 import { decodedJson, StoredValueValidator } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
+import { isJsonValue } from "../../runtime/util/json.ts";
 import { isProtobufMessage, isSameMessagePart, losslessJsonOf } from "./message_values.ts";
 
 /** A value that is ready to be written. */
@@ -133,11 +135,7 @@ export function checkReadsBack(
   key: string,
 ): void {
   if (json === written && isSameValue(stored, read)) return;
-  const asJson = JSON.stringify(
-    withMessagesAsJson(read),
-    (_, part) => typeof part === "bigint" ? String(part) : part,
-  );
-  const path = changedPath(JSON.parse(json), JSON.parse(asJson ?? "null"));
+  const path = changedPath(JSON.parse(json), JSON.parse(jsonOfRead(read)));
   if (path === undefined) return;
   throw new MuonError(
     "invalid_argument",
@@ -147,6 +145,16 @@ export function checkReadsBack(
       "Give the bucket a schema without that transform, or write the schema's input with set and a revision",
     { id: "muon.kv" },
   );
+}
+
+/** Returns the JSON of a schema's output, which may have protobuf messages and bigints. */
+export function jsonOfRead(read: unknown): string {
+  if (isJsonValue(read, LIMITS.maxDepth)) return JSON.stringify(read);
+  return JSON.stringify(
+    withMessagesAsJson(read),
+    (_, part) => typeof part === "bigint" ? String(part) : part,
+  ) ??
+    "null";
 }
 
 function changedPath(written: unknown, read: unknown): string[] | undefined {
@@ -169,27 +177,17 @@ export function foldText(text: string): string {
   return text.normalize("NFKC").trim().toUpperCase();
 }
 
-/**
- * Whether two values are deeply equal. Without `compareInstances`, instances of classes other than `Date` count as
- * different, because their state may be hidden.
- */
-export function isSameValue(
-  a: unknown,
-  b: unknown,
-  compareInstances?: (a: unknown, b: unknown) => boolean,
-): boolean {
+/** Whether two values are deeply equal. Instances of classes other than `Date` differ, because their state may be hidden. */
+export function isSameValue(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (isProtobufMessage(a) && isProtobufMessage(b)) return isSameMessagePart(a, b);
   if (a instanceof Date && b instanceof Date) return a.getTime() === b.getTime();
-  if (!isPlainObjectOrArray(a) && !isPlainObjectOrArray(b)) {
-    return typeof a === typeof b && compareInstances?.(a, b) === true;
-  }
   if (!isPlainObjectOrArray(a) || !isPlainObjectOrArray(b) || Array.isArray(a) !== Array.isArray(b)) {
     return false;
   }
   const fieldNames = Object.keys(a);
   return fieldNames.length === Object.keys(b).length &&
-    fieldNames.every((name) => isSameValue(a[name], b[name], compareInstances));
+    fieldNames.every((name) => isSameValue(a[name], b[name]));
 }
 
 /** Whether a value is a plain object or an array. */
@@ -197,4 +195,26 @@ export function isPlainObjectOrArray(value: unknown): value is Readonly<Record<s
   if (typeof value !== "object" || value === null) return false;
   const prototype = Object.getPrototypeOf(value);
   return prototype === Object.prototype || prototype === Array.prototype || prototype === null;
+}
+
+/** Whether a value is a plain object. */
+export function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
+  return isPlainObjectOrArray(value) && !Array.isArray(value);
+}
+
+/**
+ * Returns a string with everything that can be observed of a value, for comparisons. A class instance, such as a `URL`,
+ * contributes its JSON and its string value.
+ */
+export function comparisonTextOf(value: unknown): string {
+  try {
+    return String(JSON.stringify(value, (_, part) => {
+      if (typeof part === "bigint") return `${part}n`;
+      if (typeof part !== "object" || part === null || Array.isArray(part)) return part;
+      if (Symbol.iterator in part) return [...part];
+      return isPlainObjectOrArray(part) ? part : [String(part), ...Object.values(part)];
+    }));
+  } catch {
+    return "a value that contains itself";
+  }
 }

@@ -7,6 +7,7 @@ import { createVirtualSystem, fakeContext, inMemory, simulate, VirtualClock } fr
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { duplicateField, event, kv, kvDefinition, kvService, lock, table, transaction } from "../mod.ts";
 import { stores } from "./stores.ts";
+import { DELETE_ENTRY } from "./bucket_types.ts";
 
 const cents = kv("cents", z.int());
 const users = table("users", z.object({ email: z.string().toLowerCase() }), { unique: ["email"] });
@@ -152,8 +153,8 @@ test("a commit whose outcome is unknown is not repeated", async () => {
 test("several writes of a key leave the value and the expiry that they would leave one by one", async () => {
   const writes = [
     (bucket, key) => bucket.delete(key),
-    ...[{}, { ttl: 10 }, { keepTtl: true }, { keepTtl: true, ttl: 20 }].map((options) => (bucket, key) =>
-      bucket.update(key, (n = 0) => n + 1, options)
+    ...[{ keepTtl: false }, { ttl: 10 }, { keepTtl: true }, { keepTtl: true, ttl: 20 }].map(
+      (options) => (bucket, key) => bucket.update(key, (n = 0) => n + 1, options),
     ),
   ];
   await using w = await world();
@@ -172,6 +173,25 @@ test("several writes of a key leave the value and the expiry that they would lea
     for (const n of cases.keys()) {
       assert.equal(await w.outside.get(`in${n}`), await w.outside.get(`out${n}`), `${n}`);
     }
+  }
+});
+
+test("an update without ttl and keepTtl fails if the entry expires after the transaction's own writes", async () => {
+  await using w = await world();
+  const setWith = (options) => (own, key) => own.set(key, 2, options);
+  const cases = [
+    [{ ttl: 10 }, (own, key) => own.get(key), true],
+    [{ ttl: 10 }, setWith({ keepTtl: true }), true],
+    [{ ttl: 10 }, setWith({}), false],
+    [{}, setWith({ ttl: 10 }), true],
+    [{}, setWith({ ttl: 10, keepTtl: true }), false],
+    [undefined, setWith({ ttl: 10, keepTtl: true }), true],
+  ];
+  for (const [n, [stored, before, isRefused]] of cases.entries()) {
+    if (stored !== undefined) await w.outside.set(`${n}`, 1, stored);
+    const result = w.run(async (own) => (await before(own, `${n}`), await own.update(`${n}`, () => 3)));
+    if (isRefused) await assert.rejects(result, /expires, so update needs an option/);
+    else assert.equal(await result, 3);
   }
 });
 
@@ -226,7 +246,7 @@ test("only the events of the committed attempt are published, in their order and
       await tx.use(cents).get("a");
       if (++runs === 1) await service.use(cents).set("a", 1);
       for (const one = { n: 0 }; one.n < 12; one.n++) {
-        await tx.use(cents).update("a", () => one.n % 2 ? undefined : 1, {
+        await tx.use(cents).update("a", () => one.n % 2 ? DELETE_ENTRY : 1, {
           publish: event(paid, one, { key: "a" }),
         });
       }

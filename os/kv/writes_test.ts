@@ -6,6 +6,7 @@ import { createService, MuonError, topic } from "../../mod.ts";
 import { PlayedStore } from "../../tests/support/fakes/played_store.ts";
 import { event } from "../outbox/waiting_event.ts";
 import { kv } from "./bucket.ts";
+import { DELETE_ENTRY } from "./bucket_types.ts";
 
 const CENTURY = 3_155_760_000_000;
 const notes = kv("notes", z.string());
@@ -161,18 +162,30 @@ describe("a write", () => {
 });
 
 describe("an update", () => {
-  test("that returns nothing deletes the entry, and writes nothing if there is none", async () => {
+  test("deletes the entry only for DELETE_ENTRY, and writes nothing if there is none", async () => {
     const { bucket, process } = await open();
-    await bucket.set("a", "x");
-    for (const key of ["a", "b"]) assert.equal(await bucket.update(key, () => undefined), undefined);
+    await bucket.set("a", "x", { ttl: 1_000 });
+    await assert.rejects(bucket.update("a", () => {}), /^TypeError.*returned nothing.*notes.*DELETE_ENTRY/);
+    assert.deepEqual([await bucket.update("b", () => {}), await bucket.get("a")], [undefined, "x"]);
+    for (const key of ["a", "b"]) assert.equal(await bucket.update(key, () => DELETE_ENTRY), undefined);
     assert.deepEqual([await bucket.get("a"), process.commits.length], [undefined, 2]);
+  });
+
+  test("of an entry that expires must say what becomes of the expiry", async () => {
+    const { bucket } = await open();
+    for (const options of [{ ttl: 1_000 }, { keepTtl: true }, { keepTtl: false }]) {
+      await bucket.set("a", "x", { ttl: 1_000 });
+      await assert.rejects(bucket.update("a", () => "y"), /^TypeError.*expires.*keepTtl: true/);
+      assert.equal(await bucket.update("a", (old) => `${old}!`, options), "x!");
+    }
+    assert.equal(await bucket.update("a", () => "y"), "y");
   });
 
   for (
     const [verb, old, result] of [["creates", undefined, "mine"], ["replaces", "old", "mine"], [
       "deletes",
       "old",
-      undefined,
+      DELETE_ENTRY,
     ]]
   ) {
     test(`that ${verb} an entry begins again if somebody has written meanwhile`, async () => {

@@ -6,6 +6,7 @@ import { connect, createService, Method, Service } from "../../mod.ts";
 import { PlayedStore } from "../../tests/support/fakes/played_store.ts";
 import { kv } from "../kv/bucket.ts";
 import { lock } from "../sync/lock.ts";
+import { DELETE_ENTRY } from "../kv/bucket_types.ts";
 
 const nightly = lock("nightly");
 const totals = kv("totals", z.number());
@@ -51,7 +52,7 @@ describe("a write with a lease", () => {
       await assert.rejects(bucket.set("sum", 2, { lease }), LOST);
       await assert.rejects(bucket.delete("sum", { lease }), LOST);
       await assert.rejects(bucket.update("sum", () => 2, { lease }), LOST);
-      await assert.rejects(bucket.update("sum", () => undefined, { lease }), LOST);
+      await assert.rejects(bucket.update("sum", () => DELETE_ENTRY, { lease }), LOST);
     }
     assert.equal(await bucket.get("sum"), 1);
   });

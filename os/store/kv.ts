@@ -20,6 +20,8 @@ export interface KvEntry {
    * same revision twice, even if it was deleted in between.
    */
   readonly revision: number;
+  /** Set if the entry expires. Only {@link Kv.get} must report this, and only with `withExpiry`. */
+  readonly isExpiring?: true;
 }
 
 /**
@@ -158,6 +160,8 @@ export interface KvOptions {
    * @default {false}
    */
   readonly poll?: boolean | undefined;
+  /** For {@link Kv.get}: whether the entry must have {@link KvEntry.isExpiring} if it expires. @default {false} */
+  readonly withExpiry?: boolean | undefined;
   /** A store may call this during a long transfer, so that the caller extends its timeout. @default {nothing} */
   readonly progressed?: (() => void) | undefined;
 }
@@ -291,6 +295,11 @@ export const MAX_CODE_POINT = "\u{10ffff}";
  */
 export function nextRevision(last: number, wall: number): number {
   return Math.max(last + 1, Math.floor(wall * 1_000));
+}
+
+/** Returns an entry with {@link KvEntry.isExpiring} if the second argument is true. */
+export function markExpiring(entry: KvEntry, isExpiring: boolean | undefined): KvEntry {
+  return isExpiring ? { ...entry, isExpiring } : entry;
 }
 
 /** Whether an operation's signal is aborted. */

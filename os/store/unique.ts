@@ -12,6 +12,9 @@ const DUPLICATE_DETAIL_TYPE = "muon.db.Duplicate";
 /** The type of the error detail that marks a field that cannot become unique. */
 const NOT_UNIQUE_DETAIL_TYPE = "muon.db.NotUnique";
 
+/** The suffix of the extra field of a row that holds the digest of a unique field. */
+export const DIGEST_SUFFIX = "__sha256";
+
 /** The maximum number of repeated values that an error reports, and of keys for each value. */
 export const REPORTED_DUPLICATES = { values: 10, keys: 5 } as const;
 

@@ -22,6 +22,7 @@ import {
   type KvOptions,
   type KvStep,
   type KvWatchOptions,
+  markExpiring,
 } from "./kv.ts";
 import { WatchRunner, type WatchSession } from "./watches.ts";
 
@@ -124,11 +125,14 @@ export class VersionedKv implements Kv {
     this.#watchRunner = new WatchRunner(clock, backend);
   }
 
-  async get(key: string, { signal, progressed, routine }: KvOptions = {}): Promise<KvEntry | undefined> {
+  async get(
+    key: string,
+    { signal, progressed, routine, withExpiry }: KvOptions = {},
+  ): Promise<KvEntry | undefined> {
     const storedEntry = this.#decodeIfUnexpired(
       await untilAborted(this.#backend.read(key, { progressed, routine }), signal),
     );
-    return storedEntry && entryOf(storedEntry);
+    return storedEntry && markExpiring(entryOf(storedEntry), withExpiry && storedEntry.expires !== Infinity);
   }
 
   async commit(

@@ -250,6 +250,18 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       },
     );
 
+    run("get with withExpiry says whether an entry expires", async ({ here, there }) => {
+      if (here.can.conditional === false) notApplicable("the store cannot check a revision, as update needs");
+      const keys = ["expiring", "lasting", "made lasting", "missing"];
+      for (const key of ["expiring", "made lasting"]) {
+        await here.commit([{ key, value: utf8("1"), ttl: 600_000 }]);
+      }
+      for (const key of ["lasting", "made lasting"]) await here.commit([{ key, value: utf8("2") }]);
+      const read = async (key: string) => (await there.get(key, { withExpiry: true }))?.isExpiring;
+      const expected = [true, undefined, undefined, undefined];
+      assert.deepEqual(await Promise.all([...keys, ...keys].map(read)), [...expected, ...expected]);
+    });
+
     run("dump returns all entries, with the time that they have left", async ({ here, there }) => {
       if (there.dump === undefined) notApplicable("the store has no dump");
       const revision = await here.commit([{ key: "a/1", value: utf8("1") }]);

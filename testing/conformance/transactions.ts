@@ -103,6 +103,14 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
       assert.equal(await b.use(accountsBucket).get("0"), hasTransactions(can) ? 1 : undefined);
     });
 
+    run("an update refuses to remove an expiry unasked", async ({ a, b, can }) => {
+      if (can.conditional === false) notApplicable("the store cannot check a revision");
+      await a.use(accountsBucket).set("expires", 1, { ttl: 600_000 });
+      await assert.rejects(b.use(accountsBucket).update("expires", () => 2), /needs an option/);
+      assert.equal(await b.use(accountsBucket).update("expires", (n = 0) => n + 2, { keepTtl: false }), 3);
+      assert.equal(await b.use(accountsBucket).update("expires", () => 4), 4);
+    });
+
     run("a rewrite keeps expiries, or refuses the store", async ({ a, b, can, advance }) => {
       const timeUnitMs = Math.max(100, ttl, can.minTtl);
       await a.use(accountsBucket).set("stays", -1);

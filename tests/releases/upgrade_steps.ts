@@ -18,6 +18,12 @@ export interface UpgradeEdit {
 /** The edits, which are applied in this order. */
 export const UPGRADE_EDITS: readonly UpgradeEdit[] = [
   {
+    step: "Say what `update` means",
+    file: "examples/tickets/catalog.ts",
+    from: "booking: id };\n    });",
+    to: "booking: id };\n    }, { keepTtl: false });",
+  },
+  {
     step: "Give the edge a site",
     file: "docs/guides/edge.md",
     from: 'import { Greeter } from "./greeter.ts";\n\nconst worker = edge(Greeter);',

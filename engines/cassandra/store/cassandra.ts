@@ -20,6 +20,7 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
+  markExpiring,
   nextRevision,
   throwIfAborted,
 } from "../../../os/store/kv.ts";
@@ -113,7 +114,7 @@ class CassandraDb implements Db {
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     const location = rowLocationOf(key);
     const needsSerialRead = this.#unconfirmedKeys.has(key);
-    const entry = await untilAborted(this.#readEntry(location, needsSerialRead), options?.signal);
+    const entry = await untilAborted(this.#readEntry(location, needsSerialRead, options), options?.signal);
     if (needsSerialRead) this.#unconfirmedKeys.delete(key);
     return entry;
   }
@@ -228,10 +229,16 @@ class CassandraDb implements Db {
     return this.#client[Symbol.asyncDispose]();
   }
 
-  async #readEntry({ table, id }: RowLocation, isSerialRead: boolean): Promise<KvEntry | undefined> {
+  async #readEntry(
+    { table, id }: RowLocation,
+    isSerialRead: boolean,
+    options?: KvOptions,
+  ): Promise<KvEntry | undefined> {
     const statement = selectStatement(this.#schema.nameOf(table), [["key = ?", id]]);
     const [row] = (await this.#client.read<Row>(statement, { serial: isSerialRead })).rows;
-    return row !== undefined && rowExists(row) ? entryOf(table, row) : undefined;
+    return row !== undefined && rowExists(row)
+      ? markExpiring(entryOf(table, row), options?.withExpiry && row.ttl !== null)
+      : undefined;
   }
 
   async #commitStep(

@@ -17,6 +17,7 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
+  markExpiring,
 } from "../../../os/store/kv.ts";
 import { cursorPositionOf } from "../../../os/store/query.ts";
 import { PageSizeEstimator, valueBytesOf } from "../../../os/store/ranges.ts";
@@ -59,7 +60,8 @@ class ElasticDb implements Db {
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     const location = rowLocationOf(key);
     const hit = this.#unlessExpired(await this.#documents.read(location, options));
-    return hit && this.#documents.entryOf(location.table, hit);
+    const expires = options?.withExpiry && typeof hit?._source.muon?.expires === "number";
+    return hit && markExpiring(this.#documents.entryOf(location.table, hit), expires);
   }
 
   async commit(

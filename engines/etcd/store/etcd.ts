@@ -31,6 +31,7 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
+  markExpiring,
 } from "../../../os/store/kv.ts";
 import { WatchRunner, type WatchSession } from "../../../os/store/watches.ts";
 import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
@@ -101,7 +102,7 @@ export class EtcdKv implements Kv {
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     const { kvs: [pair] = [] } = await this.#client.call<RawRange>("kv/range", this.#encodeKey(key), options);
-    return pair && this.#entryOf(pair);
+    return pair && markExpiring(this.#entryOf(pair), options?.withExpiry && pair.lease !== undefined);
   }
 
   async commit(

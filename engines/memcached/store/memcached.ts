@@ -12,6 +12,7 @@ import {
   type KvEntry,
   type KvOptions,
   type KvStep,
+  markExpiring,
   throwIfAborted,
 } from "../../../os/store/kv.ts";
 import {
@@ -73,9 +74,12 @@ class MemcachedKv implements Kv {
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     const client = this.#clientOf(key);
     const serverKey = this.#plainKeyOf(key) ?? await this.#hashedKeyOf(key);
-    const { code, cas, value } = await client.send({ line: `mg ${serverKey} v c` }, options);
+    const pendingValue = client.send({ line: `mg ${serverKey} v c` }, options);
+    const [{ code, cas, value }, lifetime] = options?.withExpiry
+      ? await Promise.all([pendingValue, client.send({ line: `mg ${serverKey} t` }, options)])
+      : [await pendingValue];
     if (code === "EN") return undefined;
-    if (value !== undefined) return { key, value, revision: cas };
+    if (value !== undefined) return markExpiring({ key, value, revision: cas }, lifetime?.expires);
     throw client.error("refused", `a value has more than ${this.can.maxValue} bytes: raise ?max_value`);
   }
 

@@ -12,11 +12,11 @@ const MAX_LINE_BYTES = 1_024;
 const [LF, CR] = [0x0a, 0x0d];
 const [VALUE_REPLY_PREFIX, SUCCESS_REPLY_PREFIX, CAS_FLAG_PREFIX] = [utf8("VA "), utf8("HD"), utf8(" c")];
 /**
- * Matches a reply line: a code, then a size if the code is `VA`, then the CAS value if it was requested. An error has a
+ * Matches a reply line: a code, then a size if the code is `VA`, then the CAS value or the time to live if it was requested. An error has a
  * message after its code instead.
  */
 const REPLY_LINE =
-  /^(?:(?:(HD|EN|NS|EX|NF|MN|STORED)|VA (\d{1,10}))(?: c(\d{1,16}))? ?|((?:CLIENT_|SERVER_)?ERROR)(?: (.*))?)\r$/s;
+  /^(?:(?:(HD|EN|NS|EX|NF|MN|STORED)|VA (\d{1,10}))(?: c(\d{1,16})| t(-1|\d{1,10}))? ?|((?:CLIENT_|SERVER_)?ERROR)(?: (.*))?)\r$/s;
 
 /** A reply from memcached. */
 export interface Reply {
@@ -24,6 +24,8 @@ export interface Reply {
   readonly code: string;
   /** The CAS value, or 0 if the reply has none. */
   readonly cas: number;
+  /** Whether the item expires. Only a reply with the time to live and without a value says so. */
+  readonly expires?: boolean;
   /** The text of an error; otherwise empty. */
   readonly reason: string;
   /** The data of a `VA` reply. `undefined` for other codes, and if the value exceeds the size limit. */
@@ -79,7 +81,8 @@ export class ReplyParser {
     const casToken = Number(match?.[3] ?? 0);
     if (match === null || !Number.isSafeInteger(casToken)) throw malformedReplyError();
     if (match[2] === undefined) {
-      this.#onReply({ code: match[1] ?? match[4]!, cas: casToken, reason: match[5] ?? "", value: undefined });
+      const reply = { code: match[1] ?? match[5]!, cas: casToken, reason: match[6] ?? "", value: undefined };
+      this.#onReply(match[4] === undefined ? reply : { ...reply, expires: match[4] !== "-1" });
       return lineEnd + 1;
     }
     const size = Number(match[2]);

@@ -23,6 +23,7 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
+  markExpiring,
 } from "../../../os/store/kv.ts";
 import { countAmongCandidates, findAmongCandidates } from "../../../os/store/list_scan.ts";
 import { listFieldOf } from "../../../os/store/names.ts";
@@ -152,9 +153,12 @@ export class MysqlKv implements Db, WithOrigin {
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     const sql =
-      `SELECT ${KEY_COLUMN}, value, revision FROM ${this.#options.table} WHERE ${KEY_COLUMN} = ? AND ${IS_ALIVE_SQL}`;
-    const [row] = await this.#reader.run((query) => query<Row[]>(sql, [key]), options);
-    return row && entryOf(row);
+      `SELECT ${KEY_COLUMN}, value, revision, expires FROM ${this.#options.table} WHERE ${KEY_COLUMN} = ? AND ${IS_ALIVE_SQL}`;
+    const [row] = await this.#reader.run(
+      (query) => query<(Row & { readonly expires: unknown })[]>(sql, [key]),
+      options,
+    );
+    return row && markExpiring(entryOf(row), options?.withExpiry && row.expires !== null);
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {

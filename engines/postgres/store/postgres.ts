@@ -44,6 +44,7 @@ import {
   type KvOptions,
   type KvStep,
   type KvWatchOptions,
+  markExpiring,
 } from "../../../os/store/kv.ts";
 import type { WithOrigin } from "../../../os/store/origin.ts";
 import { WatchRunner } from "../../../os/store/watches.ts";
@@ -79,6 +80,8 @@ const LIST_SQL = withinBytes(
   `${SELECT_ALIVE_SQL} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT $4::int)`,
   PAGE_BYTES,
 );
+const GET_SQL =
+  `SELECT key, value, revision, expires IS NOT NULL AS expiring FROM muon_kv WHERE ${IS_ALIVE_SQL} AND key = $1`;
 const HAS_KEY_SQL = `EXISTS (${SELECT_ALIVE_SQL} AND key = $1)`;
 /**
  * Tests whether a range has any entry. It avoids `EXISTS`, with which the planner might scan the table instead of the
@@ -189,11 +192,11 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   async #getWithoutBatching(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
-    const [row] = await this.#readRows(`${SELECT_ALIVE_SQL} AND key = $1`, [key], {
+    const [row] = await this.#readRows(GET_SQL, [key], {
       options,
       ifFound: [HAS_KEY_SQL, [key]],
     });
-    return row && entryOf(row);
+    return row && markExpiring(entryOf(row), options?.withExpiry && row.expiring);
   }
 
   commit(steps: readonly KvStep[], options?: CommitOptions): Promise<number | undefined> {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { bucketOf, isUnavailable, type KvEntry, type KvOptions } from "../../../os/store/kv.ts";
+import { bucketOf, isUnavailable, type KvEntry, type KvOptions, markExpiring } from "../../../os/store/kv.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { PostgresStoreClient } from "./schema.ts";
@@ -19,9 +19,9 @@ import { entryOf, type Row } from "./watch.ts";
 const BATCH_LIMITS = { keys: 64, bytes: 16_384 } as const;
 /** Reads several keys. `OFFSET 0` keeps the planner from reversing the order of the join. */
 const GET_MANY_SQL =
-  `SELECT at::int, CASE WHEN octet_length(value) <= ${BATCH_LIMITS.bytes} THEN value END AS value, revision
+  `SELECT at::int, CASE WHEN octet_length(value) <= ${BATCH_LIMITS.bytes} THEN value END AS value, revision, expiring
   FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS wanted(key, at),
-  LATERAL (SELECT value, revision FROM muon_kv WHERE ${IS_ALIVE_SQL} AND key = wanted.key OFFSET 0) found`;
+  LATERAL (SELECT value, revision, expires IS NOT NULL AS expiring FROM muon_kv WHERE ${IS_ALIVE_SQL} AND key = wanted.key OFFSET 0) found`;
 
 /** Reads one key with a statement of its own. */
 type GetAlone = (key: string, options: KvOptions | undefined) => Promise<KvEntry | undefined>;
@@ -104,10 +104,12 @@ export class SharedGets {
           }),
         { progressed: reportProgress },
       );
-      for (const { at: keyNumber, value, revision } of rows) {
+      for (const { at: keyNumber, value, revision, expiring } of rows) {
         const get = gets[keyNumber - 1]!;
         if (value === null) readSeparately(get);
-        else get.resolve(entryOf({ key: get.key, value, revision }));
+        else {get.resolve(
+            markExpiring(entryOf({ key: get.key, value, revision }), get.options?.withExpiry && expiring),
+          );}
       }
       // Resolve the remaining reads with `undefined`: their keys have no entry.
       for (const { resolve } of gets) resolve(undefined);

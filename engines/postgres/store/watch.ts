@@ -48,6 +48,8 @@ export interface Row {
   readonly value: Uint8Array | null;
   /** The entry's revision, as decimal text. */
   readonly revision: string;
+  /** Whether the entry expires. Only the read of a single key selects this. */
+  readonly expiring?: boolean;
 }
 
 /** The first row of a read of changes, with the position, the server's time and the next expiry. */

@@ -21,6 +21,7 @@ import {
   type KvOptions,
   type KvStep,
   type KvWatchOptions,
+  markExpiring,
 } from "../../../os/store/kv.ts";
 import { Commits } from "./commits.ts";
 import { type ClientWithScripts, type KeyLayout, layoutOf } from "./scripts.ts";
@@ -101,7 +102,10 @@ export class RedisKv implements Kv {
   }
 
   get(key: string, caller: KvOptions = {}): Promise<KvEntry | undefined> {
-    return this.#run((client) => this.#readEntry(client, key), { caller, progressed: caller.progressed });
+    return this.#run(
+      (client) => caller.withExpiry ? this.#readWithExpiry(client, key) : this.#readEntry(client, key),
+      { caller, progressed: caller.progressed },
+    );
   }
 
   commit(steps: readonly KvStep[], caller: KvOptions = {}): Promise<number | undefined> {
@@ -205,6 +209,14 @@ export class RedisKv implements Kv {
   async #readEntry(client: Redis, key: string): Promise<KvEntry | undefined> {
     const [value, revision] = await client.hmgetBuffer(this.#keyLayout.entry + key, "v", "r");
     return value == null ? undefined : { key, value: plainBytes(value), revision: Number(revision) };
+  }
+
+  async #readWithExpiry(client: Redis, key: string): Promise<KvEntry | undefined> {
+    const [entry, ttl] = await Promise.all([
+      this.#readEntry(client, key),
+      client.pttl(this.#keyLayout.entry + key),
+    ]);
+    return entry && markExpiring(entry, ttl >= 0);
   }
 
   async *#readRange<T extends KvEntry>(

@@ -23,6 +23,7 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
+  markExpiring,
   nextRevision,
 } from "../kv.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
@@ -198,9 +199,10 @@ export class MemoryKv implements Db {
     this.#loop = new FairLoop(system.platform);
   }
 
-  async get(key: string): Promise<KvEntry | undefined> {
+  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     await this.#loop.next();
-    return this.#memory.get(key);
+    const entry = this.#memory.get(key);
+    return entry && markExpiring(entry, options?.withExpiry && this.#memory.ttlOf(key) !== undefined);
   }
 
   async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {

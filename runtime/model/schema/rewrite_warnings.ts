@@ -1,6 +1,6 @@
 /**
- * Finds the schema changes after which old values are still readable, but need `rewrite`. This happens because queries
- * search the stored JSON, and `update` writes back only the fields that the schema has kept.
+ * Finds the schema changes after which old values are still readable, but need `rewrite`. Queries search
+ * the stored JSON, and a renamed field stays stored under its old name.
  *
  * @module
  */
@@ -38,7 +38,7 @@ export function rewriteWarningsOf(
     ...missedFields.map((field) =>
       `queries by ${field} may miss or missort old rows. Run rewrite after the deploy`
     ),
-    ...lostFields(comparison, { from, to }),
+    ...renamedFields(comparison, { from, to }),
   ];
 }
 
@@ -102,9 +102,9 @@ function isRetyped(comparison: SchemaComparison, field: SchemaPair, convertsRow:
   return newUnionMembers.some((member) => !oldKinds.includes(kindOf(member)));
 }
 
-/** Returns a warning for each field whose data the new schema erases, or may look for under another name. */
-function lostFields(comparison: SchemaComparison, root: SchemaPair): string[] {
-  const lossWarnings: string[] = [];
+/** Returns a warning for each field whose data the new schema may look for under another name. */
+function renamedFields(comparison: SchemaComparison, root: SchemaPair): string[] {
+  const renameWarnings: string[] = [];
   const schemaPairs = [{ ...root, path: "value" }];
   const enqueuePair = (path: string, from: unknown, to: unknown): void => {
     const isVisited = schemaPairs.some((pair) => pair.from === from && pair.to === to);
@@ -118,27 +118,23 @@ function lostFields(comparison: SchemaComparison, root: SchemaPair): string[] {
     enqueuePair(`${path}[]`, itemSchemaOf(from, "from"), itemSchemaOf(to, "to"));
     for (const { old, reader } of matchObjectTypes(comparison, { from, to })) {
       const [oldProperties, newProperties] = [propertiesOf(old), propertiesOf(reader)];
-      const dropsUnknownFields = newProperties.additional !== false && !newProperties.keepsOthers;
       const addedNames = Object.keys(newProperties.properties).filter((name) =>
         !Object.hasOwn(oldProperties.properties, name)
       );
       for (const [name, schema] of Object.entries(oldProperties.properties)) {
         if (Object.hasOwn(newProperties.properties, name)) {
           enqueuePair(`${path}.${name}`, schema, newProperties.properties[name]);
-        } else if (dropsUnknownFields) lossWarnings.push(`the next update may erase ${path}.${name}`);
-        else if (newProperties.keepsOthers && addedNames.length > 0) {
-          lossWarnings.push(
+        } else if (newProperties.additional !== false && addedNames.length > 0) {
+          renameWarnings.push(
             `if ${path}.${name} is renamed to ${addedNames.join(" or ")}, old values lack the new field`,
           );
         }
       }
-      if (oldProperties.keepsOthers && dropsUnknownFields) {
-        lossWarnings.push(`the next update may erase each unknown field of ${path}`);
-      } else enqueuePair(`${path}.*`, oldProperties.additional, newProperties.additional);
+      enqueuePair(`${path}.*`, oldProperties.additional, newProperties.additional);
     }
   }
-  return lossWarnings.map((loss) =>
-    `${loss}. To keep its data, write both fields, and run rewrite after the deploy`
+  return renameWarnings.map((warning) =>
+    `${warning}. To keep its data, write both fields, and run rewrite after the deploy`
   );
 }
 

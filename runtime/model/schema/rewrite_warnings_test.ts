@@ -14,7 +14,7 @@ const tree = (fields) => {
 const tagged = (...shapes) =>
   z.discriminatedUnion("tag", shapes.map((shape, n) => row({ tag: z.literal(n), ...shape })));
 
-/** The old schema, the new schema, the fields that queries miss, and what an update erases. */
+/** The old schema, the new schema, the fields that queries miss, and the fields that may be renamed. */
 const CHANGES = {
   "a new default": [row({}), row({ a: text.default("") }), ["a"]],
   "a new default in a loose object": [z.looseObject({}), z.looseObject({ a: text.default("") }), ["a"]],
@@ -38,7 +38,9 @@ const CHANGES = {
     row({ a: z.number().nullable(), b: z.enum(["x", "y"]) }),
   ],
   "a renamed optional field": [row({ a: optional }), row({ b: optional }), [], ["value.a"]],
-  "the same in a loose object": [z.looseObject({ a: optional }), z.looseObject({ b: optional })],
+  "the same in a loose object": [z.looseObject({ a: optional }), z.looseObject({ b: optional }), [], [
+    "value.a",
+  ]],
   "a rename with a union": [
     row({ a: text, c: text }),
     z.union([row({ b: text, c: text }), row({ a: text, c: text }).transform(same)]),
@@ -56,21 +58,22 @@ const CHANGES = {
     ["b", "c"],
     ["value.a"],
   ],
-  "nested fields that are gone": [
+  "renamed nested fields": [
     row({ l: z.array(row({ a: text })).nullable(), r: z.record(text, row({ a: text })) }),
-    row({ l: z.array(row({})).nullable(), r: z.record(text, row({})) }),
+    row({ l: z.array(row({ b: optional })).nullable(), r: z.record(text, row({ b: optional })) }),
     [],
     ["value.l[].a", "value.r.*.a"],
   ],
-  "an object that is no longer loose": [z.looseObject({}), row({}), [], ["each unknown field of value"]],
-  "a recursive type": [tree({ a: text }), tree({}), [], ["value.a", "value.children[].a"]],
+  "an object that is no longer loose": [z.looseObject({}), row({})],
+  "a removed field": [row({ a: text }), row({})],
+  "a recursive type": [tree({ a: text }), tree({ b: optional }), [], ["value.a", "value.children[].a"]],
   "a further kind of row": [tagged({ a: text }), tagged({ a: text }, { b: text.default("") })],
   "a change of one kind": [tagged({ a: text }, { b: text }), tagged({ a: text }, { a: text.default("") }), [
     "a",
   ], ["value.b"]],
 };
 
-for (const [change, [old, now, missed = [], erased = []]] of Object.entries(CHANGES)) {
+for (const [change, [old, now, missed = [], renamed = []]] of Object.entries(CHANGES)) {
   test(`whether a rewrite is due after ${change}`, () => {
     for (const kind of ["table", "bucket"]) {
       const described = (schema) => ({
@@ -81,20 +84,8 @@ for (const [change, [old, now, missed = [], erased = []]] of Object.entries(CHAN
       const named = (pattern) => warnings.flatMap((warning) => pattern.exec(warning)?.[1] ?? []);
       assert.deepEqual(breaking, []);
       assert.deepEqual(named(/queries by (\S+) .* rewrite/), kind === "table" ? missed : []);
-      assert.deepEqual(named(/erase (.+?)[.,] .* rewrite/), erased);
+      assert.deepEqual(named(/if (\S+) is renamed .* rewrite/), renamed);
       assert.deepEqual(dataChanges(described(now), described(now)).warnings, []);
     }
   });
 }
-
-test("a loose object that loses a field and gains another may have renamed it", () => {
-  const described = (fields) => ({
-    subscriptions: [],
-    buckets: [{ kind: "table", name: "t", value: storedSchema(z.looseObject(fields)) }],
-  });
-  const warningsFor = (fields) => dataChanges(described({ a: optional }), described(fields)).warnings.join();
-  assert.match(warningsFor({ b: optional }), /if value.a is renamed to b, .* rewrite/);
-  for (const fields of [{}, { a: optional, b: optional }]) {
-    assert.doesNotMatch(warningsFor(fields), /renamed/);
-  }
-});

@@ -53,7 +53,7 @@ export const ENTRIES: Part = {
     const notes = mesh.use(muon.kv("notes", z.string()));
     const entries = await Array.fromAsync(notes.list(), ({ key, value }) => [key, value]);
     assert.deepEqual(entries, [["a/ü", "stays"], ["b", "expires"]]);
-    assert.equal(await notes.update("b", (old) => `${old} later`), "expires later");
+    assert.equal(await notes.update("b", (old) => `${old} later`, { keepTtl: false }), "expires later");
     await until(() => placed.length > 0, { what: "the event in the outbox" });
     assert.deepEqual(placed[0], order(1));
     assert.deepEqual(await mesh.use(muon.config("shop", z.object({ rate: z.number() }))).get(), { rate: 2 });

@@ -160,10 +160,10 @@ export class SqliteKv implements Db, WithOrigin {
     });
   }
 
-  async get(key: string): Promise<KvEntry | undefined> {
+  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     await this.#loop.next();
     const { table } = this.#currentFile() ?? await this.#open();
-    return this.#read(() => table.get(key, this.#system.clock.wall()));
+    return this.#read(() => table.get(key, this.#system.clock.wall(), options));
   }
 
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {

@@ -13,7 +13,15 @@ import {
   type SqlStatement,
   writeAtomically,
 } from "../../../../runtime/system/database.ts";
-import { byUtf8, type KvEntry, type KvListOptions, type KvStep, nextRevision } from "../../kv.ts";
+import {
+  byUtf8,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+  markExpiring,
+  nextRevision,
+} from "../../kv.ts";
 import { dropIndexTables } from "../../sqlite_index.ts";
 import { endOfRange } from "../../ranges.ts";
 import { readPage } from "./pages.ts";
@@ -78,7 +86,9 @@ export class SqliteKvTable {
    */
   constructor(database: SqlRunner, { cleansUp = true }: { readonly cleansUp?: boolean } = {}) {
     this.#cleansUp = cleansUp;
-    this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${NOT_EXPIRED_SQL}`);
+    this.#get = database.prepare(
+      `SELECT value, revision, expires FROM kv WHERE key=? AND ${NOT_EXPIRED_SQL}`,
+    );
     // Return a row only if the revision differs, because most conditions hold, and a statement that returns no row is
     // cheaper.
     this.#revisionDiffers = database.prepare(
@@ -113,9 +123,11 @@ export class SqliteKvTable {
   }
 
   /** Returns the entry with this key, unless it is missing or has expired. `now` is in ms since the epoch. */
-  get(key: string, now: number): KvEntry | undefined {
-    const row = this.#get.get(key, now) as Omit<KvEntry, "key"> | undefined;
-    return row === undefined ? undefined : { key, value: row.value, revision: row.revision };
+  get(key: string, now: number, { withExpiry }: KvOptions = {}): KvEntry | undefined {
+    const row = this.#get.get(key, now);
+    if (row === undefined) return undefined;
+    const entry = { key, value: row.value as Uint8Array, revision: row.revision as number };
+    return markExpiring(entry, withExpiry && row.expires !== null);
   }
 
   /** Returns a page of the entries that have a prefix and come after a key. */
