@@ -132,6 +132,11 @@ export interface KvAbilities {
    * poll for them. @default {false}
    */
   readonly relays?: boolean;
+  /**
+   * Whether {@link Kv.dump} returns the entries of a single moment. If not, a backup reads all entries twice, and fails
+   * if they have changed. @default {false}
+   */
+  readonly snapshots?: boolean;
 }
 
 /** Options that all operations have. */
@@ -218,8 +223,7 @@ export interface Kv extends AsyncDisposable {
    */
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange>;
   /**
-   * Returns all entries with their remaining time to live, in any order, for `muon store backup` and `copy`. If the
-   * engine has snapshots, the entries are from a single moment.
+   * Returns all entries with their remaining time to live, in any order, for `muon store backup` and `copy`.
    *
    * @default {the commands use `list` instead, but only when forced, because the expiry times are lost}
    */

@@ -23,8 +23,6 @@ export interface SnapshotPage {
 export interface LiveStore {
   /** The maximum size of a key, in bytes. */
   readonly maxKey: number;
-  /** Whether the store changed while its last dump was being read. */
-  changedDuringDump(): boolean;
   /**
    * Reads all entries, page by page. With all changes applied, they show the state at the moment of the last page.
    */

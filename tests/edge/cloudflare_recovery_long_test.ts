@@ -31,7 +31,7 @@ test("a backup and a copy have the entries of one moment, and the Worker logs th
   }
 });
 
-test("a backup warns if the log no longer reaches back", async () => {
+test("a forced backup warns if the log no longer reaches back", async () => {
   using owner = await ownerOf(workers.url);
   const [first] = await openAccounts(owner, "main", 1_100);
   owner.before = async (operation) => {
@@ -39,7 +39,7 @@ test("a backup warns if the log no longer reaches back", async () => {
     await owner.perform("main", "commit", [put(first, 1)]);
     await owner.perform("main", "forget");
   };
-  assert.match(await owner.muon("store backup ~/file"), NO_SNAPSHOT);
+  assert.match(await owner.muon("store backup ~/file --force"), NO_SNAPSHOT);
   assert.equal((await entriesIn(owner, "file")).length, 1_100);
 });
 

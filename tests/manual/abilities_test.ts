@@ -109,6 +109,7 @@ const STORE_PINS: Readonly<Record<string, StorePin>> = {
   etcd: {
     steps: 128,
     durable: true,
+    snapshots: true,
     minTtl: 1_000,
     maxValue: 1_000_000,
     keepTtl: true,
@@ -149,6 +150,7 @@ const STORE_PINS: Readonly<Record<string, StorePin>> = {
   mysql: {
     steps: 1_000,
     durable: true,
+    snapshots: true,
     minTtl: 1,
     maxValue: 4 * MIB,
     keepTtl: true,
@@ -159,6 +161,7 @@ const STORE_PINS: Readonly<Record<string, StorePin>> = {
   postgres: {
     steps: 1_000,
     durable: true,
+    snapshots: true,
     minTtl: 1,
     maxValue: 64 * MIB,
     keepTtl: true,
@@ -190,6 +193,7 @@ const STORE_PINS: Readonly<Record<string, StorePin>> = {
   sqlite: {
     steps: 10_000,
     durable: true,
+    snapshots: true,
     minTtl: 1,
     maxValue: 64 * MIB,
     keepTtl: true,

@@ -17,7 +17,6 @@ import {
   assertEachLoss,
   entriesIn,
   entriesOf,
-  NO_SNAPSHOT,
   openAccounts,
   put,
 } from "../support/suites/worker_recovery.ts";
@@ -222,8 +221,7 @@ for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").incl
       using owner = await ownerOf(worker.url);
       const [first] = await openAccounts(owner, "main", 1_100);
       owner.before = (operation) => operation === "dump" && owner.perform("main", "commit", [put(first, 1)]);
-      const output = await owner.muon("store backup ~/file");
-      if (old.commit === "1fa12b9b") assert.match(output, NO_SNAPSHOT);
+      await owner.muon("store backup ~/file");
       assert.equal((await entriesIn(owner, "file")).length, 1_100);
       await assertEachLoss(owner, "restore", "after");
       await assertEachLoss(owner, "copy", "after outage");

@@ -109,38 +109,18 @@ test("a restore brings expiries and unique rules, into a store that has only the
   assert.equal(await mesh.use(users).count(), 300);
 });
 
-/** The response of a Worker whose release has no snapshots. */
-function withoutSnapshots() {
-  const body = encodeCbor({ status: "unimplemented", detail: "no such operation" });
-  return new Response(body, { status: 500, headers: { "muon-admin": "1" } });
-}
-
-test("without snapshots, a backup or a copy says if the store has changed between its pages", async () => {
-  using world = await filled(1_100);
-  world.before = (operation) => operation === "snapshot" && withoutSnapshots();
-  assert.doesNotMatch(await world.muon("store backup ~/file"), /snapshot|exit/);
-  assert.equal(readFileSync(join(world.folder, "file"), "utf8").match(/"users\//g).length, 1_100);
-  world.before = (operation) =>
-    operation === "snapshot" ? withoutSnapshots() : operation === "dump" && world.played.call("Note", "a");
-  assert.match(await world.muon("store backup ~/file"), /so the file is no snapshot of one moment\n$/);
-  assert.match(
-    await world.muon("store copy cloudflare: cloudflare:MUON/b --buckets notes --allow_lower_tokens"),
-    /the copy is no snapshot/,
-  );
-});
-
 test("a backup in which a unique value has moved is restored with all rows, and without that rule", async () => {
   using world = await filled(1_100);
   await using mesh = await world.connect();
   await mesh.use(table("vips", z.any(), { unique: ["email"] })).set("a", { email: "a" });
   let pages = 0;
   world.before = async (operation) => {
-    if (operation === "snapshot") return withoutSnapshots();
-    if (operation !== "dump" || ++pages !== 2) return;
+    if (operation !== "snapshot" || ++pages !== 2) return;
     await mesh.use(users).delete("u10");
     await mesh.use(users).set("zy", { email: "e10" });
+    world.played.database.exec("DELETE FROM change");
   };
-  assert.match(await world.muon("store backup ~/file"), /no snapshot/);
+  assert.match(await world.muon("store backup ~/file --force"), /no snapshot/);
   assert.match(
     await world.muon("store restore ~/file --replace"),
     /"u10","zy".*muon store drop_unique users email/,
@@ -293,18 +273,15 @@ test("an event in the outbox follows a move to SQLite and back", async () => {
     runMuon(`${line} --kv sqlite:~/kv.db --registry memory`.replaceAll("~", world.folder), world.options);
   assert.match(
     await local("store restore ~/file"),
-    /run muon events --reassign 'cloudflare' with their settings/,
+    /^error .* wait for the broker cloudflare\. Name .* --broker/,
   );
-  assert.match(await local("events --reassign cloudflare"), /Reassigned 1 event to memory/);
-  await local("store backup ~/early");
   assert.match(
-    await world.muon("store restore ~/early cloudflare:MUON/early --allow_lower_tokens"),
-    /the Worker does not publish them. Run muon events --reassign 'memory' --to 'cloudflare'/,
+    await local("store restore ~/file --broker memory"),
+    /waited for cloudflare now wait for memory/,
   );
-  assert.match(await local("events --reassign memory --to cloudflare"), /Reassigned 1 event/);
   await local("store backup ~/back");
   await world.played.clock.advance(1_000);
-  assert.match(await world.muon("store restore ~/back"), /^\d+ entries from .*\n$/);
+  assert.match(await world.muon("store restore ~/back"), /waited for memory now wait for cloudflare/);
   await world.played.clock.advance(MINUTE);
   assert.ok(world.done.has("event"));
 });
@@ -330,35 +307,6 @@ test("the runs of a removed workflow are restored, and go on when it is back", a
   await world.played.fetch("/healthz");
   await world.played.clock.advance(MINUTE);
   assert.ok(shop.done.has("run"));
-});
-
-test("a restore or a copy warns if it brings the signing key into another namespace", async () => {
-  using world = await adminWorld(Idle);
-  await world.perform("main", "commit", ["muon.auth/secrets/key", "notes/a"].map((key) => put(key, {})));
-  await world.muon("store backup ~/plain");
-  const local = (line) =>
-    runMuon(
-      `store ${line} --allow_lower_tokens --force --kv sqlite:~/kv.db --registry memory`.replaceAll(
-        "~",
-        world.folder,
-      ),
-      world.options,
-    );
-  assert.match(
-    await local("restore ~/plain --namespace shop"),
-    /key of a store without a namespace.*--except muon.auth/,
-  );
-  await local("backup ~/named --namespace shop");
-  const ofShop = /signing key of the namespace shop,/;
-  assert.match(await local("restore ~/named --namespace staging"), ofShop);
-  assert.match(
-    await local("copy sqlite:~/kv.db sqlite:~/kv.db --from_namespace shop --namespace test"),
-    ofShop,
-  );
-  assert.match(await world.muon("store restore ~/named --force --allow_lower_tokens"), ofShop);
-  for (const line of ["plain", "named --namespace shop", "named --namespace staging --except muon.auth"]) {
-    assert.match(await local(`restore ~/${line}`), /^(Fencing.*\n)?\d entr.*\n$/);
-  }
 });
 
 test("a Worker that has got a namespace can copy its earlier entries", async () => {

@@ -27,11 +27,11 @@ async function bank(accounts = 1_100) {
   const world = await adminWorld(Shop);
   const keys = await openAccounts(world, "main", accounts);
   const commit = (...steps) => world.perform("main", "commit", steps);
-  const backUp = (between) => {
+  const backUp = (between, flags = "") => {
     let pages = 0;
     world.before = async (operation) =>
       void (/snapshot|dump/.test(operation) && pages++ > 0 && await between(pages));
-    return world.muon("store backup ~/file");
+    return world.muon(`store backup ~/file ${flags}`.trim());
   };
   const assertExact = async (between) => {
     assert.doesNotMatch(await backUp(between), /snapshot|exit/);
@@ -123,32 +123,35 @@ test("the log must only reach back to the previous page", async () => {
   assert.equal(world.played.logged(/a backup or a copy reads/), 2, "the command, and the comparison");
 });
 
-test("a backup warns if the log no longer reaches back", async () => {
+test("a backup needs --force if the log no longer reaches back", async () => {
   for (const changes of [1, 1_100]) {
     using world = await bank();
     const output = await world.backUp(async (request) => {
       if (request === 2) await world.commit(...world.keys.slice(0, changes).map((key) => put(key, 1)));
       // With many changes, a part of their revision has been read.
       if (request === (changes === 1 ? 2 : 3)) await world.forget();
-    });
+    }, "--force");
     assert.match(output, NO_SNAPSHOT);
     assert.equal((await entriesIn(world, "file")).length, 1_101);
   }
 });
 
-test("a backup warns if the object has gone back in time", async () => {
+test("a backup fails and keeps the last file if the object has gone back in time", async () => {
   using world = await bank();
-  assert.match(await world.backUp(() => world.played.database.exec("DELETE FROM change")), NO_SNAPSHOT);
+  await world.backUp(() => {});
+  const lastFile = readFileSync(join(world.folder, "file"), "utf8");
+  const output = await world.backUp(() => world.played.database.exec("DELETE FROM change"));
+  assert.match(output, /^error .* no snapshot of one moment[^]*--force[^]*exit 1/);
+  assert.equal(readFileSync(join(world.folder, "file"), "utf8"), lastFile);
 });
 
-test("a backup ends with a warning if the writers stay faster", async () => {
+test("a forced backup ends with a warning if the writers stay faster", async () => {
   using world = await bank(2_100);
   const { database } = world.played;
   const output = await world.backUp(() =>
     database.exec(
       "INSERT INTO change SELECT (SELECT max(revision) FROM change) + 1, 'z/' || key FROM kv LIMIT 1000",
-    )
-  );
+    ), "--force");
   assert.match(output, NO_SNAPSHOT);
   assert.equal((await entriesIn(world, "file")).length, 2_100);
 });
@@ -157,7 +160,8 @@ test("a backup leaves no temporary file, and works without them", { skip: NEEDS_
   using world = await bank();
   using temporary = temporaryIn(world);
   const output = await world.backUp(() => world.commit(put("a/b", 1)));
-  assert.match(output, /set TMPDIR[^]*1100 entries[^]*no snapshot/);
+  assert.match(output, /set TMPDIR[^]*no snapshot[^]*exit 1/);
+  assert.match(await world.backUp(() => {}), /1101 entries/);
   mkdirSync(temporary.path);
   await world.assertExact(() => assert.equal(readdirSync(temporary.path).length, 1));
   const refused = await world.backUp(() => world.perform("main", "beginRestore", "other"));

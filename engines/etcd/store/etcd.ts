@@ -77,6 +77,7 @@ export class EtcdKv implements Kv {
   readonly can = {
     steps: 128,
     durable: true,
+    snapshots: true,
     minTtl: 1_000,
     maxValue: 1_000_000,
     keepTtl: true,

@@ -148,7 +148,15 @@ export class MysqlKv implements Db, WithOrigin {
    */
   get can(): KvAbilities {
     const maxValueBytes = Math.min(64 * 2 ** 20, Math.floor(this.#maxPacketBytes / 4));
-    return { steps: 1_000, durable: true, minTtl: 1, maxValue: maxValueBytes, keepTtl: true, ranges: true };
+    return {
+      steps: 1_000,
+      durable: true,
+      minTtl: 1,
+      maxValue: maxValueBytes,
+      keepTtl: true,
+      ranges: true,
+      snapshots: true,
+    };
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {

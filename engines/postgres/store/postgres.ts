@@ -116,6 +116,7 @@ export class PostgresKv implements Db, WithOrigin {
   readonly can = {
     steps: 1_000,
     durable: true,
+    snapshots: true,
     minTtl: 1,
     maxValue: 64 * 2 ** 20,
     keepTtl: true,

@@ -26,8 +26,6 @@ export interface DumpPage {
   readonly entries: readonly KvDumped[];
   /** Whether more pages may follow. */
   readonly more: boolean;
-  /** The store's latest revision when the page was read. */
-  readonly revision: number;
 }
 
 /** The ordinary operations of a store, plus those for backing up, copying and restoring its entries. */
@@ -98,10 +96,7 @@ export function createAdminOperations(
     },
     dump(after) {
       checkAndLogPageRead(after);
-      return {
-        ...sql.list({ prefix: "", after, limit: ADMIN_PAGE_SIZE }, { withTtl: true }),
-        revision: sql.revision(),
-      };
+      return sql.list({ prefix: "", after, limit: ADMIN_PAGE_SIZE }, { withTtl: true });
     },
     restoring: () => sql.restoring,
     beginRestore(id) {

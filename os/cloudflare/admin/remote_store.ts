@@ -34,12 +34,10 @@ class RemoteStore extends ObjectStore {
   readonly #clock: Clock;
   readonly #pendingUniqueFields = new SingleFlight<void>();
   readonly #closeController: AbortController;
-  #hasChangedDuringDump = false;
   #fence: KvStep | undefined;
 
   readonly live: LiveStore = {
     maxKey: MAX_KEY_BYTES,
-    changedDuringDump: () => this.#hasChangedDuringDump,
     snapshot: (options) => this.#readSnapshotPages(options),
     fence: (entry) => void (this.#fence = entry),
     restoring: (options) => this.#client("restoring", undefined, options?.signal),
@@ -75,11 +73,8 @@ class RemoteStore extends ObjectStore {
   }
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    let firstRevision: number | undefined;
     for (let afterKey = "";;) {
-      const { entries, more, revision } = await this.#client("dump", afterKey, options?.signal);
-      firstRevision ??= revision;
-      this.#hasChangedDuringDump = revision !== firstRevision;
+      const { entries, more } = await this.#client("dump", afterKey, options?.signal);
       const readAt = this.#clock.now();
       for (const { ttl, ...entry } of entries) {
         // Subtract the time since the page was read, so that a slow reader, such as a pipe, does not extend the life of

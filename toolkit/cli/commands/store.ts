@@ -8,6 +8,7 @@ import type { Clock } from "../../../plugin.ts";
 import { parseValue } from "../../../runtime/config/flag_values.ts";
 import { type BackupOptions, backupSource, streamBackup, writeBackup } from "../../store/backup_file.ts";
 import { sourceWithSelection } from "../../store/chosen_source.ts";
+import { adaptedTo } from "../../store/destination.ts";
 import { isStoreUrl, OpenedStores } from "../../store/opened_stores.ts";
 import { isPipe, openPipe, spoolToTemporaryFile } from "../../store/pipes.ts";
 import { restore } from "../../store/restore.ts";
@@ -24,7 +25,7 @@ import {
   type TransferSource,
 } from "../../store/transfer.ts";
 import { uniqueFieldsOf } from "../../store/unique_fields.ts";
-import { withWarnings } from "../../store/warnings.ts";
+import { checkedForChanges } from "../../store/whole_source.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { printBuckets, printEntry, printRows } from "../store_entries.ts";
@@ -74,13 +75,17 @@ export default defineCommand({
   ],
   details: "ACTION is backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE].\n" +
     "A store is a URL, as for --kv, which is the default. Entries keep their expiries; locks are left out.\n" +
-    "FILE may be - for stdout or stdin. backup is safe while services run. Stop them before restore and copy.\n" +
+    "FILE may be - for stdout or stdin. Stop the services before restore and copy.\n" +
+    "backup fails if a store without snapshots changes meanwhile. Waiting events go to the broker of --broker.\n" +
     "migrate converts a store to the newest format. A process that may do so also migrates it at its start.\n" +
     "The action drop_unique TABLE FIELD [STORE] allows duplicates in a field that no program declares unique any more.\n" +
     "The actions buckets [STORE], get BUCKET KEY and find TABLE [QUERY] show your data, but no entry of muon's own.\n" +
     "QUERY is pairs such as team=red score:=700, or the JSON of a table's query, with where, order and limit.",
   flags: {
-    force: { type: "boolean", help: "Write over entries with the same keys; read an empty store" },
+    force: {
+      type: "boolean",
+      help: "Write over entries with the same keys; read an empty or a changing store",
+    },
     replace: { type: "boolean", help: "The same, and delete its other entries" },
     allow_lower_tokens: { type: "boolean", help: "Write to a store whose fencing tokens are lower" },
     without_expiries: { type: "boolean", help: "Read a store that cannot tell when its entries expire" },
@@ -168,13 +173,23 @@ export default defineCommand({
       if (store.isCreated || flags.force) return await openedStores.open(url, sourceNamespace);
       throw preconditionError(`${store.url} does not exist: check its address and namespace`);
     };
-    const warnIfChanged = (
-      { kv: kvStore, url }: OpenStore,
+    /** Returns the selected entries of a store. Unless `--force` is set, they must be those of one moment. */
+    const wholeSource = (
+      store: OpenStore,
       snapshot: Snapshot | undefined,
-      outputNoun: string,
-    ): void => {
-      if (!(snapshot?.lacksChanges ?? kvStore.live?.changedDuringDump())) return;
-      transferContext.note(`${url} has changed meanwhile, so the ${outputNoun} is no snapshot of one moment`);
+      target?: OpenStore,
+    ): TransferSource => {
+      const onChange = (): void => {
+        const problem = `${store.url} has changed meanwhile, so the ${action} is no snapshot of one moment`;
+        if (flags.force) return transferContext.note(problem);
+        throw preconditionError(
+          `${problem}. Stop the services that write, or use the server's own backup. --force accepts that it may have half a transaction`,
+        );
+      };
+      const source = applySelection(storeSource(store, readOptions, snapshot), target);
+      if (snapshot?.lacksChanges) onChange();
+      const isOfOneMoment = snapshot !== undefined || (store.kv.can.snapshots && store.kv.dump !== undefined);
+      return isOfOneMoment ? source : checkedForChanges(source, { clock: system.clock, onChange });
     };
     if (action === "get") return await printEntry(io, actionArgs, { mesh, openedStores, namespace });
     if (action === "find") return await printRows(io, actionArgs, { mesh, openedStores, namespace });
@@ -223,12 +238,11 @@ export default defineCommand({
         selection: bucketSelection,
         progress: reportProgress,
       };
-      await backUp(io, applySelection(storeSource(store, readOptions, snapshot)), {
+      await backUp(io, wholeSource(store, snapshot), {
         ...backupOptions,
         signal: io.signal,
         to: actionArgs[0]!,
       });
-      warnIfChanged(store, snapshot, "file");
       return 0;
     }
     const sourceStore = action === "copy" ? await openSource(actionArgs[0]!) : undefined;
@@ -240,14 +254,15 @@ export default defineCommand({
       ? await spoolToTemporaryFile(actionArgs[0]!, io)
       : undefined;
     await using snapshot = sourceStore && await prepareSource(sourceStore);
-    const unfilteredSource = sourceStore === undefined
-      ? backupSource(spooledFile?.path ?? actionArgs[0]!, actionArgs[0]!)
-      : storeSource(sourceStore, readOptions, snapshot);
-    const isTargetWorker = targetStore.kv.live !== undefined;
-    const selectedSource = withWarnings(applySelection(unfilteredSource, targetStore), {
+    const source = sourceStore === undefined
+      ? applySelection(backupSource(spooledFile?.path ?? actionArgs[0]!, actionArgs[0]!), targetStore)
+      : wholeSource(sourceStore, snapshot, targetStore);
+    const selectedSource = adaptedTo(source, {
       namespace,
       broker: mesh.use(brokerNameResource),
-      isWorker: isTargetWorker,
+      // A Worker has only its own broker.
+      isBrokerNamed: targetStore.kv.live !== undefined ||
+        (commandLine.options.broker ?? commandLine.options.brokerAddress) !== undefined,
     });
     const restoreResult = await restore(
       selectedSource,
@@ -256,11 +271,10 @@ export default defineCommand({
         ...transferContext,
         existing: flags.replace ? "replace" : flags.force ? "overwrite" : "refuse",
         allowLowerTokens: flags.allow_lower_tokens === true,
-        beforeWrites: () => Promise.resolve(selectedSource.warnings().forEach(transferContext.note)),
+        beforeWrites: () => Promise.resolve(selectedSource.notes().forEach(transferContext.note)),
         progress: reportProgress,
       },
     );
-    if (sourceStore !== undefined) warnIfChanged(sourceStore, snapshot, "copy");
     // Ignore errors of this last check: the copy is complete, so a source that has become unreachable must not fail the
     // command.
     if (sourceStore !== undefined && await countHeldLocks(sourceStore, transferContext).catch(() => 0) > 0) {

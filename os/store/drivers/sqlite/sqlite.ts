@@ -107,6 +107,7 @@ export class SqliteKv implements Db, WithOrigin {
   readonly can = {
     steps: 10_000,
     durable: true,
+    snapshots: true,
     minTtl: 1,
     maxValue: 64 * 2 ** 20,
     keepTtl: true,

@@ -1,0 +1,105 @@
+/**
+ * Adapts the entries of a restore or a copy that are tied to the environment that they come from: signing keys, sessions
+ * and waiting events.
+ *
+ * @module
+ */
+
+import {
+  PUBLIC_KEYS_PREFIX,
+  REFRESH_TOKENS_PREFIX,
+  SECRETS_PREFIX,
+  SESSIONS_PREFIX,
+  SIGNING_KEY,
+} from "../../os/auth/layout.ts";
+import { OUTBOX_PREFIXES } from "../../os/outbox/outbox_entries.ts";
+import { preconditionError, type TransferSource } from "./transfer.ts";
+
+/** The store that the entries are written to. */
+export interface Destination {
+  /** The store's namespace. Empty if it has none. */
+  readonly namespace: string;
+  /** The name of the command's broker. With `--worker`, that is the Worker's broker. */
+  readonly broker: string;
+  /** Whether the user has named that broker. Otherwise it is a default, which the services may not have. */
+  readonly isBrokerNamed: boolean;
+}
+
+/** The prefixes after which the key of a waiting event, or of its index entry, has the name of its broker. */
+const EVENT_PREFIXES = [OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later, OUTBOX_PREFIXES.due];
+
+/**
+ * Returns a source without the signing keys and sessions of another namespace, and whose events wait for the broker of
+ * the destination. Reading it fails at an event for another broker, unless that of the destination is named.
+ *
+ * Its method `notes` describes these changes, once the entries have been read.
+ */
+export function adaptedTo(
+  source: TransferSource,
+  destination: Destination,
+): TransferSource & { notes(): string[] } {
+  const ownBroker = encodeURIComponent(destination.broker);
+  const isForeignLogin = (key: string): boolean =>
+    isLoginKey(key) && (source.origin?.().namespace ?? destination.namespace) !== destination.namespace;
+  const oldBrokers = new Set<string>();
+  let omitsLogins = false;
+  return {
+    ...source,
+    // The destination keeps its own keys and sessions, also with `--replace`.
+    covers: (key) => !isForeignLogin(key) && (source.covers?.(key) ?? true),
+    async *entries() {
+      for await (const entry of source.entries()) {
+        const [before, broker = ownBroker, after] = splitAtBroker(entry.key);
+        if (isForeignLogin(entry.key)) omitsLogins = true;
+        else if (broker === ownBroker) yield entry;
+        else {
+          if (!destination.isBrokerNamed) throw unnamedBrokerError(broker);
+          oldBrokers.add(broker);
+          yield { ...entry, key: `${before}${ownBroker}${after}` };
+        }
+      }
+    },
+    notes: () => [
+      ...omitsLogins
+        ? ["The signing keys and sessions of the other namespace are left out: users log in again"]
+        : [],
+      ...Array.from(
+        oldBrokers,
+        (broker) => `The events that waited for ${nameOf(broker)} now wait for ${destination.broker}`,
+      ),
+    ],
+  };
+}
+
+/** Whether an entry lets a token be issued or accepted. Accounts and rules do not. */
+function isLoginKey(key: string): boolean {
+  return key === SECRETS_PREFIX + SIGNING_KEY ||
+    [PUBLIC_KEYS_PREFIX, SESSIONS_PREFIX, REFRESH_TOKENS_PREFIX].some((prefix) => key.startsWith(prefix));
+}
+
+/** Splits the key of a waiting event around the encoded name of its broker. Any other key has no parts. */
+function splitAtBroker(key: string): readonly string[] {
+  const prefix = EVENT_PREFIXES.find((prefix) => key.startsWith(prefix)) ?? LEFT_EVENT_PREFIX.exec(key)?.[0];
+  const end = prefix === undefined ? -1 : key.indexOf("/", prefix.length);
+  return end < 0 ? [] : [prefix!, key.slice(prefix!.length, end), key.slice(end)];
+}
+
+/** The start of the key of an event that is left to the service that wrote it. */
+const LEFT_EVENT_PREFIX = /^muon\.outbox\.refused\/left\/[^/]+\//;
+
+function nameOf(encodedBroker: string): string {
+  try {
+    return decodeURIComponent(encodedBroker);
+  } catch {
+    return encodedBroker;
+  }
+}
+
+function unnamedBrokerError(encodedBroker: string): Error {
+  return preconditionError(
+    `Events in the outbox wait for the broker ${
+      nameOf(encodedBroker)
+    }. Name the broker of the services that will use ` +
+      "this store, with --broker or MUON_BROKER, and it gets these events. To leave them out, add --except muon.outbox",
+  );
+}
