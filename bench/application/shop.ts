@@ -52,7 +52,7 @@ export interface ShopAddress {
 
 /** Starts a PostgreSQL that waits for the disk, as in production. */
 export function startDatabase(): Promise<Server> {
-  return startServer("postgres", { args: ["-c", "fsync=on", "-c", "shared_buffers=1GB"] });
+  return startServer("postgres", { args: ["-c", "shared_buffers=1GB"] });
 }
 
 /** Lets the database finish the work that the seeded rows have caused, and then tells the load where the shop is. */

@@ -8,7 +8,7 @@ import { startServer } from "../../tools/servers/server.ts";
 import { delayed } from "../delay.ts";
 import { serve } from "../load.ts";
 
-const database = await startServer("postgres", { args: ["-c", "fsync=on"] });
+const database = await startServer("postgres");
 const broker = process.argv[2] === "redis" ? await startServer("redis") : database;
 const address = await delayed(broker, Number(process.argv[3]));
 serve(`${database.url} ${broker.url.replace(broker.address, address)}`);

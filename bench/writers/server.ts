@@ -11,12 +11,8 @@ import { usageOf } from "../server_cpu.ts";
 import { serve } from "../load.ts";
 
 const name = process.argv[2] as ServerName;
-/** Tests run these servers without waiting for the disk, and nobody else does. */
-const DURABLE: Partial<Record<ServerName, string[]>> = {
-  postgres: ["-c", "fsync=on"],
-  mariadb: ["--innodb-flush-log-at-trx-commit=1"],
-  mysql: ["--innodb-flush-log-at-trx-commit=1", "--sync-binlog=1"],
-};
+/** Tests run MySQL without waiting for its binary log, and nobody else does. */
+const DURABLE: Partial<Record<ServerName, string[]>> = { mysql: ["--sync-binlog=1"] };
 const server = await startServer(name, { args: DURABLE[name] ?? [] });
 const address = await delayed(server, Number(process.argv[3]));
 serve(address, { usage: () => usageOf(server) });

@@ -46,6 +46,7 @@ const TYPES: Readonly<
   Partial<Record<keyof ServiceOptions, "string" | "number" | "boolean" | "function" | "object">>
 > = {
   namespace: "string",
+  acceptDataLoss: "boolean",
   registryAddress: "string",
   brokerAddress: "string",
   transportAddress: "string",

@@ -372,6 +372,14 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: "URL of the store, such as redis://10.0.0.2:6379",
   },
   db: { sets: "db", kind: "text", mesh: true, help: "URL of a separate store for tables" },
+  accept_data_loss: {
+    sets: "acceptDataLoss",
+    yields: true,
+    kind: "boolean",
+    mesh: true,
+    help: "Use a server whose settings can lose confirmed data",
+    initial: "false",
+  },
   auth: {
     sets: "auth",
     kind: "text",

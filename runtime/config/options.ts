@@ -136,6 +136,11 @@ export interface MeshOptions {
   readonly ejection?: Partial<EjectionPolicy> | false;
   /** Number of nodes of each service to call as long as they are not busy; `false`: all. @default {SUBSET} */
   readonly subset?: number | false;
+  /**
+   * Whether to use a store or a broker whose server's settings can lose confirmed data, such as a Redis without
+   * `appendonly`. @default {false}
+   */
+  readonly acceptDataLoss?: boolean;
   /** Timeouts and retries. @default {CALL_POLICY} */
   readonly policy?: Partial<CallPolicy> | PolicyProvider;
   /** Limits for calls and messages, such as the largest message. @default {LIMITS} */
@@ -423,6 +428,7 @@ export const MESH_OPTIONS: Readonly<Record<keyof MeshOptions, true>> = {
   weights: true,
   ejection: true,
   subset: true,
+  acceptDataLoss: true,
   policy: true,
   limits: true,
   keepaliveTime: true,

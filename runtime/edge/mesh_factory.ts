@@ -134,6 +134,7 @@ export class EdgeMeshFactory {
         namespace,
         registry,
         tls: undefined,
+        acceptDataLoss: options.acceptDataLoss,
         caller,
         [MESH_INTERNALS]: { os: this.os },
       };

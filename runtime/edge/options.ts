@@ -21,6 +21,7 @@ export interface EdgeOptions extends
   Pick<
     ServiceOptions,
     | "namespace"
+    | "acceptDataLoss"
     | "filters"
     | "policy"
     | "limits"
@@ -112,6 +113,7 @@ export interface EdgeOptions extends
 /** The names of {@link EdgeOptions}. */
 export const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
   namespace: true,
+  acceptDataLoss: true,
   registry: true,
   broker: true,
   selector: true,

@@ -42,6 +42,7 @@ const FLAGS_BY_OPTION: Partial<Record<keyof EdgeOptions, readonly [flag: string,
   metadata: ["server_metadata", "pairs"],
   registerTtl: ["register_ttl", "period"],
   namespace: ["namespace", "namespace"],
+  acceptDataLoss: ["accept_data_loss", "boolean"],
   logLevel: ["log_level", LOG_LEVELS],
   logFormat: ["log_format", LOG_FORMATS],
 };

@@ -64,6 +64,7 @@ export type PartContext =
       | "resources"
       | "service"
       | "connectionTimes"
+      | "acceptDataLoss"
     >
   >
   & {

@@ -167,6 +167,7 @@ export class MeshCore implements Mesh, Outgoing {
         namespace: options.namespace,
         registry: components.registry,
         tls: options.tls,
+        acceptDataLoss: options.acceptDataLoss,
         limits: limitsOf(options.limits),
       },
     });

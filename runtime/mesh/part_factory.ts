@@ -122,6 +122,7 @@ export class ComponentFactory {
       log: this.log,
       namespace: this.#options.namespace,
       tls: this.#options.tls,
+      acceptDataLoss: this.#options.acceptDataLoss,
       limits: this.limits,
       connectionTimes: connectionTimesOf(this.#options),
       registry: this.#registry,

@@ -81,6 +81,8 @@ export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKi
   readonly tls: DialTlsOptions | undefined;
   /** The largest messages and metadata that this process accepts. */
   readonly limits: Limits;
+  /** Whether the user accepts a server whose settings can lose confirmed data. @default {false} */
+  readonly acceptDataLoss?: boolean | undefined;
   /** The settings for keepalive and for the age of connections. @default {none is set} */
   readonly connectionTimes?: ConnectionTimes | undefined;
   /** The registry that the process uses; `undefined` for a registry plugin. */

@@ -28,7 +28,7 @@ function kindOf(scheme: string, args: readonly string[]): Omit<ServerKind, "prog
         ...[program, ...ownFiles(setup), "--bind-address=127.0.0.1", `--port=${port}`],
         ...[`--socket=${join(folder, "socket")}`, `--init-file=${join(folder, "init.sql")}`],
         // A commit is in the file before the client has its response, but nobody waits for the disk.
-        ...["--innodb-flush-log-at-trx-commit=2", ...args],
+        ...args,
       ];
     },
     ready: ({ ports: [port] }) => tcpAnswers(port!, "", /_password/),
@@ -45,7 +45,7 @@ export const MARIADB: ServerKind = {
   prepare(setup) {
     execFileSync(join(setup.program, "../../bin/mariadb-install-db"), [
       ...[...ownFiles(setup), SMALL_LOG, "--auth-root-authentication-method=normal", "--skip-test-db"],
-      ...["--innodb-flush-log-at-trx-commit=2", "--debug-no-sync"],
+      "--debug-no-sync",
     ], { stdio: "pipe" });
   },
 };

@@ -111,7 +111,6 @@ export const SERVERS = {
     command: ({ program, folder, ports: [port] }) =>
       asPostgres([
         ...[program, "-D", join(folder, "data"), "-h", "127.0.0.1", "-p", `${port}`, "-k", folder],
-        ...["-c", "fsync=off"],
         // In the server's folder, because a server that is killed would leave its files in /dev/shm.
         ...["-c", "dynamic_shared_memory_type=mmap"],
       ]),

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
 import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 import { loadMysql, MysqlClient } from "../client/mysql.ts";
 import { type MysqlAddress, readMysqlAddress } from "../client/address.ts";
@@ -60,7 +61,7 @@ const BEGIN_SNAPSHOT_SQL =
 SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT`;
 
 /** Options of {@link MysqlKv}. */
-export interface MysqlKvOptions {
+export interface MysqlKvOptions extends DataLossOptions {
   /** The loaded package `mysql2`. */
   readonly mysql: MysqlDriver;
   /** The address of the server. */
@@ -90,6 +91,7 @@ export class MysqlKv implements Db, WithOrigin {
   readonly #mysqlWatches: MysqlWatches;
   readonly #indexCreations = new SingleFlight<void>();
   readonly #loggedWarnings = new Set<string>();
+  readonly #dataLoss: DataLossCheck;
   #maxPacketBytes = 0;
 
   /**
@@ -116,6 +118,7 @@ export class MysqlKv implements Db, WithOrigin {
     const { mysql, table, clock, address } = options;
     const maxConnections = address.max;
     this.#options = options;
+    this.#dataLoss = new DataLossCheck(options);
     this.#pool = new MysqlPool(new Connector(mysql, address), clock);
     const reader = this.#reader = this.#createClient({ connections: maxConnections });
     const writer = this.#createClient(
@@ -289,7 +292,10 @@ export class MysqlKv implements Db, WithOrigin {
   ): MysqlClient<ServerSettings & ExtraState> {
     const { address, table, clock } = this.#options;
     const prepareStoreTable = async (query: Query) => {
-      const tableSettings = await prepareTable(query, table, address.text);
+      const tableSettings = await prepareTable(query, table, {
+        server: address.text,
+        dataLoss: this.#dataLoss,
+      });
       for (const warning of tableSettings.warnings) this.#warnOnce(warning);
       return { ...tableSettings, ...await prepareExtra?.(query) } as ServerSettings & ExtraState;
     };
@@ -307,7 +313,7 @@ export default definePlugin({
   kind: "kv",
   name: "mysql",
   namespaces: true,
-  async create({ address = "", namespace, tls, system: { platform, clock }, log }) {
+  async create({ address = "", namespace, acceptDataLoss, tls, system: { platform, clock }, log }) {
     const [driver, parsedAddress] = [await loadMysql(), await readMysqlAddress(address, { platform, tls })];
     return await MysqlKv.open({
       mysql: driver,
@@ -315,6 +321,7 @@ export default definePlugin({
       table: tableOf(namespace),
       clock,
       log,
+      acceptDataLoss,
     });
   },
 });

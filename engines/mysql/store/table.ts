@@ -8,6 +8,7 @@
  * @module
  */
 
+import { type DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
 import type { KvEntry } from "../../../os/store/kv.ts";
 import { MissingTablesError, tableCreationAdvice } from "../../../runtime/engine_support/errors.ts";
 import { BINLOG_ADVICE, codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
@@ -78,7 +79,11 @@ export async function readWriterRevisions(query: Query, table: string): Promise<
  * Checks the table, and creates it if it is missing. Checking first means that an account needs no `CREATE` permission
  * for an existing table.
  */
-export async function prepareTable(query: Query, table: string, server: string): Promise<ServerSettings> {
+export async function prepareTable(
+  query: Query,
+  table: string,
+  { server, dataLoss }: { readonly server: string; readonly dataLoss: DataLossCheck },
+): Promise<ServerSettings> {
   const [settingsRow] = await query<
     { comment: string | null; packet: number; flush: number; statements: number }[]
   >(
@@ -87,10 +92,12 @@ export async function prepareTable(query: Query, table: string, server: string):
       FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${table}') AS comment`,
   );
   const { comment, packet, flush, statements: logsStatements } = settingsRow!;
-  const warnings = flush === 1
-    ? []
-    : ["innodb_flush_log_at_trx_commit is not 1: a crash can lose confirmed writes and locks"];
-  if (logsStatements) warnings.push(BINLOG_ADVICE);
+  dataLoss.check(
+    flush === 1 ? [] : [
+      `MySQL has innodb_flush_log_at_trx_commit=${flush}, so a crash can lose confirmed writes and locks: set it to 1`,
+    ],
+  );
+  const warnings = logsStatements ? [BINLOG_ADVICE] : [];
   if (comment !== null) {
     checkFormat(`the table ${table}`, formatMarkerIn(comment), TABLE_FORMAT_VERSION);
     return { packet, warnings };

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { type DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
 import type { StreamConfig } from "@nats-io/jetstream";
 import type { ServerInfo } from "@nats-io/transport-node";
 import { JETSTREAM_CODES, type JetStreamApi } from "../client/jetstream.ts";
@@ -23,14 +24,13 @@ const MIN_VERSION_FOR_REPLICAS = "2.9.21";
  */
 const MIN_VERSION_FOR_SIZE_LIMIT = "2.10.7";
 
-/** Checks for settings that break the store's guarantees, each with its warning. */
-const SETTING_WARNINGS:
+/** Checks for settings that break the store's guarantees, each with its risk. */
+const UNSAFE_SETTINGS:
   readonly (readonly [(config: StreamConfig, server: Partial<ServerInfo>) => boolean, string])[] = [
     [
-      ({ num_replicas }, { cluster }) => Boolean(cluster) && num_replicas === 1,
-      `the NATS bucket has one replica, and is lost with its server: on NATS ${MIN_VERSION_FOR_REPLICAS} or later, run "nats stream edit --replicas 3"`,
+      ({ storage }) => storage === "memory",
+      "The NATS bucket is in memory, and is lost with its servers: use file storage",
     ],
-    [({ storage }) => storage === "memory", "the NATS bucket is in memory, and is lost with its servers"],
     [
       ({ max_age, discard, max_bytes, max_msgs }) =>
         max_age > 0 || discard === "old" && Math.max(max_bytes, max_msgs) > 0,
@@ -38,9 +38,13 @@ const SETTING_WARNINGS:
     ],
     [
       ({ max_bytes }, server) => max_bytes > 0 && !isVersionAtLeast(server, MIN_VERSION_FOR_SIZE_LIMIT),
-      `this version of NATS deletes old entries when the bucket is full: update it to ${MIN_VERSION_FOR_SIZE_LIMIT} or later`,
+      `This version of NATS deletes old entries when the bucket is full: update it to ${MIN_VERSION_FOR_SIZE_LIMIT} or later`,
     ],
   ];
+
+const SINGLE_REPLICA_WARNING =
+  "the NATS bucket has one replica, and is unavailable while its server is down: " +
+  `on NATS ${MIN_VERSION_FOR_REPLICAS} or later, run "nats stream edit --replicas 3"`;
 
 /** Options of {@link openBucket}. */
 export interface BucketOptions {
@@ -50,18 +54,20 @@ export interface BucketOptions {
   readonly api: JetStreamApi;
   /** The number of replicas of a new bucket. @default {3 on a cluster that can have them, else 1} */
   readonly replicas?: number | undefined;
+  /** Refuses settings with which entries can be lost. */
+  readonly dataLoss: DataLossCheck;
 }
 
 /**
  * Opens a bucket, and creates it if it is missing. An existing bucket is never changed.
  *
- * @returns Warnings about settings with which entries can be lost.
+ * @returns A warning if the bucket has only one replica on a cluster.
  * @throws {MuonError} `failed_precondition`, if the bucket has replicas and the server's version loses updates in such
- *   a bucket.
+ *   a bucket, or if a setting loses entries.
  */
 export async function openBucket(
   name: string,
-  { nats, api, replicas }: BucketOptions,
+  { nats, api, replicas, dataLoss }: BucketOptions,
 ): Promise<readonly string[]> {
   const serverInfo = nats.connection.info ?? {} as Partial<ServerInfo>;
   const supportsReplicas = isVersionAtLeast(serverInfo, MIN_VERSION_FOR_REPLICAS);
@@ -91,7 +97,8 @@ export async function openBucket(
     config = (await fetchConfig([]))!;
   }
   checkReplicaCount(config.num_replicas);
-  return SETTING_WARNINGS.filter(([applies]) => applies(config, serverInfo)).map(([, message]) => message);
+  dataLoss.check(UNSAFE_SETTINGS.filter(([applies]) => applies(config, serverInfo)).map(([, risk]) => risk));
+  return serverInfo.cluster && config.num_replicas === 1 ? [SINGLE_REPLICA_WARNING] : [];
 }
 
 function isVersionAtLeast({ version }: Partial<ServerInfo>, minVersion: string): boolean {

@@ -6,6 +6,7 @@
  */
 
 import type { KV, KvEntry as NatsEntry, Kvm } from "@nats-io/kv";
+import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { JETSTREAM_CODES, JetStreamApi } from "../client/jetstream.ts";
 import { connectNats, isNatsDown, type Nats } from "../client/nats.ts";
@@ -45,7 +46,7 @@ const WATCH_LAG_CHECK_INTERVAL = 2_000;
  */
 const MAX_LIST_ATTEMPTS = 20;
 
-interface NatsBackendOptions {
+interface NatsBackendOptions extends DataLossOptions {
   /** Name of the bucket. */
   readonly bucket: string;
   readonly replicas: number | undefined;
@@ -71,6 +72,7 @@ class NatsBackend implements Backend {
   readonly #removeReconnectListener: () => void;
   readonly #changeFeeds = new SharedChangeFeeds((prefix, signal) => this.#watchEntries(prefix, signal));
   readonly #loggedWarnings = new Set<string>();
+  readonly #dataLoss: DataLossCheck;
   /**
    * The delete markers that this process has written and still has to remove. For each marker lifetime, it has the
    * markers' versions by key.
@@ -85,6 +87,7 @@ class NatsBackend implements Backend {
     this.#nats = nats;
     this.#api = new JetStreamApi(nats, options);
     this.#options = options;
+    this.#dataLoss = new DataLossCheck(options);
     // Open the bucket again after a reconnect, because the server may come back without the bucket, or with an older
     // copy.
     this.#removeReconnectListener = nats.onReconnect(() => this.#resetBucketState());
@@ -325,7 +328,12 @@ class NatsBackend implements Backend {
 
   async #openBucket(): Promise<KV> {
     const { bucket, replicas, manager, log } = this.#options;
-    const warnings = await openBucket(bucket, { nats: this.#nats, api: this.#api, replicas });
+    const warnings = await openBucket(bucket, {
+      nats: this.#nats,
+      api: this.#api,
+      replicas,
+      dataLoss: this.#dataLoss,
+    });
     for (const warning of warnings) {
       if (!this.#loggedWarnings.has(warning)) log.warn(warning, { stream: `KV_${bucket}` });
       this.#loggedWarnings.add(warning);
@@ -366,7 +374,7 @@ export default definePlugin({
   flags: {
     jetstream_replicas: { type: "number", help: "How many servers of a cluster keep a new store" },
   },
-  async create({ address, namespace, options, tls, log, system }) {
+  async create({ address, namespace, options, acceptDataLoss, tls, log, system }) {
     const { clock, platform } = system;
     const { Kvm } = await loadPackage<typeof import("@nats-io/kv")>("@nats-io/kv", {
       neededBy: "NATS",
@@ -384,6 +392,7 @@ export default definePlugin({
     const backend = new NatsBackend(nats, {
       bucket: namespace === undefined ? "muon" : `muon_ns_${namespace}`,
       replicas: options.jetstream_replicas,
+      acceptDataLoss,
       manager: new Kvm(nats.connection),
       clock,
       log,

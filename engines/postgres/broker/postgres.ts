@@ -4,6 +4,7 @@
  * @module
  */
 
+import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
 import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
@@ -46,7 +47,7 @@ FROM muon_broker_queue q,
 WHERE q.name IS NOT NULL ORDER BY q.topic, q.name`;
 
 /** Options of {@link createPostgresBroker}. */
-export interface PostgresBrokerOptions {
+export interface PostgresBrokerOptions extends DataLossOptions {
   /**
    * The address of the database, as a URL that `psql` accepts.
    * @default {as `PGHOST` and the other variables of `psql` say}
@@ -100,7 +101,18 @@ type OutgoingEvent = ReturnType<typeof messageColumnsOf> & { readonly topic: str
  */
 export async function createPostgresBroker(options: PostgresBrokerOptions): Promise<PostgresBroker> {
   checkOptionNames(options, {
-    names: ["address", "namespace", "tls", "system", "log", "retention", "lease", "retry", "maxMessage"],
+    names: [
+      "address",
+      "namespace",
+      "tls",
+      "system",
+      "log",
+      "retention",
+      "lease",
+      "retry",
+      "maxMessage",
+      "acceptDataLoss",
+    ],
     of: "createPostgresBroker",
     takesMore: true,
   });
@@ -111,7 +123,12 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   const schema = schemaOf(namespace);
   const postgresPackage = await loadPostgres();
   const address = await readPostgresAddress(options.address ?? "", { platform, tls, schema });
-  const tables = new BrokerSchema({ schema, servers: address.servers.length, log });
+  const tables = new BrokerSchema({
+    schema,
+    servers: address.servers.length,
+    log,
+    dataLoss: new DataLossCheck(options),
+  });
   const brokerDatabase = new BrokerDatabase({
     postgres: postgresPackage,
     address,
@@ -220,7 +237,7 @@ export default definePlugin({
   name: "postgres",
   namespaces: true,
   flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
-  create: ({ address, namespace, options, system, log, limits, tls }) =>
+  create: ({ address, namespace, options, acceptDataLoss, system, log, limits, tls }) =>
     createPostgresBroker({
       address,
       namespace,
@@ -230,6 +247,7 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       retention: options.broker_retention,
       lease: options.broker_lease,
+      acceptDataLoss,
     }),
 }) as Plugin<
   "broker",

@@ -108,7 +108,7 @@ COMMENT ON TABLE muon_broker IS 'muon_revision_${FUNCTIONS_REVISION}';`;
 }
 
 /** Options of {@link BrokerSchema}. */
-export interface BrokerSchemaOptions extends Pick<TablesLocationOptions, "schema" | "servers"> {
+export interface BrokerSchemaOptions extends Pick<TablesLocationOptions, "schema" | "servers" | "dataLoss"> {
   /** Receives an error when data was lost, and one warning for each weakness in the server's configuration. */
   readonly log: Logger;
 }

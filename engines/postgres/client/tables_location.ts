@@ -4,6 +4,7 @@
  * @module
  */
 
+import { type DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
 import {
   EngineError,
   MissingTablesError,
@@ -31,7 +32,9 @@ export interface TablesLocationOptions<ExtraColumns = unknown> {
   readonly servers: number;
   /** The component that the tables belong to, by its name in `muon sql`, such as `store`. */
   readonly component: string;
-  /** A description of the tables' data for warnings, such as `writes and locks`. */
+  /** Refuses settings with which confirmed data can be lost. */
+  readonly dataLoss: DataLossCheck;
+  /** A description of the tables' data for errors, such as `writes and locks`. */
   readonly contentDescription: string;
   /**
    * Extra columns to select in the same statement, and a function that checks them before anything is created.
@@ -104,6 +107,13 @@ export async function findTablesLocation<ExtraColumns>(
   };
   let location = await queryLocation();
   extra?.check(location);
+  options.dataLoss.check([
+    location.volatile &&
+    `PostgreSQL has fsync or synchronous_commit off, so a crash can lose confirmed ${contentDescription}: turn both on`,
+    servers > 1 && location.alone &&
+    `PostgreSQL waits for no standby, so a failover can lose confirmed ${contentDescription}: set ` +
+      "synchronous_standby_names, and synchronous_commit to on",
+  ].filter((risk) => typeof risk === "string"));
   const path = session.qualifier ?? location.path;
   const wantedSchema = firstSchemaOf(path);
   if (options.schema !== undefined && wantedSchema !== options.schema) {
@@ -119,8 +129,6 @@ export async function findTablesLocation<ExtraColumns>(
     found: schemaOfTables,
     name,
     readable,
-    volatile: isNotDurable,
-    alone: hasNoSyncStandby,
   } = location;
   if (firstSchema === null || wantedSchema !== "$user" && wantedSchema !== name) {
     // Refuse this, because PostgreSQL would fall back to the next schema, which may belong to another environment.
@@ -138,9 +146,6 @@ export async function findTablesLocation<ExtraColumns>(
   const warnings = [
     schemaOfTables !== null && schema !== schemaOfTables &&
     `the schema ${schema} gets a ${component} of its own; that in ${schemaOfTables} is not used`,
-    isNotDurable && `fsync or synchronous_commit is off: a crash can lose confirmed ${contentDescription}`,
-    servers > 1 && hasNoSyncStandby &&
-    `no standby is synchronous: a failover can lose confirmed ${contentDescription}`,
   ];
   return {
     schema,

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
 import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 import {
   loadPostgres,
@@ -97,7 +98,7 @@ const HAS_OTHER_ORIGIN_SQL = "SELECT revision <> $1::text::bigint FROM muon_kv W
 const MAX_ROWS_OF_SMALL_QUERY = 1_000;
 
 /** Options of {@link PostgresKv}. */
-export interface PostgresKvOptions {
+export interface PostgresKvOptions extends DataLossOptions {
   /** The loaded package `postgres`. */
   readonly postgres: Postgres;
   /** The address of the servers. */
@@ -144,12 +145,14 @@ export class PostgresKv implements Db, WithOrigin {
   /** The fields of each compound index, by table and then by the index's name, such as `customer,at`. */
   readonly #compoundIndexesByTable = new Map<string, Map<string, readonly string[]>>();
   readonly #loggedWarnings = new Set<string>();
+  readonly #dataLoss: DataLossCheck;
   /** The store's origin, as it was last read. */
   #origin: number | undefined;
 
   constructor(options: PostgresKvOptions) {
     const { clock } = options.system;
     this.#options = options;
+    this.#dataLoss = new DataLossCheck(options);
     const sharedPoolSize = poolSizeOf(options.address, 1);
     this.#reader = this.#clients.add({
       ...this.#clientOptions(options.address.max),
@@ -443,7 +446,11 @@ export class PostgresKv implements Db, WithOrigin {
 
   async #prepareTables(session: PostgresSession): Promise<StoreTables> {
     const { address, schema, log } = this.#options;
-    const tables = await prepareTables(session, { schema, servers: address.servers.length });
+    const tables = await prepareTables(session, {
+      schema,
+      servers: address.servers.length,
+      dataLoss: this.#dataLoss,
+    });
     for (const warning of tables.warnings.filter((warning) => !this.#loggedWarnings.has(warning))) {
       this.#loggedWarnings.add(warning);
       log.warn(warning, { store: "postgres", server: session.server });
@@ -456,12 +463,19 @@ export default definePlugin({
   kind: "kv",
   name: "postgres",
   namespaces: true,
-  async create({ address = "", namespace, tls, system, log }) {
+  async create({ address = "", namespace, acceptDataLoss, tls, system, log }) {
     const schema = schemaOf(namespace);
     const [postgresPackage, parsedAddress] = [
       await loadPostgres(),
       await readPostgresAddress(address, { platform: system.platform, tls, schema }),
     ];
-    return new PostgresKv({ postgres: postgresPackage, address: parsedAddress, schema, system, log });
+    return new PostgresKv({
+      postgres: postgresPackage,
+      address: parsedAddress,
+      schema,
+      system,
+      log,
+      acceptDataLoss,
+    });
   },
 });

@@ -53,7 +53,6 @@ test("the primary is found behind a silent server and a standby, and again after
     await using store = await openStore(`postgres://postgres@${servers}/postgres`);
     const before = await store.kv.commit(put("w/before"));
     const values = await mirror(store.kv, "w/");
-    assert.doesNotMatch(store.lines.join(), /no standby is synchronous/);
     await primary.kill();
     await until(() => store.kv.get("w/before").then(() => false, ({ status }) => status === "unavailable"), {
       despiteErrors: true,
@@ -61,7 +60,6 @@ test("the primary is found behind a silent server and a standby, and again after
     await psql(standby, "SELECT pg_promote()");
     await until(async () => await store.kv.commit(put("w/after")) > before, { despiteErrors: true });
     await until(() => values.has("w/before") && values.has("w/after"));
-    assert.match(store.lines.join(), /no standby is synchronous/);
   } finally {
     silent.close();
     for (const socket of sockets) socket.destroy();

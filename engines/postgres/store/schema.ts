@@ -105,7 +105,7 @@ export type PostgresStoreClient = PostgresClient<StoreTables>;
  */
 export async function prepareTables(
   session: PostgresSession,
-  options: Pick<TablesLocationOptions, "schema" | "servers">,
+  options: Pick<TablesLocationOptions, "schema" | "servers" | "dataLoss">,
 ): Promise<StoreTables> {
   const { schema, exists, warnings } = await findTablesLocation(session, {
     ...options,

@@ -5,6 +5,7 @@
  */
 
 import type { Redis as Client } from "ioredis";
+import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
 import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
 import type { Broker, DeadLetters, ReadFrom, RetryPolicy } from "../../../runtime/broker/broker.ts";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
@@ -36,7 +37,7 @@ import { Sweeper } from "./sweeper.ts";
 const MAX_SEQUENCE_NUMBER = "18446744073709551615";
 
 /** Options of {@link createRedisBroker}. */
-export interface RedisBrokerOptions {
+export interface RedisBrokerOptions extends DataLossOptions {
   /**
    * The address of the server: `host:port`, or `redis://user:password@host:port/database`. Use `rediss://` for TLS.
    *
@@ -92,7 +93,18 @@ export interface RedisBroker extends Broker {
  */
 export async function createRedisBroker(options: RedisBrokerOptions): Promise<RedisBroker> {
   checkOptionNames(options, {
-    names: ["address", "namespace", "tls", "system", "log", "retention", "retry", "maxMessage", "lease"],
+    names: [
+      "address",
+      "namespace",
+      "tls",
+      "system",
+      "log",
+      "retention",
+      "retry",
+      "maxMessage",
+      "lease",
+      "acceptDataLoss",
+    ],
     of: "createRedisBroker",
     takesMore: true,
   });
@@ -100,8 +112,8 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
   // Use a hash tag as the prefix, because a script needs all its keys on one node of a cluster. Each namespace has its
   // own tag, so namespaces spread over the shards.
   const prefix = namespace !== undefined ? `{muon@${namespace}}` : isCluster(address) ? "{muon}" : "muon";
-  const loggedWarnings = new Set<string>();
-  const checkRedisServer = (client: Client) => checkServer(client, { prefix, log, warned: loggedWarnings });
+  const dataLoss = new DataLossCheck(options);
+  const checkRedisServer = (client: Client) => checkServer(client, { prefix, dataLoss });
   const connectionSettings = {
     address,
     tls,
@@ -291,7 +303,7 @@ export default definePlugin({
   name: "redis",
   namespaces: true,
   flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
-  create: ({ address, namespace, options, system, log, limits, tls }) =>
+  create: ({ address, namespace, options, acceptDataLoss, system, log, limits, tls }) =>
     createRedisBroker({
       address,
       tls,
@@ -301,6 +313,7 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       retention: options.broker_retention,
       lease: options.broker_lease,
+      acceptDataLoss,
     }),
 }) as Plugin<
   "broker",

@@ -358,15 +358,17 @@ describe("redis broker", { skip }, () => {
     });
   });
 
-  test("settings of the server with which events can be lost are logged, and one node of a cluster is refused", async () => {
+  test("settings of the server with which events can be lost are refused, and one node of a cluster is refused", async () => {
     await using own = await startServer("redis", {
       args: ["--appendonly", "no", "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"],
     });
-    const lines: string[] = [];
-    await using broker = await open(own.url, { log: logger(lines) });
-    await broker.publish("t", messageOf("1"));
-    assert.match(lines[0]!, /^warn {2}Redis loses events when it ends: start it with --appendonly yes/);
-    assert.match(lines[1]!, /^warn {2}Redis may delete events .*noeviction/);
+    await using broker = await open(own.url);
+    await assert.rejects(broker.publish("t", messageOf("1")), {
+      status: "failed_precondition",
+      detail: /--appendonly yes.*noeviction.*--accept_data_loss/,
+    });
+    await using accepting = await open(own.url, { acceptDataLoss: true });
+    await accepting.publish("t", messageOf("1"));
     await using cluster = await startServer("redis", { args: ["--cluster-enabled", "yes"] });
     await using refused = await open(cluster.url);
     await assert.rejects(refused.publish("t", messageOf("1")), {

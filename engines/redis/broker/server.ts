@@ -6,13 +6,13 @@
 
 import type { Redis } from "ioredis";
 import { infoOf, type RedisConnection } from "../client/redis.ts";
+import { type DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { SHORT_RETRY_OPTIONS } from "./keys.ts";
 
-const NOT_PERSISTED_WARNING = "Redis loses events when it ends: start it with --appendonly yes";
+const NOT_PERSISTED_RISK = "Redis loses events when it ends: start it with --appendonly yes";
 /** The minimum time between two checks of the eviction policy, in ms. */
 const POLICY_CHECK_INTERVAL = 60_000;
 
@@ -56,18 +56,14 @@ export class EvictionPolicy {
 }
 
 /**
- * Checks a server after connecting to it. Logs one warning for each setting with which events can be lost.
+ * Checks a server after connecting to it.
  *
  * @throws {MuonError} `failed_precondition` if the server is too old, is part of a cluster while the keys have no hash
- *   tag, or has events in a newer format.
+ *   tag, has events in a newer format, or has a setting with which events can be lost.
  */
 export async function checkServer(
   client: Redis,
-  { prefix, log, warned: loggedWarnings }: {
-    readonly prefix: string;
-    readonly log: Logger;
-    readonly warned: Set<string>;
-  },
+  { prefix, dataLoss }: { readonly prefix: string; readonly dataLoss: DataLossCheck },
 ): Promise<void> {
   const serverInfo = await replyIfAllowed(client.info()) ?? "";
   const [, version = "", major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(serverInfo) ?? [];
@@ -80,15 +76,10 @@ export async function checkServer(
     throw new MuonError("failed_precondition", problemMessage, { id: "muon.broker" });
   }
   checkFormat("the events in Redis", await replyIfAllowed(client.get(`${prefix}:format`)));
-  for (
-    const warning of [
-      .../^aof_enabled:0/m.test(serverInfo) ? [NOT_PERSISTED_WARNING] : [],
-      ...evictionWarnings(serverInfo),
-    ]
-  ) {
-    if (!loggedWarnings.has(warning)) log.warn(warning);
-    loggedWarnings.add(warning);
-  }
+  dataLoss.check([
+    .../^aof_enabled:0/m.test(serverInfo) ? [NOT_PERSISTED_RISK] : [],
+    ...evictionWarnings(serverInfo),
+  ]);
 }
 
 /**

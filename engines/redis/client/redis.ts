@@ -136,7 +136,6 @@ export class RedisConnection implements AsyncDisposable {
   /** The newest connection, even while it is still being opened, and the `host:port` of its server. */
   #latestConnection: { readonly client: Redis; readonly node: string } | undefined;
   #primaryTracker: PrimaryTracker | undefined;
-  #hasWarnedOfFailover = false;
   #pendingConnection: Promise<Redis> | undefined;
   #runningCount = 0;
   #wasLost = false;
@@ -370,17 +369,18 @@ export class RedisConnection implements AsyncDisposable {
 
   /**
    * With `?wait=`, fails unless enough replicas confirm, because a server without its replicas may have been replaced
-   * as the primary. Without that option, warns once if the server has replicas.
+   * as the primary. Without that option, the first connection fails if a failover is possible.
    */
   async #checkReplicas(client: Redis): Promise<void> {
     if (this.#address.wait) return await this.#waitForReplicas(client);
-    if (this.#address.wait === 0 || this.#hasWarnedOfFailover) return;
-    if (!/^connected_slaves:[1-9]/m.test(await infoOf(client, "replication"))) return;
-    this.#hasWarnedOfFailover = true;
-    this.#options.log.warn(
-      "a failover of Redis can lose acknowledged writes, and grant a lock twice: add ?wait=1 to the address, or " +
-        "?wait=0 to accept that",
-      { server: this.server },
+    if (this.#address.wait === 0 || this.connections > 0) return;
+    const canFailOver = this.#address.masterName !== undefined ||
+      /^connected_slaves:[1-9]/m.test(await infoOf(client, "replication"));
+    if (!canFailOver) return;
+    throw this.#error(
+      "refused",
+      "it has replicas, and a failover can lose acknowledged writes, and grant a lock twice. Add wait=1 to the " +
+        "parameters of the address, or wait=0 to accept that risk",
     );
   }
 

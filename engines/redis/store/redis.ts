@@ -5,8 +5,8 @@
  */
 
 import type { Redis } from "ioredis";
+import { DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
 import { infoOf, RedisConnection, type RunOptions } from "../client/redis.ts";
@@ -58,7 +58,7 @@ interface WatchPosition {
   readonly revision: number;
 }
 
-/** The server settings that break the store's guarantees, as patterns for the output of `INFO`, each with its warning. */
+/** The server settings that break the store's guarantees, as patterns for the output of `INFO`, each with its risk. */
 const UNSAFE_SETTINGS: readonly (readonly [RegExp, string])[] = [
   [
     /^maxmemory:[1-9][^]*^maxmemory_policy:(?!noeviction)/m,
@@ -281,24 +281,18 @@ export class RedisKv implements Kv {
   }
 }
 
-/** Returns a function that checks a server, and logs one warning for each setting with which entries can be lost. */
-function warnOfSettings(log: Logger): (client: Redis) => Promise<void> {
-  const unloggedWarnings = new Set(UNSAFE_SETTINGS);
-  return async (client) => {
-    const serverInfo =
-      (await Promise.all(["memory", "persistence"].map((section) => infoOf(client, section))))
-        .join();
-    for (const warning of unloggedWarnings) {
-      if (warning[0].test(serverInfo) && unloggedWarnings.delete(warning)) log.warn(warning[1]);
-    }
-  };
+/** Returns a text for each setting of a server with which entries can be lost. */
+async function risksOf(client: Redis): Promise<string[]> {
+  const sections = await Promise.all(["memory", "persistence"].map((section) => infoOf(client, section)));
+  return UNSAFE_SETTINGS.filter(([pattern]) => pattern.test(sections.join())).map(([, risk]) => risk);
 }
 
 export default definePlugin({
   kind: "kv",
   name: "redis",
   namespaces: true,
-  async create({ address, namespace, system, tls, log }) {
+  async create({ address, namespace, acceptDataLoss, system, tls, log }) {
+    const dataLoss = new DataLossCheck({ acceptDataLoss });
     const keyLayout = layoutOf(nameIn(namespace, "muon.kv"));
     const { scripts, entry: slot } = keyLayout;
     const connection = await RedisConnection.load({
@@ -306,7 +300,7 @@ export default definePlugin({
       tls,
       scripts,
       slot,
-      check: warnOfSettings(log),
+      check: async (client) => dataLoss.check(await risksOf(client)),
       batch: true,
       clock: system.clock,
       log,

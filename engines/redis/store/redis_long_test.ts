@@ -73,8 +73,10 @@ describe("Redis Sentinel", { skip: without("redis") }, () => {
     await using cluster = await startCluster("redis-sentinel");
     const [primary, , sentinel] = cluster.members;
     using _silent = sentinel.freeze();
-    await assertEnds(cluster.url);
-    await using store = await openStore(cluster.url);
+    await using careless = await openStore(cluster.url);
+    await assert.rejects(careless.kv.get("a/1"), { status: "failed_precondition", detail: /wait=0/ });
+    await assertEnds(`${cluster.url}&wait=0`);
+    await using store = await openStore(`${cluster.url}&wait=0`);
     const seen = await mirror(store.kv, "a/");
     using _frozen = primary.freeze();
     await until(() => store.kv.commit([{ key: "a/1", value }]), { despiteErrors: true });
@@ -88,11 +90,11 @@ describe("Redis Cluster", { skip: without("redis") }, () => {
   test("a store works through any node, and follows its slot and a failover", { timeout }, async () => {
     await using cluster = await startCluster("redis-cluster");
     const { members } = cluster;
-    for (const { url } of members) await assertEnds(url);
+    for (const { url } of members) await assertEnds(`${url}?wait=0`);
     const slot = await ask(members[0], "CLUSTER KEYSLOT {muon.kv}");
     const at = Math.floor(slot / 5_462);
     const [from, to] = [members[at], members[(at + 1) % 3]];
-    await using store = await openStore(to.url);
+    await using store = await openStore(`${to.url}?wait=0`);
     const seen = await mirror(store.kv, "a/");
     const { more, stop } = keepWriting((key) => store.kv.commit([{ key, value }]));
     await more();

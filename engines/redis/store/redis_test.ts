@@ -70,18 +70,6 @@ describe("store redis", { skip: without("redis") }, () => {
     assert.deepEqual(await Array.fromAsync(store.kv.list(""), ({ key }) => key), ["lock"]);
   });
 
-  test("settings with which entries are lost are logged", async () => {
-    await using redis = await start("--maxmemory-policy", "volatile-lru");
-    const warnings = async () => {
-      await using store = await openStore(redis.url);
-      await store.kv.get("a");
-      return store.lines.join();
-    };
-    assert.equal(await warnings(), "");
-    await redis.ask("CONFIG SET maxmemory 100mb appendonly no");
-    assert.match(await warnings(), /maxmemory-policy to noeviction[^]*--appendonly yes/);
-  });
-
   test("with ?wait=1, a primary whose replica was promoted confirms nothing", async () => {
     await using primary = await start("--repl-diskless-sync-delay", "0");
     await using replica = await start("--replicaof", "127.0.0.1", `${primary.port}`);
@@ -89,8 +77,9 @@ describe("store redis", { skip: without("redis") }, () => {
     await until(() => careful.kv.commit([{ key: "a", value }]), { despiteErrors: true });
     assert.equal(await replica.ask("HGET {muon.kv}:a v"), "1");
     await using careless = await openStore(primary.url);
-    await careless.kv.get("a");
-    assert.match(careless.lines.join(), /failover of Redis can lose/);
+    await assert.rejects(careless.kv.get("a"), { status: "failed_precondition", detail: /wait=1.*wait=0/ });
+    await using accepting = await openStore(`${primary.url}?wait=0`);
+    await accepting.kv.get("a");
     await replica.ask("REPLICAOF NO ONE");
     await assert.rejects(careful.kv.commit([{ key: "b", value }]), {
       status: "unavailable",
