@@ -74,11 +74,6 @@ export const BUILT_IN: BuiltIn = {
   },
   strategies: STRATEGY_NAMES,
   defaults: { registry: "file", broker: "sqlite", transport: "ws", selector: "random" },
-  // That of the registry, so that processes which find each other get each other's events. Go Micro's services use http.
-  brokerFor({ name }, { openDatabase }) {
-    if (name === "memory") return "memory";
-    return name === "file" && openDatabase !== undefined ? "sqlite" : "http";
-  },
   sharedPort: ["ws", "http", "mucp", "grpc"],
 };
 

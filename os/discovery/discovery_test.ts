@@ -70,9 +70,10 @@ test("services find each other, and get events, with the user's key file over a 
       testServiceOf("shop", () => "hi")(service).subscribe("paid", got.resolve, { everyNode: true }),
     {
       registry,
+      broker: "http",
     },
   );
-  const mesh = await cluster.connect({ registry });
+  const mesh = await cluster.connect({ registry, broker: "http" });
   assert.equal(await mesh.call("shop", "Test.Run"), "hi");
   await mesh.publish("paid", 7);
   assert.equal(await got.promise, 7);

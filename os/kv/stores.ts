@@ -10,7 +10,7 @@ import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { endedContext } from "../../runtime/model/ended_context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { localStore } from "../../runtime/service/one_host.ts";
+import { localStore } from "../../runtime/service/local_store.ts";
 import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
 import { redact } from "../../runtime/system/log.ts";
 import { TimerWheel, WheelTimer } from "../../runtime/util/timer_wheel.ts";
@@ -289,8 +289,8 @@ export class Store {
     const { unsharedFiles } = meshInternalsOf(this.#context);
     using _loads = this.#timeoutState.loads = new PackageLoads(this.#context.system.clock);
     if (/^sqlite:?$/.test(this.#urlWithPassword)) {
+      unsharedFiles?.check("store");
       this.#context.use(localStore);
-      unsharedFiles?.use("store");
     }
     const openedKv = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#urlWithPassword }).catch(
       (error) => {

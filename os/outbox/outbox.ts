@@ -6,6 +6,8 @@
  * @module
  */
 
+import { noBrokerError } from "../../runtime/broker/no_broker.ts";
+import { NO_BROKER } from "../../runtime/model/event.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
@@ -248,6 +250,9 @@ function openDatabaseOutbox(
   context: ResourceContext,
 ): DatabaseOutboxImpl {
   const { system: { clock, entropy, platform }, log, namespace, brokerName } = context;
+  if (meshInternalsOf(context).broker?.name === NO_BROKER) {
+    throw noBrokerError(`The outbox of ${resource.name}`);
+  }
   const codecs = createCodecs([], LIMITS);
   const relays = new Relays({ codecs, context });
   const servicesWithOwnLane = lane === "common" ? [] : serviceNamesOf(context);

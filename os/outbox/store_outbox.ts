@@ -7,6 +7,7 @@
 
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
+import { ANY_BROKER, NO_BROKER } from "../../runtime/model/event.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -35,6 +36,9 @@ import { SingleEventOutbox } from "./single_event_outbox.ts";
 
 /** How often a process without a relay checks for events that a dead process has left behind, in ms. */
 const ORPHAN_POLL_INTERVAL = 2_000;
+
+/** How long an event of a process without a broker waits for a process that has one, in ms. */
+const WAIT_FOR_ANY_BROKER = 7 * 86_400_000;
 
 /** Writes and publishes the events of a store. */
 export class StoreOutbox implements AsyncDisposable {
@@ -96,7 +100,8 @@ export class StoreOutbox implements AsyncDisposable {
       meshInternalsOf(this.#context).os?.sharesBroker === true;
     const isUnordered = meshInternalsOf(this.#context).broker?.can?.ordered === false;
     if (kv.can.relays && isUnordered && this.#context.isolate !== undefined) this.#directPublishStore = kv;
-    if (!this.leavesEvents && !kv.can.relays && !this.#isPublishedByServer) void this.#watchForOrphans(kv);
+    if (this.leavesEvents || kv.can.relays || this.#isPublishedByServer || this.#hasNoBroker()) return;
+    void this.#watchForOrphans(kv);
   }
 
   /** Captures an event that the caller has passed to a write, so that the caller's later changes do not affect it. */
@@ -121,7 +126,16 @@ export class StoreOutbox implements AsyncDisposable {
     return step;
   }
 
+  #hasNoBroker(): boolean {
+    return meshInternalsOf(this.#context).broker?.name === NO_BROKER;
+  }
+
   #kvStepFor(waitingEvent: WaitingEvent, parent: Parent | undefined): KvStep {
+    // Without a broker, the only events are muon's own, such as that of a logout. Another service may have a broker
+    // and subscribe to them. They expire, because there may be no such service.
+    if (waitingEvent.broker === NO_BROKER) {
+      return { ...enqueueStepOf({ ...waitingEvent, broker: undefined }), ttl: WAIT_FOR_ANY_BROKER };
+    }
     if (this.#isPublishedByServer || this.#directPublishStore !== undefined) {
       return enqueueStepOf(waitingEvent);
     }
@@ -199,7 +213,12 @@ export class StoreOutbox implements AsyncDisposable {
         name: "kv",
         store: this.#url,
         stalled: () => this.#relay?.stalled,
-        backlog: () => this.#kvOutbox.backlog(),
+        backlog: async () => {
+          const backlog = await this.#kvOutbox.backlog();
+          // Without a broker, it is no fault that muon's own events wait.
+          const lanes = backlog.lanes.filter(({ broker }) => broker !== ANY_BROKER || !this.#hasNoBroker());
+          return { ...backlog, lanes };
+        },
         findScheduled: (query) => this.#kvOutbox.findScheduled(query),
         deliverNow: (topic, id) => this.#kvOutbox.deliverNow(topic, id).finally(() => this.#relay?.wake()),
         reassign: (from, to) => this.#kvOutbox.reassign(from, to).finally(() => this.#relay?.wake()),

@@ -12,7 +12,8 @@ import type { PublishOptions } from "../../runtime/model/call.ts";
 import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
 import { checkSingleTopic, checkTopicName } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { checkEventId, dueTime } from "../../runtime/model/event.ts";
+import { isSystemTopic, noBrokerError } from "../../runtime/broker/no_broker.ts";
+import { checkEventId, dueTime, NO_BROKER } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
 import { REJECTED_VALUE_ERRORS } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
@@ -195,6 +196,9 @@ export function encodeWaitingEvent(
     of: "an event in an outbox",
   });
   const { use, brokerName, system: { clock, entropy } } = writer.context;
+  if (brokerName() === NO_BROKER && !isSystemTopic(topic.name)) {
+    throw noBrokerError(`An event on "${topic.name}"`);
+  }
   const now = Math.floor(clock.wall());
   const dueAt = dueTime(options, now);
   const id = options.id ?? uuid(entropy);

@@ -28,7 +28,6 @@ const BUILT_IN: BuiltIn = {
   },
   strategies: ["default", "leastconn"],
   defaults: { registry: "default", broker: "default", transport: "default", selector: "default" },
-  brokerFor: () => "default",
   sharedPort: [],
 };
 const PEM = "-----BEGIN CERTIFICATE-----\nx\n-----END CERTIFICATE-----\n";

@@ -94,7 +94,7 @@ export interface MeshOptions {
   /**
    * `sqlite`, `http`, `memory`, a plugin, or an implementation, as for `registry`.
    *
-   * @default {"memory" with the registry `memory`; "sqlite" with `file`, if the runtime has SQLite; else "http"}
+   * @default {"memory" with the registry `memory`; "sqlite" with `file`, outside of a pod; else there is none}
    */
   readonly broker?: string | ConfiguredPlugin<"broker"> | Broker;
   /** Address of the broker's server, or the path of its file. */

@@ -8,7 +8,6 @@
 import { messageOf } from "../model/errors.ts";
 import type { ResourcePluginKind } from "../model/resource.ts";
 import { didYouMean } from "../util/suggest.ts";
-import type { Registry } from "../registry/registry.ts";
 import { importApart } from "../system/async_context.ts";
 import type { Platform } from "../system/platform.ts";
 import { redactAddress } from "../system/redact.ts";
@@ -66,10 +65,8 @@ export interface BuiltIn {
   readonly clientLoaders?: Readonly<Record<string, ClientLoader>>;
   /** Names of the load balancing strategies. They are not plugins, because a single call can also choose a strategy. */
   readonly strategies: readonly string[];
-  /** The name of the default implementation of each kind. The default broker depends on the registry: see `brokerFor`. */
+  /** The name of the default implementation of each kind. The broker's is not always used: see `assemble.ts`. */
   readonly defaults: Readonly<Record<ChoiceKind, string>>;
-  /** Returns the name of the default broker for a registry. */
-  brokerFor(registry: Registry, platform: Platform): string;
   /**
    * The transports that share a service's port, in the order in which callers prefer them. A service serves either all
    * of them or none.

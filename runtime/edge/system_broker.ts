@@ -73,8 +73,8 @@ class SystemBroker implements Broker {
       if (receipt.accepted > 0 || await this.#allUseHttp()) return receipt;
       throw osBroker;
     }
-    // Also publish over `http` if that broker has subscribers: processes that use the registry `muon` have the `http`
-    // broker by default, whichever broker `muon os` itself uses.
+    // Also publish over `http` if that broker has subscribers: processes that use the registry `muon` may have the `http`
+    // broker, whichever broker `muon os` itself uses.
     const mayNeedHttp = osBroker.name !== "http" && options.at === undefined;
     const [{ id, accepted }, needsHttp] = await Promise.all([
       this.#publishThroughOs(topic, message, options),

@@ -1,6 +1,6 @@
 /**
- * Finds the durable subscribers that an event cannot reach, because they use another broker. That happens easily: the
- * default broker depends on the registry, so it is enough to start one process without `--broker`.
+ * Finds the durable subscribers that an event cannot reach, because they use another broker. That happens easily: on a
+ * single host, it is enough to start one process without `--broker`.
  *
  * @module
  */
@@ -72,7 +72,7 @@ export function createOtherBrokerFinder(
  * Returns all services with their nodes, from the first event of a watch. Malformed records are dropped, because a
  * registry from a plugin may return anything.
  */
-export async function readRegisteredServices(
+async function readRegisteredServices(
   registry: Registry,
   signal: AbortSignal,
 ): Promise<readonly ServiceRecord[]> {

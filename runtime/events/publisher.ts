@@ -13,9 +13,10 @@ import type { Codecs } from "../codec/codecs.ts";
 import { type Topic, Values } from "../model/context.ts";
 import { checkSingleTopic, checkTopicName } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
-import { checkEventId, dueTime } from "../model/event.ts";
+import { checkEventId, dueTime, NO_BROKER } from "../model/event.ts";
 import { brokersInsteadOf } from "../broker/abilities.ts";
 import { OCCURRENCE_HEADER, occurrenceOf } from "../broker/event_identity.ts";
+import { isSystemTopic, noBrokerError } from "../broker/no_broker.ts";
 import { brokerOf, externalBrokerOf } from "../broker/routes.ts";
 import { uuid } from "../system/entropy.ts";
 import { endedContext } from "../model/ended_context.ts";
@@ -99,7 +100,7 @@ function checkPublishOptions(given: (PublishOptions & { readonly parent?: Parent
   );
 }
 
-/** How often events that nobody takes make a process read the registry, and warn, in ms. */
+/** How often events that nobody takes make a process read the registry, in ms. */
 const LOOK_ELSEWHERE = 60_000;
 
 const NO_OPTIONS: PublishOptions & { readonly parent?: undefined } = {};
@@ -126,8 +127,6 @@ export class Publisher {
     senders: new Senders(),
   }));
   readonly #traces: Traced;
-  /** When each topic was last looked for on other brokers, on the steady clock. */
-  readonly #looked = new Map<string, number>();
   #warnedOfKey = false;
   #warnedOfRequired = false;
 
@@ -176,6 +175,9 @@ export class Publisher {
       );
     }
     checkPublishOptions(given);
+    if (brokerOf(this.#options.broker, name).name === NO_BROKER && !isSystemTopic(name)) {
+      throw noBrokerError(`An event on "${name}"`);
+    }
     const form = recordFormOf(event, options, options.contentType);
     const isExternal = externalBrokerOf(this.#options.broker, name) !== undefined;
     const at = options.delay === undefined && options.at === undefined
@@ -321,23 +323,16 @@ export class Publisher {
     );
   }
 
+  /** Throws if an event that nobody has taken has durable subscribers, but all of them use another broker. */
   async #checkElsewhere(topic: string): Promise<void> {
-    const { findElsewhere, broker, log, system: { clock } } = this.#options;
-    if (
-      findElsewhere === undefined || clock.now() < (this.#looked.get(topic) ?? -Infinity) + LOOK_ELSEWHERE
-    ) return;
-    if (this.#looked.size >= 1_000) this.#looked.clear();
-    this.#looked.set(topic, clock.now());
-    const other = await findElsewhere(topic, LOOK_ELSEWHERE);
+    const { findElsewhere, broker } = this.#options;
+    const other = await findElsewhere?.(topic, LOOK_ELSEWHERE);
     if (other === undefined) return;
-    log.warn(
-      "an event is lost, because its subscriber uses another broker: start all with the same --broker",
-      {
-        topic,
-        broker: broker.name,
-        subscriber: other.service,
-        other: other.broker,
-      },
+    throw new MuonError(
+      "failed_precondition",
+      `The event on "${topic}" reaches nobody: this process uses the broker ${broker.name}, and the subscriber ` +
+        `${other.service} uses ${other.broker}. Give all processes the same MUON_BROKER or --broker`,
+      { id: "muon.client", notProcessed: true },
     );
   }
 
@@ -409,7 +404,7 @@ export class Publisher {
         : { signal, inSequence: vouched.inSequence },
     );
     // An outbox keeps such an event, and says so itself.
-    if (receipt?.accepted === 0 && !vouched?.relayed && !isExternal) void this.#checkElsewhere(name);
+    if (receipt?.accepted === 0 && !vouched?.relayed && !isExternal) await this.#checkElsewhere(name);
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
         "unavailable",

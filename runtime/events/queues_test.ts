@@ -5,10 +5,7 @@ import { z } from "zod";
 import { createService, jsonLogger, Method, Service, Subscribe, topic } from "../../mod.ts";
 import { event, Every, kv } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
-import { checkSingleHostDefaults } from "../../toolkit/cli/check_events.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
-import { createMemoryRegistry } from "../registry/memory.ts";
-import { localStore } from "../service/one_host.ts";
 import { mergeSubscriptionOptions } from "./queue_handlers.ts";
 
 function world() {
@@ -176,21 +173,4 @@ test("metrics have the backlogs and failed jobs, and do not wait for a silent br
   for (const _ of [1, 2]) await scrape();
   assert.equal(asked, 1);
   assert.match(await scrape(), /^muon_backlog_readable\{source="broker"\} 0/m);
-});
-
-test("the default store is warned of at the second host, with the flag that mends it", async () => {
-  await using the = world();
-  const registry = Object.assign(
-    createMemoryRegistry({ system: createVirtualSystem({ clock: the.clock }) }),
-    { name: "nats" },
-  );
-  const start = async (hostname) => {
-    const options = { registry, broker: "http", transport: "ws", uses: [localStore], machine: { hostname } };
-    await the.start((it) => it.subscribe("t", () => {}, { queue: "q", durable: false }), options);
-    await the.clock.advance(1);
-    return the.logged(/"warn".*--kv/);
-  };
-  assert.deepEqual([await start("a"), await start("a"), await start("b")], [0, 0, 1]);
-  const findings = checkSingleHostDefaults(await registry.getService("shop"));
-  assert.deepEqual(findings.map(({ next }) => next.match(/--\w+/)[0]), ["--kv"]);
 });

@@ -7,12 +7,13 @@
 import { brokersInsteadOf } from "../broker/abilities.ts";
 import { type Broker, type Message, type StoredMessage, TOMBSTONE_HEADER } from "../broker/broker.ts";
 import { uniqueIdOf } from "../broker/event_identity.ts";
+import { noBrokerError } from "../broker/no_broker.ts";
 import { brokerOf, isInspectOnly } from "../broker/routes.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Topic } from "../model/context.ts";
 import { checkTopicName, deliveryProblem } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import type { ReadOptions, RecordOptions, StoredEvent } from "../model/event.ts";
+import { NO_BROKER, type ReadOptions, type RecordOptions, type StoredEvent } from "../model/event.ts";
 import { validateEvent } from "../model/schema/converted_json.ts";
 import { type AnySchema, schemaProblem } from "../model/schema/schema.ts";
 import { textOfBytes } from "../util/binary_text.ts";
@@ -64,6 +65,7 @@ export function readEvents(
       : "until must be a time in ms since the epoch") ??
     (typeof topic === "string" ? undefined : schemaProblem(topic, "schema"));
   if (problem !== undefined) throw new TypeError(`read "${name}": ${problem}`);
+  if (broker.name === NO_BROKER) throw noBrokerError(`Reading "${name}"`);
   if (broker.read === undefined || broker.can?.replay !== true) {
     throw new MuonError(
       "unimplemented",

@@ -5,6 +5,7 @@
  */
 
 import type { Broker } from "../broker/broker.ts";
+import noBroker from "../broker/no_broker.ts";
 import type { TopicRouteOptions } from "../events/external/routed_broker.ts";
 import { allBrokersOf, EXTERNAL_MARKER_KEY, type ExternalMarker } from "../broker/routes.ts";
 import { BalancedAddresses } from "../client/balanced_addresses.ts";
@@ -16,7 +17,9 @@ import { type BuiltIn, loadPlugin } from "../config/plugin_catalog.ts";
 import type { MeshOptions } from "../config/options.ts";
 import { Origins } from "../config/setting_source.ts";
 import { messageOf } from "../model/errors.ts";
-import { type ConfiguredPlugin, isConfigured } from "../plugin/plugin.ts";
+import { NO_BROKER } from "../model/event.ts";
+import { type ConfiguredPlugin, isConfigured, type PluginDefinition } from "../plugin/plugin.ts";
+import type { Registry } from "../registry/registry.ts";
 import { createSelector } from "../selector/registry_selector.ts";
 import { byOwnWeight } from "../selector/weights.ts";
 import { createStrategy } from "../selector/strategies.ts";
@@ -97,8 +100,12 @@ export async function assembleComponents(
           runInMeshContext(createNameSelector, namedNode, { ...balancingOptions, strategy });
       }),
     );
+    const isUnshared = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn });
     const broker = options.broker ?? {
-      plugin: await loadPlugin(builtIn.plugins.broker[builtIn.brokerFor(registry, system.platform)]!),
+      plugin: await defaultBroker(registry, {
+        ...context,
+        hasFile: !isUnshared || options.brokerAddress !== undefined,
+      }),
       settings: { address: options.brokerAddress },
     };
     const transport = options.transport ?? {
@@ -108,9 +115,8 @@ export async function assembleComponents(
     const transports = await createTransports(transport, { parts: factory, builtIn });
     const ownBroker = await factory.create("broker", broker, { chosen: options.broker !== undefined });
     const routedBroker = await withExternalTopics(ownBroker, { options, parts: factory, context });
-    const isUnshared = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn });
     const unsharedFiles = isUnshared || spansHosts(registry)
-      ? new UnsharedFiles(isUnshared ? log : undefined, system.platform)
+      ? new UnsharedFiles(isUnshared, system.platform)
       : undefined;
     for (const part of [registry, ownBroker, routedBroker, ...allBrokersOf(routedBroker)]) {
       unsharedFiles?.attachTo(part);
@@ -123,7 +129,7 @@ export async function assembleComponents(
     );
     let cachedBrokerName: string | undefined;
     const brokerName = (): string =>
-      cachedBrokerName ??= ownBroker.name === "http"
+      cachedBrokerName ??= ownBroker.name === NO_BROKER ? NO_BROKER : ownBroker.name === "http"
         // The `http` broker is named after the registry, because its subscribers are those in the registry. A gossip
         // registry's address is left out, because each node lists different peers.
         ? `http+${
@@ -167,6 +173,24 @@ export async function assembleComponents(
     }
     throw error;
   }
+}
+
+/**
+ * Returns the broker of a process that has named none. That is the one which all processes of its registry share, so
+ * that processes which find each other get each other's events. Most registries have no such broker.
+ *
+ * @param process `hasFile`: whether the broker's file is named, or is shared by the other processes.
+ */
+async function defaultBroker(
+  { name }: Registry,
+  { builtIn, system, hasFile }: Pick<PartOptions, "system"> & {
+    readonly builtIn: BuiltIn;
+    readonly hasFile: boolean;
+  },
+): Promise<PluginDefinition> {
+  if (name === "memory") return await loadPlugin(builtIn.plugins.broker.memory!);
+  const canUseFile = name === "file" && hasFile && system.platform.openDatabase !== undefined;
+  return canUseFile ? await loadPlugin(builtIn.plugins.broker[builtIn.defaults.broker]!) : noBroker;
 }
 
 /** Returns the broker for all topics. That is `ownBroker` itself, unless the options list external topics. */

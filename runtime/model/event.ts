@@ -180,6 +180,9 @@ export function checkEventId(id: unknown, subject: string): void {
 /** The placeholder for the broker of outbox events that name no broker. Any process may publish these events. */
 export const ANY_BROKER = "any";
 
+/** The name of the broker of a process that has none. */
+export const NO_BROKER = "none";
+
 /** The state of one lane of an outbox: the events that are meant for one broker. */
 export interface LaneState {
   /** Name and address of the broker, or {@link ANY_BROKER}. */

@@ -223,8 +223,6 @@ export interface RecentStats {
   }[];
   /** The configs of the process that ignore a change. */
   readonly ignoredConfigs: readonly string[];
-  /** The default files in use that other nodes cannot read: `store` and `broker`. @default {none} */
-  readonly unsharedFiles?: readonly string[];
 }
 
 /** Most rows of each kind in {@link Stats.traffic}: those with the most requests. */

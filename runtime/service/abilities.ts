@@ -7,9 +7,11 @@
 import { mayAcceptPattern, suggestBrokersWith } from "../broker/abilities.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import { postponeRefusal } from "../broker/delivery_policy.ts";
+import { noBrokerError } from "../broker/no_broker.ts";
 import { brokerOf } from "../broker/routes.ts";
 import { withDurableDefault } from "../events/queue_handlers.ts";
 import { isPattern, patternRefusal, type ServiceDefinition } from "../model/definition.ts";
+import { NO_BROKER } from "../model/event.ts";
 import type { Origins } from "../config/setting_source.ts";
 import type { PluginDefinition } from "../plugin/plugin.ts";
 import { type Intercepted, postponesEvents } from "../server/interceptor_needs.ts";
@@ -40,15 +42,15 @@ export function checkAbilities(
       capablePlugins.map((plugin) => plugin.name),
       setup.broker,
     );
-    // Name the setting of the registry, too, because the registry determines the default broker.
     throw origins.wrong(
-      ["broker", "registry"],
+      ["broker"],
       `Cannot subscribe "${name}": ${reason}. All processes need the same broker, also those that only publish${brokerSuggestion}`,
     );
   };
   for (const subscription of subscriptions) {
     const { topic, durable, retry, from, interceptors } = withDurableDefault(subscription);
     const broker = brokerOf(setup.broker, topic);
+    if (broker.name === NO_BROKER) throw noBrokerError(`The subscription of "${name}" to "${topic}"`);
     // Check only for an explicit `false`. A broker in plain JavaScript may have no `can`, which is harmless here: it
     // throws its own error, and no event is lost.
     if (isPattern(topic) && broker.can?.wildcard === false && !mayAcceptPattern(broker)) {

@@ -15,7 +15,7 @@ import { MeshCore } from "../mesh/mesh_core.ts";
 import type { PartOptions } from "../mesh/part_factory.ts";
 import { type ConnectOptions, MESH_OPTIONS, type MeshOptions } from "../config/options.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
-import { warnOfProject } from "./project_warning.ts";
+import { checkProjectNamespace } from "./project_namespace.ts";
 import { checkTls } from "./tls.ts";
 import { renewTls, tlsReader } from "./tls_renewal.ts";
 import { checkWaiting, waitForServices } from "./wait_for.ts";
@@ -69,6 +69,7 @@ export async function openMesh(
   const { system, openedRegistry, options, settings: { notes, origins, resources } } = setup;
   const readTls = tlsReader(setup.settings.readTls, options);
   const warnings = checkTls(system, { tls: options.tls, origins });
+  await checkProjectNamespace(system.platform, setup);
   const components = await assembler.assemble(options, {
     system,
     origins,
@@ -77,7 +78,6 @@ export async function openMesh(
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);
   warnOfMisspelt(setup.settings.variables, components.log);
-  await warnOfProject(system.platform, { options, settings: setup.settings, log: components.log });
   const tlsRenewals = options.tls === undefined || readTls === undefined
     ? []
     : [renewTls({ system, log: components.log, origins, tls: options.tls, read: readTls })];

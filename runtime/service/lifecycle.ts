@@ -22,7 +22,7 @@ import { closeAll, type Deadline, deadlineIn, Phases, until } from "../mesh/phas
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { waitForServices } from "./wait_for.ts";
 import type { Service } from "./service.ts";
-import { warnOfProject } from "./project_warning.ts";
+import { checkProjectNamespace } from "./project_namespace.ts";
 import { listUnreadLater, warnOfMisspelt } from "./variable_reports.ts";
 
 /** State of a service. It only moves forward. */
@@ -136,6 +136,7 @@ export class Lifecycle {
     });
     const { runtimeOptions: partsOptions, warnings } = startOptions(declared, { system, settings });
     const { options, origins, tls, handled } = partsOptions;
+    await checkProjectNamespace(system.platform, { options, settings });
 
     const cancelSignal = this.#startAbortController.signal;
     const components = await assembler.assemble(options, {
@@ -183,7 +184,6 @@ export class Lifecycle {
     const phases = new Phases({ clock: system.clock, log });
     try {
       const { mesh, components: { log } } = runtime;
-      await warnOfProject(system.platform, { options, settings, log });
       await waitForServices(options, { mesh, clock: system.clock, log, signal: cancelSignal });
       await runtime.open(cancelSignal);
       await phases.do(

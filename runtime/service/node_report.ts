@@ -64,7 +64,6 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
 
 function recentStatsOf(parts: ServiceParts, { definition: { name }, endpoints }: ServiceEntry): RecentStats {
   const now = parts.how.system.clock.now();
-  const unsharedFiles = [...parts.components.unsharedFiles?.used ?? []];
   return {
     calls: [...endpoints].flatMap(([endpoint, { stats, internal }]) => {
       const totals = internal ? undefined : stats.recent.totals(now);
@@ -80,7 +79,6 @@ function recentStatsOf(parts: ServiceParts, { definition: { name }, endpoints }:
     ignoredConfigs: parts.mesh.resources.ignoredChanges.flatMap(({ config, count }) =>
       count > 0 ? [config] : []
     ),
-    ...unsharedFiles.length > 0 && { unsharedFiles },
   };
 }
 

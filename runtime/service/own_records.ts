@@ -10,13 +10,14 @@ import { brokerOf } from "../broker/routes.ts";
 import { brokerNameOf } from "../events/broker_name.ts";
 import { DURABLE_BROKER_KEY } from "../events/other_brokers.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
+import { NO_BROKER } from "../model/event.ts";
 import { withUnready } from "../model/record/readiness.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { recordOf } from "../server/records.ts";
 import type { Server } from "../server/server.ts";
 import { currentAddress, isLoopback } from "../system/host_port.ts";
-import { oneHostMetadata } from "./one_host.ts";
+import { localStoreMetadata } from "./local_store.ts";
 import { queueSchemas } from "./other_versions.ts";
 import type { Ports } from "./ports.ts";
 import { Registration, timesOf } from "./registration.ts";
@@ -80,7 +81,7 @@ export class OwnRecords {
     const { recordAddress: address, publicUrl } = ports;
     const metadata = {
       ...options.metadata,
-      broker: broker.name,
+      ...broker.name !== NO_BROKER && { broker: broker.name },
       registry: registry.name,
       server: "muon",
       transport: transports[0]?.name ?? "",
@@ -100,7 +101,7 @@ export class OwnRecords {
             : {},
         metadata: {
           ...queueSchemas(definition.name, this.#runtimeOptions.handled),
-          ...oneHostMetadata(processInfo),
+          ...localStoreMetadata(processInfo),
           ...metadata,
         },
       })

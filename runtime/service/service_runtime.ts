@@ -28,7 +28,6 @@ import { Neighbour } from "../mesh/neighbours.ts";
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import { renewTls } from "./tls_renewal.ts";
 import { closeAll, type Deadline, deadlineIn, Phases, until } from "../mesh/phases.ts";
-import { warnOfMesh } from "./mesh_warnings.ts";
 import { debugInfoOf, readinessOf, wasReady } from "./node_report.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 import { addressCheck, OwnRecords } from "./own_records.ts";
@@ -274,12 +273,6 @@ export class ServiceRuntime implements ServiceParts {
         await this.readiness.refresh();
         return (await this.#leftToOthers([jobWork(service, job)])).size > 0;
       },
-    });
-    void warnOfMesh(registry, {
-      own: this.own.records,
-      broker: broker.name,
-      log: this.components.log,
-      signal: this.#stopping.signal,
     });
     const { system, options: { tls }, origins, readTls } = this.how;
     void routes?.warnOfLeftEvents({ log: this.components.log, files: system.platform.files });

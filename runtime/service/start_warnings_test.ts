@@ -1,50 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, createService, jsonLogger, Method, Service, system, valueKey } from "../../mod.ts";
+import { createService, jsonLogger, Method, Service, valueKey } from "../../mod.ts";
 import { allow, allowAnyone, allowPublic, describeGuard } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
-import { utf8 } from "../util/bytes.ts";
-
-const BANK = '{ "namespace": "bank" }';
-const STARTS = {
-  connect: async (options) => await (await connect(options))[Symbol.asyncDispose](),
-  run: (options) =>
-    createService({ ...options, name: "a", afterStart: (service) => void service.stop() }).run(),
-};
-
-async function warnsOfProject(start, { text = BANK, options = {}, ...own }) {
-  const [lines, reads, machine] = [[], [], await system()];
-  const read = (path) => (reads.push(path), Promise.resolve(utf8(text)));
-  const platform = { ...machine.platform, args: [], exit() {}, inodeOf: () => 1, files: { read }, ...own };
-  const log = jsonLogger((line) => lines.push(line));
-  await start({
-    registry: "memory",
-    broker: "memory",
-    transport: "memory",
-    system: { ...machine, platform },
-    log,
-    ...options,
-  });
-  // On Deno, `inodeOf` finds nothing where a read would prompt.
-  if (own.inodeOf !== undefined) assert.ok(!reads.includes("muon.json"));
-  return /warn.*no namespace.*muon\.json/.test(lines.join());
-}
-
-for (const [name, start] of Object.entries(STARTS)) {
-  test(`${name} warns only if it has no namespace, and muon.json names one`, async () => {
-    assert.equal(await warnsOfProject(start, {}), true);
-    for (
-      const quiet of [
-        ...["{}", "{", "null", '{ "namespace": "" }'].map((text) => ({ text })),
-        { options: { namespace: "other" } },
-        { options: { sandbox: (system) => system } },
-        { env: (variable) => variable === "MUON_NAMESPACE" ? "staging" : undefined },
-        { inodeOf: () => undefined },
-        ...name === "run" ? [{ args: ["--namespace="] }] : [],
-      ]
-    ) assert.equal(await warnsOfProject(start, quiet), false, JSON.stringify(quiet));
-  });
-}
 
 test("the start warns of an allowPublic behind a guard of the class or the process", async () => {
   const own = (optional) => describeGuard((next) => next, { accepts: ["basic"], optional });

@@ -1,50 +1,45 @@
 /**
  * Handles default SQLite files in a process whose settings show that it is meant for several hosts, which do not share
  * those files. The errors of such a process do not recommend SQLite. If other hosts can already reach the process, it
- * also warns when it uses a default file.
+ * may not use a default file.
  *
  * @module
  */
 
+import { MuonError } from "../model/errors.ts";
 import { isLoopback } from "./host_port.ts";
-import type { Logger } from "./log.ts";
 import type { Platform } from "./platform.ts";
 
-/** The warning for each default file. Each text states the problem, and after the semicolon the fix. */
-export const UNSHARED_WARNINGS: ReadonlyMap<string, string> = new Map([
-  [
-    "store",
-    "the default store is a file that other pods and hosts do not share, so each has its own data and runs every job; " +
-    "set --kv (MUON_KV) to a server, such as postgres://HOST/DATABASE, or name a file on a disk that lasts to accept that",
-  ],
-  [
-    "broker",
-    "the default file of the broker is not shared with other pods and hosts, so events do not pass between them; " +
-    "set --broker (MUON_BROKER) to a server, such as postgres://HOST/DATABASE, or name a file on a disk that lasts to accept that",
-  ],
-]);
+/** What each default file does wrong on several hosts, and the setting that replaces it. */
+const DEFAULT_FILES = {
+  store: { harm: "each would have its own data and run every job", flag: "--kv", variable: "MUON_KV" },
+  broker: { harm: "events would not pass between them", flag: "--broker", variable: "MUON_BROKER" },
+} as const;
 
-/** Tracks the default files that a mesh or a service has used, although other hosts do not share these files. */
+/** The default files of a mesh or a service that is meant for several hosts. */
 export class UnsharedFiles {
-  /** The files that were used, as keys of {@link UNSHARED_WARNINGS}. */
-  readonly used: Set<string> = new Set();
-  readonly #log: Logger | undefined;
+  readonly #isRefused: boolean;
   readonly #platform: Pick<Platform, "env">;
 
-  /**
-   * @param log Gets the warnings. Pass `undefined` if all processes still share the files, so that their use is not a
-   *   problem.
-   */
-  constructor(log: Logger | undefined, platform: Pick<Platform, "env">) {
-    this.#log = log;
+  /** @param isRefused `false` while all processes still share the files: see {@link hasUnsharedFiles}. */
+  constructor(isRefused: boolean, platform: Pick<Platform, "env">) {
+    this.#isRefused = isRefused;
     this.#platform = platform;
   }
 
-  /** Reports the use of a default file. The first use logs a warning. */
-  use(file: "store" | "broker"): void {
-    if (this.#log === undefined || this.used.has(file)) return;
-    this.used.add(file);
-    this.#log.warn(isOnDenoDeploy(this.#platform) ? warningOnDenoDeploy(file) : UNSHARED_WARNINGS.get(file)!);
+  /**
+   * Call this before a default file is opened.
+   *
+   * @throws {MuonError} `failed_precondition`, if other processes do not share the file.
+   */
+  check(file: keyof typeof DEFAULT_FILES): void {
+    if (!this.#isRefused) return;
+    const { harm, flag, variable } = DEFAULT_FILES[file];
+    const detail = isOnDenoDeploy(this.#platform)
+      ? `The default ${file} is a file, which Deno Deploy throws away. Set ${variable} to the value of DATABASE_URL`
+      : `The default ${file} is a file that other pods and hosts do not share, so ${harm}. Set ${variable} or ${flag} ` +
+        "to a server, such as postgres://HOST/DATABASE. For a single replica, name a file on a disk that lasts: sqlite:PATH";
+    throw new MuonError("failed_precondition", detail, { id: "muon.service", notProcessed: true });
   }
 
   /**
@@ -59,11 +54,6 @@ export class UnsharedFiles {
 /** Whether a process runs on Deno Deploy, either as an instance or as a command before the deployment. */
 export function isOnDenoDeploy(platform: Pick<Platform, "env">): boolean {
   return Boolean(platform.env("DENO_DEPLOY") || platform.env("DENO_DEPLOYMENT_ID"));
-}
-
-function warningOnDenoDeploy(file: "store" | "broker"): string {
-  return `the ${file} is an SQLite file, which Deno Deploy throws away and the app never reads; ` +
-    `set ${file === "store" ? "MUON_KV" : "MUON_BROKER"} to the value of DATABASE_URL`;
 }
 
 const UNSHARED_FILES_BY_COMPONENT = /* @__PURE__ */ new WeakMap<object, UnsharedFiles>();

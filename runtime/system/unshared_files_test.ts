@@ -4,9 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { z } from "zod";
-import { connect, createService, jsonLogger, system } from "../../mod.ts";
+import { connect, createService, system } from "../../mod.ts";
 import { kv, lock, table } from "../../os/mod.ts";
-import { runMuon } from "../../tests/support/command.ts";
 import { createMemoryRegistry } from "../registry/memory.ts";
 import { hasUnsharedFiles } from "./unshared_files.ts";
 
@@ -15,18 +14,17 @@ const folder = mkdtempSync(join(tmpdir(), "muon-unshared-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
 const sold = kv("sold", z.number());
 
-/** Returns the options of a process with these variables, and the flags that its warnings name. */
+/** Returns the options of a process with these variables. */
 async function processWith(variables) {
   const real = await system();
   const platform = Object.create(real.platform, {
     env: { value: (name) => variables[name] },
     stateDirectory: { value: folder },
   });
-  const lines: string[] = [];
-  const log = jsonLogger((line) => lines.push(line));
   return {
-    options: { system: { ...real, platform }, log, registry: createMemoryRegistry({ system: real }) },
-    warned: () => lines.flatMap((line) => /"warn".*set (--kv|--broker) /.exec(line)?.[1] ?? []),
+    system: { ...real, platform },
+    logLevel: "error",
+    registry: createMemoryRegistry({ system: real }),
   };
 }
 
@@ -51,64 +49,58 @@ test("files are unshared in a pod, and beyond loopback with a registry for sever
   }
 });
 
-test("a pod warns once of each default file when it uses the file, and so does muon doctor", async () => {
-  const { options, warned } = await processWith({ ...POD, MUON_BROKER: "sqlite" });
+test("a pod may not use a default file, however often it tries", async () => {
+  const options = await processWith({ ...POD, MUON_BROKER: "sqlite" });
   await using service = createService({ ...options, name: "stock" });
   await service.start();
-  const doctor = () =>
-    runMuon("doctor", { code: { registry: options.registry, settings: { kv: "memory" } } });
-  assert.doesNotMatch(await doctor(), /pods/);
-  assert.deepEqual(warned(), []);
-  for (const count of [1, 2]) await service.use(sold).set("tea", count);
-  assert.deepEqual(warned(), ["--kv"]);
-  for (const topic of ["a", "b"]) await service.publish(topic, {});
-  assert.deepEqual(warned(), ["--kv", "--broker"]);
-  assert.match(
-    await doctor(),
-    /stock: the default store .*\n.*--kv[^]*stock: the default file .*\n.*--broker/,
-  );
+  for (const count of [1, 2]) {
+    await assert.rejects(async () => await service.use(sold).set("tea", count), /default store .* MUON_KV/);
+    await assert.rejects(service.publish("a", count), /default broker .* MUON_BROKER/);
+  }
 });
 
-test("a script on Deno Deploy that falls back to a default file warns, and names DATABASE_URL", async () => {
+test("a script on Deno Deploy may not use a default file, and the error names DATABASE_URL", async () => {
   for (const variable of ["DENO_DEPLOY", "DENO_DEPLOYMENT_ID"]) {
-    const { options } = await processWith({ [variable]: "true", MUON_BROKER: "sqlite" });
-    const lines = [];
-    await using mesh = await connect({ ...options, log: jsonLogger((line) => lines.push(JSON.parse(line))) });
+    await using mesh = await connect(await processWith({ [variable]: "true", MUON_BROKER: "sqlite" }));
+    await assert.rejects(async () => await mesh.use(sold).set("tea", 1), /MUON_KV to .*DATABASE_URL/);
+    await assert.rejects(mesh.publish("a", {}), /MUON_BROKER to .*DATABASE_URL/);
+  }
+});
+
+test("a default file fails the start beyond loopback, with a registry for several hosts", async () => {
+  const uses = { MUON_KV: { uses: [sold] }, MUON_BROKER: {} };
+  for (const [variable, more] of Object.entries(uses)) {
+    const start = async (address) => {
+      const options = await processWith({ MUON_BROKER: "sqlite" });
+      Object.defineProperty(options.registry, "name", { value: "company" });
+      // With this transport and broker, the service opens no port.
+      await using service = createService({
+        ...options,
+        ...more,
+        name: "stock",
+        transport: "memory",
+        address,
+        insecure: true,
+      }).subscribe("a", () => {}, { queue: "stock" });
+      await service.start();
+    };
+    await start("127.0.0.1:0");
+    await assert.rejects(start("0.0.0.0:0"), new RegExp(`do not share.* ${variable} `));
+  }
+});
+
+test("a pod may use the files that it names", async () => {
+  const brokers = [{ MUON_BROKER: `sqlite:${folder}/named.db` }, {
+    MUON_BROKER_ADDRESS: `${folder}/named.db`,
+  }];
+  for (const broker of brokers) {
+    const options = await processWith({ ...POD, ...broker, MUON_KV: `sqlite:${folder}/own.db` });
+    Object.defineProperty(options.registry, "name", { value: "file" });
+    await using mesh = await connect(options);
     await mesh.use(sold).set("tea", 1);
     await mesh.publish("a", {});
-    const warnings = lines.filter(({ level }) => level === "warn").map(({ message }) => message);
-    assert.deepEqual(warnings.flatMap((warning) => /set (\w+) to .*DATABASE_URL/.exec(warning)?.[1] ?? []), [
-      "MUON_KV",
-      "MUON_BROKER",
-    ]);
+    assert.deepEqual([await mesh.use(sold).get("tea"), mesh.broker.name], [1, "sqlite"]);
   }
-});
-
-test("a service warns if it listens beyond loopback with a registry for several hosts", async () => {
-  for (const [address, expected] of [["127.0.0.1:0", []], ["0.0.0.0:0", ["--kv", "--broker"]]]) {
-    const { options, warned } = await processWith({ MUON_BROKER: "sqlite" });
-    Object.defineProperty(options.registry, "name", { value: "company" });
-    // With this transport and broker, the service opens no port.
-    await using service = createService({
-      ...options,
-      name: "stock",
-      transport: "memory",
-      address,
-      insecure: true,
-      uses: [sold],
-    }).subscribe("a", () => {}, { queue: "stock" });
-    await service.start();
-    assert.deepEqual(warned(), expected);
-  }
-});
-
-test("an explicit path silences the warnings", async () => {
-  const files = { MUON_KV: `sqlite:${folder}/own.db`, MUON_BROKER: `sqlite:${folder}/own_events.db` };
-  const { options, warned } = await processWith({ ...POD, ...files });
-  await using mesh = await connect(options);
-  await mesh.use(sold).set("tea", 1);
-  await mesh.publish("a", {});
-  assert.deepEqual(warned(), []);
 });
 
 test("errors advise sqlite only in a process that is meant for one host", async () => {
@@ -119,7 +111,7 @@ test("errors advise sqlite only in a process that is meant for one host", async 
       false,
     ]]
   ) {
-    const { options } = await processWith({ ...variables, MUON_BROKER: "http", MUON_KV: "ring:" });
+    const options = await processWith({ ...variables, MUON_BROKER: "http", MUON_KV: "ring:" });
     Object.defineProperty(options.registry, "name", { value: registry });
     await using service = createService({ ...options, name: "stock" })
       .subscribe("a", () => {}, { queue: "stock", durable: true });

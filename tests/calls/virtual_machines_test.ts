@@ -63,6 +63,7 @@ function machines() {
   const of = (pid: number) => ({
     system: createVirtualSystem({ ...shared, pid, seed: pid }),
     registry: "file",
+    broker: "http",
     log: SILENT,
   });
   return { clock, network: shared.network, here: of(1), there: of(2) };

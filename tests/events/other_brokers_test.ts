@@ -1,8 +1,8 @@
-/** A registry changes the default broker, so a publisher may have another broker than its subscriber. */
+/** A publisher may have another broker than its subscriber. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
-import { connect, createService, Service, SILENT, Subscribe, topic } from "../../mod.ts";
+import { connect, createService, SILENT, topic } from "../../mod.ts";
 import { event, kv } from "../../os/mod.ts";
 import { createOtherBrokerFinder } from "../../runtime/events/other_brokers.ts";
 import { simulate, VirtualClock } from "../../testing.ts";
@@ -55,7 +55,6 @@ test("an outbox keeps events for a durable subscriber on another broker, and del
     );
     assert.deepEqual(waiting.map(({ topic }) => topic), ["order.paid"]);
     assert.match(waiting[0].reason, /subscriber shipping uses the broker sqlite:/);
-    assert.ok(!warnings.some(({ message }) => message.includes("is lost")));
 
     await shipping.stop();
     await sim.sleep(10_000);
@@ -68,8 +67,8 @@ test("an outbox keeps events for a durable subscriber on another broker, and del
     assert.deepEqual(handled, ["order.paid 1", "order.paid 2", "order.paid 3"]);
   }));
 
-test("every other publisher is warned, once a minute, and the doctor reports the mismatch", () =>
-  world(async ({ sim, start, subscribe, log, warnings }) => {
+test("every other publisher fails, and the doctor reports the mismatch", () =>
+  world(async ({ sim, start, subscribe, log }) => {
     const { registry } = await start(
       "shipping",
       { broker: "sqlite" },
@@ -85,45 +84,11 @@ test("every other publisher is warned, once a minute, and the doctor reports the
       "script",
       (system) => connect({ system, registry: "file", broker: "http", log }),
     ).result;
-    for (const on of [paid, paid, unheard]) await mesh.publish(on, "1");
-    await sim.sleep(1_000);
-    assert.deepEqual(warnings.map(({ topic, subscriber }) => [topic, subscriber]), [[
-      "order.paid",
-      "shipping",
-    ]]);
-  }));
-
-test("a publisher remembers at most 1,000 topics that nobody takes", () =>
-  world(async ({ sim, start, subscribe, log, warnings }) => {
-    await start("shipping", { broker: "sqlite" }, subscribe(paid, { queue: "shipping" }));
-    const mesh = await sim.spawn(
-      "script",
-      (system) => connect({ system, registry: "file", broker: "http", log }),
-    ).result;
-    const others = Array.from({ length: 1_000 }, (_, at) => topic(`other.t${at}`, z.string()));
-    const began = sim.clock.now();
-    for (const on of [paid, ...others, paid]) await mesh.publish(on, "1");
-    await sim.sleep(1_000);
-    assert.ok(sim.clock.now() - began < 60_000, "the minute between two warnings has not passed");
-    assert.deepEqual(warnings.map(({ topic }) => topic), ["order.paid", "order.paid"]);
-  }));
-
-test("if a registry has chosen a broker that cannot serve a subscriber, the error is about the settings", () =>
-  simulate(async (sim) => {
-    @Service("shipping")
-    class Shipping {
-      @Subscribe(paid, { queue: "shipping" })
-      ship() {}
+    for (const id of ["1", "2"]) {
+      await assert.rejects(mesh.publish(paid, id), /reaches nobody: .* http, .* shipping uses sqlite:/);
     }
-    const env = { MUON_REGISTRY: "gossip" };
-    const error = await sim.spawn(
-      "shipping",
-      (system) => createService({ system, log: SILENT }).handle(Shipping).start().catch((error) => error),
-      { env },
-    ).result;
-    assert.equal(error.constructor.name, "UsageError");
-    assert.match(error.message, /All processes need the same broker/);
-  }, { seeds: 1 }));
+    assert.equal((await mesh.publish(unheard, "1")).accepted, 0);
+  }));
 
 test("a subscriber counts as elsewhere by its patterns, until it or another subscriber has this broker", async () => {
   const clock = new VirtualClock();

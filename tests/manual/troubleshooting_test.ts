@@ -222,7 +222,6 @@ const MISTAKES = {
       await using service = createService({ ...options, checks: { database: () => false } }).handle(Shop);
       await service.start();
     }),
-  "nodes of a service keep their data in separate files": () => gossipLog({}, {}),
   "event became a dead letter": () =>
     logOf(async (options, clock) => {
       await using service = createService({ ...options, name: "mailer" })
@@ -231,7 +230,6 @@ const MISTAKES = {
       await service.publish("a", {});
       await clock.advance(10_000);
     }),
-  "other services use another broker": () => gossipLog({ broker: "http" }, { broker: "memory" }),
   "has a queue, which is durable by default": () =>
     createService({ ...inMemory(), name: "shop", broker: "http", log: SILENT })
       .subscribe("a", () => {}, { queue: "q" }).start().catch(({ message }) => message),

@@ -7,9 +7,6 @@
 import type { ServiceRecord } from "../../plugin.ts";
 import { failureOf as engineFailureOf } from "../../runtime/engine_support/errors.ts";
 import { ANY_BROKER, type LetterList, stuckSince } from "../../runtime/model/event.ts";
-import { servicesWithOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
-import { SEPARATE_STORES_WARNING, servicesWithSeparateStores } from "../../runtime/service/one_host.ts";
-import { UNSHARED_WARNINGS } from "../../runtime/system/unshared_files.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
 import type { Health } from "../../runtime/server/debug.ts";
 import { mergeUnreadBrokers } from "../inspect/brokers.ts";
@@ -17,6 +14,7 @@ import { readDeadLetters, type UnreadSources } from "../inspect/dead_letters.ts"
 import { failureOf } from "./errors.ts";
 import type { Finding, FindingSubject, MeshSnapshot } from "./findings.ts";
 import type { NodeResponse } from "./nodes.ts";
+import { servicesWithOtherBrokers } from "./other_backends.ts";
 import { eventCountText } from "./view/backlog.ts";
 import { formatDuration } from "./view/duration.ts";
 
@@ -26,33 +24,6 @@ import { formatDuration } from "./view/duration.ts";
  */
 const MAX_EVENT_AGE = 900_000;
 const EVENTS_SUBJECT: FindingSubject = { kind: "events" };
-
-/** Returns a finding for each service that uses the default store, which is meant for a single host, on several. */
-export function checkSingleHostDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
-  return servicesWithSeparateStores(records).map(findingFactoryOf(SEPARATE_STORES_WARNING));
-}
-
-/** Returns a finding for each service that reports that it uses a default file that other nodes cannot read. */
-export function checkUnsharedFiles({ answers: nodeResponses }: MeshSnapshot): readonly Finding[] {
-  return [...UNSHARED_WARNINGS].flatMap(([file, warningText]) => {
-    const responsesOfNodesUsingFile = nodeResponses.filter(({ value: nodeStats }) =>
-      nodeStats?.recent?.unsharedFiles?.includes(file)
-    );
-    return Array.from(
-      new Set(responsesOfNodesUsingFile.map(({ record }) => record.name)),
-      findingFactoryOf(warningText),
-    );
-  });
-}
-
-/**
- * Returns a function that turns a warning text from the log, in the format "problem; advice", into a finding about a
- * service.
- */
-function findingFactoryOf(warningText: string): (serviceName: string) => Finding {
-  const [problemText, advice] = warningText.split("; ");
-  return (serviceName) => ({ ok: "warn", what: `${serviceName}: ${problemText}`, next: advice! });
-}
 
 /** Returns a finding if services use different brokers. */
 export function checkBrokers(records: readonly ServiceRecord[]): readonly Finding[] {

@@ -5,12 +5,7 @@
  */
 
 import { checkCalls, checkDeliveries, checkMissingServices, checkSites } from "./check_calls.ts";
-import {
-  checkBrokers,
-  checkSingleHostDefaults,
-  checkStoredEvents,
-  checkUnsharedFiles,
-} from "./check_events.ts";
+import { checkBrokers, checkStoredEvents } from "./check_events.ts";
 import { checkJobs } from "./check_jobs.ts";
 import { checkHealth, checkNodes, checkSettings } from "./check_nodes.ts";
 import { checkRegistry, checkRoutes, checkVersions } from "./check_records.ts";
@@ -46,8 +41,6 @@ export const CHECKS: readonly Check[] = [
   { findProblems: checkHealth, cost: "asks" },
   { findProblems: checkRules, cost: "deployed" },
   { findProblems: ({ registeredRecords }) => checkBrokers(registeredRecords), cost: "free" },
-  { findProblems: ({ registeredRecords }) => checkSingleHostDefaults(registeredRecords), cost: "free" },
-  { findProblems: checkUnsharedFiles, cost: "free" },
   { findProblems: checkSigningKeys, cost: "deployed" },
   { findProblems: checkWorkflows, cost: "asks" },
   { findProblems: checkStoredEvents, cost: "asks" },

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { NO_BROKER } from "../../runtime/model/event.ts";
 import { brokersForTopic } from "../../runtime/broker/routes.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterQuery } from "../../runtime/model/event.ts";
@@ -126,6 +127,9 @@ export const reassignAction: EventAction<{ readonly from: string; readonly to: s
   options,
 ) => {
   const targetBrokerName = options.to ?? await brokerNameOf(commandLine);
+  if (targetBrokerName === NO_BROKER) {
+    throw wrongUse("The events need a broker", "choose it with --broker or --to");
+  }
   if (targetBrokerName === options.from) {
     throw wrongUse(
       `${targetBrokerName} is the broker that would get the events`,

@@ -8,8 +8,7 @@ import { STORE_FACT } from "../../os/config/live.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { normalizedServerName } from "../../runtime/events/broker_name.ts";
 import { until } from "../../runtime/mesh/phases.ts";
-import { servicesWithOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
-import { localStoreId } from "../../runtime/service/one_host.ts";
+import { localStoreId } from "../../runtime/service/local_store.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { abortAfter } from "../../runtime/system/clock.ts";
 import { readResourceUsage } from "../inspect/resources.ts";
@@ -46,6 +45,24 @@ export async function warnOfOtherBrokers(io: Io, commandLine: CommandLineWithCom
       );
     }
   });
+}
+
+/** Returns the names of the services that use another broker than `broker`, by the name of their broker. */
+export function servicesWithOtherBrokers(
+  records: readonly ServiceRecord[],
+  broker: string,
+): ReadonlyMap<string, ReadonlySet<string>> {
+  const servicesByBroker = new Map<string, Set<string>>();
+  for (const { name, nodes } of records) {
+    for (const { metadata } of nodes) {
+      // Look only at muon's servers: subscriptions of the http broker are in the registry, too, but are not services.
+      const nodeBroker = metadata?.server === "muon" ? metadata.broker : undefined;
+      if (nodeBroker !== undefined && nodeBroker !== broker) {
+        servicesByBroker.set(nodeBroker, (servicesByBroker.get(nodeBroker) ?? new Set()).add(name));
+      }
+    }
+  }
+  return servicesByBroker;
 }
 
 /** Warns about the services that read a config from a different store than the one at `url`, and returns their names. */

@@ -10,9 +10,7 @@ import process from "node:process";
 import { parseValue } from "../../runtime/config/flag_values.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
 import { describeFileError } from "../../runtime/system/file_error.ts";
-
-/** The name of the project file. */
-export const PROJECT_FILE = "muon.json";
+import { PROJECT_FILE } from "../../runtime/service/project_namespace.ts";
 
 /**
  * Returns the namespace of the project that contains the working directory. Returns `undefined` if that directory was

@@ -13,7 +13,8 @@ import { isObject } from "../../runtime/model/record/record.ts";
 import { didYouMean } from "../../runtime/util/suggest.ts";
 import { FLAGS } from "../../runtime/config/flag_table.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
-import { PROJECT_FILE, readProjectFileValue } from "./project.ts";
+import { PROJECT_FILE } from "../../runtime/service/project_namespace.ts";
+import { readProjectFileValue } from "./project.ts";
 
 /** The key in a command's section that holds its positional arguments. Every other key is a flag. */
 const FILES_KEY = "files";

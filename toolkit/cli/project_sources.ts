@@ -5,7 +5,7 @@
  */
 
 import { isNamespace } from "../../runtime/system/namespace.ts";
-import { PROJECT_FILE } from "./project.ts";
+import { PROJECT_FILE } from "../../runtime/service/project_namespace.ts";
 
 /** The contents of files, by file name. */
 export type ProjectFiles = Readonly<Record<string, string>>;

@@ -5,7 +5,7 @@
  */
 
 import type { OwnPackage } from "./own_package.ts";
-import { PROJECT_FILE } from "./project.ts";
+import { PROJECT_FILE } from "../../runtime/service/project_namespace.ts";
 import { classNamesOf, formatBracedList, jsonFileText, type ProjectFiles } from "./project_sources.ts";
 import { VERSION } from "./version.ts";
 

@@ -35,7 +35,7 @@ interface Sender {
 type NamedTotals = RecentTotals & { readonly name: string };
 
 /** The recent activity of a service on one node. */
-export interface RecentActivity extends Pick<RecentStats, "jobs" | "ignoredConfigs" | "unsharedFiles"> {
+export interface RecentActivity extends Pick<RecentStats, "jobs" | "ignoredConfigs"> {
   readonly calls: readonly NamedTotals[];
   readonly events: readonly NamedTotals[];
 }
@@ -134,7 +134,7 @@ function readSite(site: Readonly<Record<string, unknown>>): NonNullable<NodeStat
 }
 
 function readRecent(
-  { calls, events, jobs, ignoredConfigs, unsharedFiles }: Readonly<Record<string, unknown>>,
+  { calls, events, jobs, ignoredConfigs }: Readonly<Record<string, unknown>>,
 ): RecentActivity {
   const readNamedTotals = (raw: unknown, key: string): NamedTotals[] =>
     asList(raw).map(objectOrEmpty).map((row) => ({ name: asText(row[key]), ...readTotals(row) }))
@@ -146,7 +146,6 @@ function readRecent(
       { method: asText(method), name: asText(name), time: asCount(time), status: asText(status) || "ok" }
     )),
     ignoredConfigs: asList(ignoredConfigs).map(asText),
-    ...unsharedFiles !== undefined && { unsharedFiles: asList(unsharedFiles).map(asText) },
   };
 }
 

@@ -42,13 +42,7 @@ import {
   waitingMarkOf,
 } from "./rows.ts";
 import { SqlSamples } from "./samples.ts";
-import {
-  ROWS_PER_STATEMENT,
-  type RowUpdate,
-  type SqlExpressions,
-  type SqlTable,
-  updateAll,
-} from "./sql_table.ts";
+import { ROWS_PER_STATEMENT, type RowUpdate, type SqlExpressions, type SqlTable } from "./sql_table.ts";
 import type { OutboxWriter } from "./writer.ts";
 
 /**
@@ -279,9 +273,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     while (from === ANY_BROKER && await this.markUnmarkedRows(IS_UNMARKED) === ROWS_PER_STATEMENT) {
       await this.pause();
     }
-    const movedCount = await moveEvents(this, { from, to });
-    if (to === ANY_BROKER) await this.#unmarkAnyBrokerRows();
-    return movedCount;
+    return await moveEvents(this, { from, to });
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -462,13 +454,5 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   #leaseOfPolledLane(lane: string): LaneLease {
     const isCommon = lane !== ANY_BROKER && lane === this.#options.brokerName();
     return isCommon ? this.#leaseOf(COMMON_LANE) : { own: lane };
-  }
-
-  #unmarkAnyBrokerRows(): Promise<number> {
-    return updateAll(this, {
-      set: "refused = NULL",
-      where: `${this.sql.mark} = $1`,
-      values: [waitingMarkOf(ANY_BROKER)],
-    });
   }
 }

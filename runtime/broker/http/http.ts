@@ -97,7 +97,6 @@ export function createHttpBroker(options: HttpBrokerOptions): HttpBroker {
       "maxMessage",
       "timeout",
       "patience",
-      "chosen",
     ],
     of: "createHttpBroker",
     takesMore: true,
@@ -251,9 +250,8 @@ export default /* @__PURE__ */ definePlugin({
   // Its subscribers are those in the registry.
   namespaces: true,
   takesAddress: false,
-  create: ({ system, log, registry, limits, tls, advertised, chosen }) =>
+  create: ({ system, log, registry, limits, tls, advertised }) =>
     createHttpBroker({
-      chosen,
       fetch: fetchOf(system.platform, withNodeName(tls) ?? tls),
       system,
       registry,

@@ -10,7 +10,6 @@ import { LIMITS } from "../../model/policy.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import type { Registry } from "../../registry/registry.ts";
-import { suggestBrokersWith } from "../abilities.ts";
 import { type Broker, type Message, type Receipt, RefusedMessage } from "../broker.ts";
 import { INBOX_ABILITIES } from "../delivery_policy.ts";
 import { encodeMessage } from "../envelope.ts";
@@ -39,11 +38,6 @@ export interface HttpPublisherOptions {
   readonly timeout?: number;
   /** How long `publish` waits for a subscriber that does not respond, in ms. @default {500} */
   readonly patience?: number;
-  /**
-   * Whether the user chose this broker explicitly. If not, the broker logs on first use that it does not store events.
-   * @default {true}
-   */
-  readonly chosen?: boolean;
 }
 
 /** Minimum time between two warnings about subscribers that do not accept events, in ms. */
@@ -64,7 +58,6 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
   readonly #sender: Sender;
   readonly #fanOut: FanOut;
   readonly #fairLoop: FairLoop;
-  #isDurabilityNoticeDone: boolean;
   #nextWarningAt = 0;
   readonly #abortController = new AbortController();
   readonly #groupCache = new WeakMap<readonly Subscriber[], readonly SubscriberGroup[]>();
@@ -78,10 +71,11 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
       );
     }
     this.#options = options;
-    this.#isDurabilityNoticeDone = options.chosen ?? true;
-    // Check the registry now only if the user chose this broker. If the broker is only the default, the check waits
-    // until the first use.
-    if (this.#isDurabilityNoticeDone) this.#assertRegistryIsWritable();
+    if (registry.readOnly) {
+      const detail =
+        `The http broker finds no subscriber in the read-only registry ${registry.name}: set --broker, as to nats`;
+      throw new MuonError("unimplemented", detail, { id: "muon.broker" });
+    }
     this.#fairLoop = new FairLoop(system.platform);
     this.#log = options.log ?? SILENT;
     this.#maxMessage = options.maxMessage ?? LIMITS.maxMessage;
@@ -173,19 +167,8 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     return "taken";
   }
 
-  /**
-   * Throws if the broker is closed. If the broker is only the default, the first call also logs that events are not
-   * stored.
-   */
+  /** Throws if the broker is closed. */
   mustBeOpen(operation: string): void {
-    this.#assertRegistryIsWritable();
-    if (!this.#isDurabilityNoticeDone) {
-      this.#isDurabilityNoticeDone = true;
-      const suggestion = suggestBrokersWith("durable", [], this.#options.registry);
-      this.#log.info(`events are not kept for subscribers that are not running${suggestion}`, {
-        broker: this.name,
-      });
-    }
     if (!this.#abortController.signal.aborted) return;
     throw new MuonError("failed_precondition", `The http broker is closed: ${operation} cannot be done`, {
       id: "muon.broker",
@@ -239,14 +222,6 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     if (now < this.#nextWarningAt) return;
     this.#nextWarningAt = now + WARNING_INTERVAL;
     this.#log.warn("some subscribers did not accept an event", { topic, reason: detail });
-  }
-
-  #assertRegistryIsWritable(): void {
-    const { name, readOnly } = this.#options.registry;
-    if (!readOnly) return;
-    const detail =
-      `The http broker finds no subscriber in the read-only registry ${name}: set --broker, as to nats`;
-    throw new MuonError("unimplemented", detail, { id: "muon.broker" });
   }
 
   #encode(topic: string, message: Message, history: History = NEW): Uint8Array {

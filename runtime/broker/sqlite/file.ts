@@ -45,7 +45,7 @@ export interface EventsFileOptions {
   readonly retention: number | undefined;
   /** Logs deletions that users may want to know about. */
   readonly log: Logger;
-  /** Called when the process first publishes or subscribes to a topic. @default {nothing is called} */
+  /** Called before the process first publishes or subscribes to a topic, and may refuse that. @default {nothing is called} */
   readonly onUse?: () => void;
 }
 
@@ -160,8 +160,8 @@ export class EventsFile implements AsyncDisposable {
     const { retention: configuredRetention, log } = this.#options;
     const topicsWithRetention = this.#topicsWithRetention[role];
     if (topicsWithRetention.has(topic)) return;
-    topicsWithRetention.add(topic);
     this.#options.onUse?.();
+    topicsWithRetention.add(topic);
     writer.write(() => {
       const storedRetention = history.retention(topic);
       const newRetention = nextRetention(storedRetention, {

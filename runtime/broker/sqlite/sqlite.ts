@@ -84,7 +84,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
   const path = (): string =>
     fileInNamespace(namespace, typeof configuredPath === "string" ? configuredPath : configuredPath());
   const onUse = (): void => {
-    if (hasDefaultFile()) unsharedFilesOf(broker)?.use("broker");
+    if (hasDefaultFile()) unsharedFilesOf(broker)?.check("broker");
   };
   const file = new EventsFile({ system, path, log, retention, onUse });
   const deadLetters = new SqliteDeadLetters(file, clock);

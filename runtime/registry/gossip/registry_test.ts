@@ -52,7 +52,7 @@ simulated("variables are enough for a call and an event between two machines", a
     @Method()
     tick() {}
   }
-  const env = { MUON_REGISTRY: "gossip://b,c", MUON_GOSSIP_KEY: KEY };
+  const env = { MUON_REGISTRY: "gossip://b,c", MUON_GOSSIP_KEY: KEY, MUON_BROKER: "http" };
   await sim.spawn("server", (system) => {
     const service = createService({ system, address: "0.0.0.0:80", insecure: true }).handle(Clock);
     service.subscribe("ticks", () => {}, { everyNode: true });

@@ -174,7 +174,7 @@ export function relayTests(create: CreateStorage): void {
     assert.deepEqual([repaired.heard, shop.heard.length], [["1", "2"], 3]);
   });
 
-  test("events of an earlier release go to any broker, before later ones, and can be left to it", async () => {
+  test("events of an earlier release go to any broker, before later ones, and so do reassigned ones", async () => {
     await using world = await start(create);
     let away = true;
     const shop = await world.process("a", () => away ? down() : undefined);
@@ -190,7 +190,9 @@ export function relayTests(create: CreateStorage): void {
     await shop.write("a", "later", { delay: DAY });
     assert.equal(await shop.mesh.use(outboxes).reassign("redis://a:6379", "any"), 1);
     await shop.mesh[Symbol.asyncDispose]();
-    assert.deepEqual(await world.old(), ["now"]);
+    const other = await world.process("b");
+    await world.until(() => other.heard.length > 0);
+    assert.deepEqual(other.heard, ["now"]);
   });
 
   test("another process takes over from one that is frozen while it publishes", async () => {

@@ -7,7 +7,7 @@
 
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
-import { PROJECT_FILE } from "../project.ts";
+import { PROJECT_FILE } from "../../../runtime/service/project_namespace.ts";
 import {
   formatBracedList,
   formatOneArgumentCall,
