@@ -81,7 +81,10 @@ export class Orders {
   async pay({ id }: Input<typeof Id>, ctx: Context & Throws<typeof orderErrors>) {
     const { state } = await this.get({ id }, ctx);
     if (state !== "reserved") throw ctx.error("NotPayable");
-    await workflows<Orders>(ctx, "orders").fulfil(id).send("paid", undefined);
+    await workflows<Orders>(ctx, "orders").fulfil(id).send("paid", undefined).catch((error) => {
+      // The run may have ended since its state was read.
+      throw error.status === "failed_precondition" ? ctx.error("NotPayable") : error;
+    });
   }
 
   @Subscribe(orderPlaced, { queue: "orders" })

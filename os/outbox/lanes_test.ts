@@ -41,7 +41,8 @@ test("each service of one process has its own lane, and no header of the outbox 
 test("the second argument of outbox is checked", () => {
   const { database } = inSqlite();
   assert.throws(() => outbox(database, { lane: "billing" }), /"lane".*"common" or "service".*billing/);
-  for (const options of [{ lanes: "service" }, { lane: "service", run: "query" }, null]) {
+  assert.throws(() => outbox(database, { lanes: "service" }), /Unknown option "lanes" of outbox/);
+  for (const options of [{ lane: "service", run: "query" }, null]) {
     assert.throws(() => outbox(database, options), /The second argument of outbox/);
   }
   assert.equal(outbox(database, { lane: undefined }).name, "outbox");

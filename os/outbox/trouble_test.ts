@@ -54,7 +54,7 @@ test("a node whose events another node publishes shows nothing", async () => {
   const shop = await world.process("a", down, { service: "shop" });
   await shop.write("a", "1");
   await world.clock.advance(20_000);
-  await world.process("a");
+  await world.process("a", undefined, { service: "shop" });
   await world.clock.advance(6_000);
   assert.deepEqual(await signsOf(shop), WELL);
 });

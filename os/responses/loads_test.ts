@@ -3,10 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { edge, Method, Service } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { elapse, soFar } from "../../tests/support/elapse.ts";
 import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { cached } from "../mod.ts";
 import { SHARED_LOAD_TIMEOUT } from "./loads.ts";
 
@@ -97,13 +99,20 @@ function isolate(clock, options, handler) {
       return handler(item);
     }
   }
+  const system = createVirtualSystem({ clock });
   const app = edge(Shop, {
-    system: createVirtualSystem({ clock }),
+    system,
+    // `invalidatedBy` is a subscription, for which the edge needs these two and a secret.
+    registry: createMemoryRegistry({ system }),
+    advertise: "https://shop.example",
     log: SILENT,
     settings: { kv: "memory:" },
+    web: defineWeb({ hosts: ["shop.example"] }),
   });
   return (item) =>
-    app.fetch(new Request(`https://shop.example/${item}`, { method: "POST" }), {}, { waitUntil() {} });
+    app.fetch(new Request(`https://shop.example/${item}`, { method: "POST" }), {
+      MUON_EDGE_SECRET: "s".repeat(32),
+    }, { waitUntil() {} });
 }
 
 test("on the edge, no request wakes another: a waiting one looks every 10 ms", async () => {

@@ -66,7 +66,7 @@ class Handlers {
 
 @Service(Users)
 class UserService extends Handlers {
-  @Workflow({ ...Users.workflows.onboard, lease: 2_000 })
+  @Workflow({ ...Users.workflows.onboard, perAccount: false, lease: 2_000 })
   override onboard(input, flow) {
     return super.onboard(input, flow);
   }
@@ -93,7 +93,7 @@ class Decorated extends Handlers {
   override echo(texts) {
     return texts;
   }
-  @Workflow(ONBOARD)
+  @Workflow({ ...ONBOARD, perAccount: false })
   override onboard(input, flow) {
     return super.onboard(input, flow);
   }
@@ -262,7 +262,7 @@ describe("a contract", () => {
     @Service(Users)
     class Different extends Handlers {
       @Intercept((next) => next)
-      @Workflow({ ...ONBOARD, output: Id })
+      @Workflow({ ...ONBOARD, perAccount: false, output: Id })
       override async onboard() {}
       @Workflow({})
       override async rename() {}

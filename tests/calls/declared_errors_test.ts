@@ -275,7 +275,9 @@ test("a route on the edge responds with it as JSON", async () => {
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ type: "Taken" }),
   });
-  const response = await edge(Seats, { public: "routes", log: SILENT }).fetch(request);
+  const response = await edge(Seats, { web: defineWeb({ hosts: ["seats.example"] }), log: SILENT }).fetch(
+    request,
+  );
   assert.equal(response.status, 409);
   const [{ type, value }] = (await response.json()).details;
   assert.deepEqual([type, value.type, value.data.since, value.data.prices], [

@@ -125,7 +125,6 @@ test("callers without muon get no reason", async () => {
   const json = { "content-type": "application/json" };
   const envelope = Uint8Array.of(0, 0, 0, 0, 2, 0x7b, 0x7d);
   const responses = [
-    await fetch(`http://${service.publicAddress}/reworded`),
     await post("Reworded", json),
     await post("Reworded", { ...json, "connect-protocol-version": "1" }),
     await post("Streams", { "content-type": "application/connect+json" }, envelope),
@@ -136,6 +135,8 @@ test("callers without muon get no reason", async () => {
     assert.match(whole, /Other( |%20)words/);
     assert.doesNotMatch(whole, /reason|too_large/i);
   }
+  const atSite = await fetch(`http://${service.publicAddress}/reworded`);
+  assert.doesNotMatch(JSON.stringify([...atSite.headers]) + await atSite.text(), /Other|reason|too_large/i);
 });
 
 test("an unknown flag leads to the help of its command, whatever the wording", async () => {

@@ -165,7 +165,12 @@ test("an error of declared fails a step without a retry, and is the result of it
 
 test("on the edge, a layer is built from a replaced resource", async () => {
   const get = (slug: string) => Promise.resolve(slug === "tea" ? "green" : undefined);
-  const site = edge(Shop, { log: SILENT, settings: { kv: "memory" }, uses: [replace(articles, { get })] });
+  const site = edge(Shop, {
+    public: "all",
+    log: SILENT,
+    settings: { kv: "memory" },
+    uses: [replace(articles, { get })],
+  });
   const read = async (slug: string) => {
     const init = {
       method: "POST",

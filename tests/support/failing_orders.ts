@@ -21,7 +21,7 @@ export class FailingOrders {
   readonly charged: string[] = [];
   readonly shipped: string[] = [];
 
-  @Workflow({ input, output: z.string(), signals })
+  @Workflow({ input, output: z.string(), signals, onFault: "fail" })
   async fulfil(fate: Fate, flow: Flow<typeof signals>) {
     await flow.step("charge", () => {
       if (fate === "declined") {

@@ -1,15 +1,13 @@
 // test: very heavy
 /** Backups and restores of a Worker, whose services cannot be stopped. */
 import assert from "node:assert/strict";
-import { copyFileSync, readFileSync } from "node:fs";
+import { copyFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import * as z from "zod";
 import { Method, Service, Subscribe, topic } from "../../mod.ts";
-import { encodeCbor } from "../../os/cloudflare/object_client.ts";
 import { event, Every, kv, table, Workflow, workflows } from "../../os/mod.ts";
 import { runMuon } from "../../tests/support/command.ts";
-import { put } from "../../tests/support/suites/worker_recovery.ts";
 import { adminWorld, SECRET } from "../../tests/support/worlds/admin_world.ts";
 
 const MINUTE = 60_000;

@@ -6,7 +6,7 @@
  */
 
 import { readFile, writeFile } from "node:fs/promises";
-import { join, relative } from "node:path";
+import { join } from "node:path";
 import process from "node:process";
 import { Application, Comment, Converter, PageEvent, ReflectionKind } from "typedoc";
 import ts from "typescript";

@@ -84,7 +84,7 @@ test("missing keys of failed runs are added, and stale keys are removed", async 
   assert.deepEqual(world.keys("failed"), ["failed/missing", "failed/whole"]);
 });
 
-test("among many runs, the search takes several requests, and is repeated only after a while", async () => {
+test("among many runs, the search takes several requests, and is not repeated", async () => {
   await using world = new WorkflowWorld();
   const node = await failedRuns(world, ["y", "z"]);
   const value = encode({ ...world.head("z"), state: "done" });
@@ -100,8 +100,6 @@ test("among many runs, the search takes several requests, and is repeated only a
   assert.equal((await count(world)).failed, 1);
   assert.ok(node.operations.length < 5);
   assert.equal((await ask(world, { action: "select", for: "retry" })).runs.length, 2);
-  await world.clock.advance(MINUTE);
-  assert.equal((await count(world)).failed, 2);
 });
 
 test("the values of a run are decoded, and its error is there once", async () => {

@@ -13,14 +13,14 @@ const ask = async (world, request) =>
   (await world.until(debugAsOwner(world, "Debug.Workflows", { workflow: "order", ...request })))[0];
 const indexKeys = (world) => [...world.keys("state/"), ...world.keys("latest/")];
 
-/** Writes a head as an earlier release does: without the index. */
+/** Writes a head as the commit of a run does: without the index of all runs. */
 function write(world, id, { state, started = 1, ...more }) {
   const ended = ["done", "failed", "canceled"].includes(state) ? started : undefined;
   const value = encodeRunRecord({ state, started, ended, version: 1, inbox: [], input: "", ...more });
   world.memory.commit([{ key: keys.of("run", id), value }, {
     key: keys.of("blocked", id),
     value: state === "blocked" ? encode(1) : null,
-  }]);
+  }, { key: keys.of("failed", id), value: state === "failed" ? encode(1) : null }]);
 }
 
 async function listed(world, filter) {
