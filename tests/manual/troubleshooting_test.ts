@@ -90,6 +90,7 @@ async function gossipLog(first, second, fault = () => {}) {
         createService({
           system,
           registry: "gossip://host0",
+          broker: "http",
           address: "0.0.0.0:8080",
           insecure: true,
           logLevel: "debug",
