@@ -99,9 +99,9 @@ describe("on a read-only registry", { skip: without("dns") }, () => {
       detail: /knows no versions of "greeter"/,
     });
     const broker = /finds no subscriber in the read-only registry dns: set --broker/;
-    await assert.rejects(mesh.publish(created, {}), broker);
+    await assert.rejects(mesh.publish(created, {}), /needs a broker/);
     await assert.rejects(connect({ ...options, broker: "http" }), broker);
-    await assert.rejects(createService(options).handle(Listener).start(), broker);
+    await assert.rejects(createService(options).handle(Listener).start(), /needs a broker/);
     await using listener = createService({ ...options, broker: "memory" }).handle(Listener);
     await listener.start();
     const record = JSON.stringify({ name: "a", nodes: [{ id: "a", address: "127.0.0.1:1" }] });

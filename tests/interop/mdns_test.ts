@@ -146,7 +146,7 @@ describe("mdns on real sockets", { skip: without("namespaces") }, () => {
 
     test("its client, with no flag, calls a muon service", async () => {
       await using serving = machine.spawnOn(here, "examples/greeter/main.ts", {
-        env: { MICRO_REGISTRY: "mdns" },
+        env: { MICRO_REGISTRY: "mdns", MICRO_BROKER: "http" },
       });
       await serving.ready(/muon: greeter/);
       await using calling = go("call", "greeter", "John");

@@ -91,6 +91,7 @@ async function gossipLog(first, second, fault = () => {}) {
           system,
           registry: "gossip://host0",
           broker: "http",
+          settings: { kv: "memory" },
           address: "0.0.0.0:8080",
           insecure: true,
           logLevel: "debug",

@@ -140,6 +140,7 @@ async function putTogether(): Promise<void> {
       allowOverwrite: true,
       absWorkingDir: out,
       bundle: true,
+      alias: BUNDLED,
       write: false,
     });
     for (const file of sources) await rm(join(out, file));

@@ -149,6 +149,16 @@ describe("the built package", () => {
     assert.deepEqual(strange, []);
   });
 
+  test("imports no package that it bundles, because an install lacks these", async () => {
+    const files = (await readdir(join(home, "dist"), { recursive: true })).filter((name) =>
+      name.endsWith(".js")
+    );
+    for (const file of files) {
+      const code = await readFile(join(home, "dist", file), "utf8");
+      assert.ok(!/(from|import) ?"(@exodus\/|cbor-x)/.test(code), file);
+    }
+  });
+
   test("has the same files for an install without a build as the checkout", async () => {
     const unbuilt = async (dist: string) => {
       const names = (await readdir(dist, { recursive: true })).filter((name) => /\.m[jt]s$/.test(name))
