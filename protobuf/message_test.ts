@@ -453,6 +453,16 @@ describe("a bucket", () => {
     assert.deepEqual((await bucket.get("1")).options.deprecated, false);
   });
 
+  test("finds a message by the default of a field that it omits", async () => {
+    await using mesh = await connect({ registry: "memory", log: SILENT, settings: { kv: "memory:" } });
+    await mesh.use(table("omitting", z.any())).set("1", {});
+    const items = mesh.use(table("omitting", message(ItemSchema)));
+    assert.deepEqual([
+      await items.count({ where: { name: "" } }),
+      await items.count({ where: { name: null } }),
+    ], [1, 0]);
+  });
+
   test("still refuses a bigint that its schema would not restore", async () => {
     for (const schema of [z.any(), z.object({ item: z.custom(), id: z.coerce.bigint().optional() })]) {
       const { bucket } = await open(schema);

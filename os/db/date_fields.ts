@@ -9,19 +9,48 @@ import { dateUseOf } from "../../runtime/model/schema/date_strings.ts";
 import { inputShapeOf } from "../../runtime/model/schema/json_input.ts";
 import { type Shape, typesOf, valuesOf } from "../../runtime/model/schema/json_shape.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { StoredValue } from "../kv/stored_value.ts";
+import type { KvEntry } from "../store/kv.ts";
+import { fieldValueOf } from "../store/memory_search.ts";
 import type { DateFields } from "../store/query.ts";
 
+/** Matches the ISO text of a date whose year has a sign, or whose time has an offset from UTC. */
+const MISSORTED_DATE = /^(?:[+-]\d{6}-\d\d-\d\d|\d{4}-\d\d-\d\dT[\d:.]+[+-](?!00:?00$)\d\d)/;
+
 /** Returns the functions with which a query finds out which fields of a schema are dates. */
-export function dateFieldsOf(
-  schema: StandardSchemaV1,
-  onInvalidBound: NonNullable<DateFields["onInvalidBound"]>,
-): DateFields {
+export function dateFieldsOf(schema: StandardSchemaV1): DateFields {
   return {
     mayBeDate: (field) => mayHaveDates(schema, field),
     isDate: (field) => isDateField(schema, field),
-    hasDatesWithoutNumbers: (field) => isDateField(schema, field) && !acceptsNumber(schema, field),
-    onInvalidBound,
+    isDateText: (field) => isDateText(schema, field) && !isDateField(schema, field),
+    takesNumbers: (field) => acceptsNumber(schema, field),
   };
+}
+
+/**
+ * Returns the name of a field whose date would not sort by its time, if the row has one.
+ *
+ * @param before The entry that an `update` changes. A date that it has already is not reported.
+ */
+export function missortedDateOf(
+  schema: StandardSchemaV1,
+  { stored, read }: StoredValue,
+  before?: KvEntry,
+): string | undefined {
+  return Object.entries(Object(stored)).find(([field, value]) =>
+    typeof value === "string" && MISSORTED_DATE.test(value) &&
+    (Object(read)[field] instanceof Date || isDateText(schema, field)) &&
+    (before === undefined || fieldValueOf(before, field) !== value)
+  )?.[0];
+}
+
+/** Whether all texts of a field are ISO dates, with or without a time. */
+function isDateText(schema: StandardSchemaV1, field: string): boolean {
+  const shape = inputShapeOf(schema).field(field);
+  const texts = shape?.members.filter((member) => typesOf(member).includes("string") && !valuesOf(member)) ??
+    [];
+  return texts.length > 0 && !shape!.isAny &&
+    texts.every(({ format }) => format === "date-time" || format === "date");
 }
 
 function acceptsNumber(schema: StandardSchemaV1, field: string): boolean {

@@ -360,3 +360,41 @@ test("a query with a date is refused for a field that stores another form", asyn
   }
   for (const at of [z.iso.datetime(), z.string(), z.any()]) assert.equal(await count(at), 0);
 });
+
+test("a write refuses a date that would sort wrongly, unless an update leaves it as it is", async () => {
+  await using mesh = await open();
+  const fields = {
+    at: z.coerce.date().optional(),
+    time: z.iso.datetime({ offset: true }).optional(),
+    note: z.string().optional(),
+  };
+  const [rows, bucket] = [mesh.use(table("rows", z.object(fields))), mesh.use(kv("rows", z.object(fields)))];
+  const refusal = { status: "invalid_argument", message: /would sort wrongly/ };
+  for (
+    const row of [{ at: new Date(8.64e15) }, { at: new Date(-8.64e15) }, {
+      time: "2030-01-01T01:00:00+01:00",
+    }]
+  ) {
+    await assert.rejects(rows.set("1", row), refusal);
+    await assert.rejects(rows.update("2", () => row), refusal);
+    await bucket.set("1", row);
+    assert.deepEqual(await rows.update("1", (old) => ({ ...old, note: "a" })), { ...row, note: "a" });
+  }
+  await rows.set("1", {
+    at: new Date("9999-12-31"),
+    time: "2030-01-01T01:00:00+00:00",
+    note: new Date(8.64e15).toJSON(),
+  });
+});
+
+test("a bound with an offset means its time for dates as texts", async () => {
+  await using mesh = await open();
+  const rows = mesh.use(table("rows", z.object({ at: z.iso.datetime() })));
+  for (const hour of [10, 11, 12]) await rows.set(`${hour}`, { at: `2030-01-01T${hour}:00:00Z` });
+  assert.equal(
+    await keys(
+      rows.find({ where: { at: { from: "2030-01-01T13:00+02:00", to: "2030-01-01T13:00+02:00" } } }),
+    ),
+    "11",
+  );
+});

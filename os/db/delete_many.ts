@@ -18,13 +18,12 @@ import {
 } from "../kv/bucket_writes.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/key_mutexes.ts";
-import type { DbFilter } from "../store/db.ts";
 import { type Fence, fenceConditionOf } from "../store/fence.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
-import { searchEntries } from "../store/memory_search.ts";
 import { fullKeyOf } from "../store/names.ts";
 import type { AnyQuery, Query } from "../store/query.ts";
 import { type Table, TableCore } from "./table.ts";
+import type { TableSearch } from "./table_search.ts";
 
 /**
  * The maximum number of entries in one commit. It is limited because the other writes of this process wait for each
@@ -44,7 +43,7 @@ type KeyAndRevision = Pick<KvEntry, "key" | "revision">;
  * deleted only if it still matches. A row that is written meanwhile may remain. Rows that do not fit the schema are
  * deleted, too.
  *
- * @throws {MuonError} `invalid_argument`, if `where` is empty or invalid, or if a bound of a date field is not a date.
+ * @throws {MuonError} `invalid_argument`, if `where` is empty or invalid.
  *
  * @example
  * ```ts
@@ -106,7 +105,7 @@ class Deleter {
   readonly call: StoreCall | undefined;
   readonly #bucket: BucketOptions;
   readonly #fences: readonly Fence[];
-  #filter: DbFilter | undefined;
+  #search: TableSearch | undefined;
   #deletedCount = 0;
 
   constructor(bucket: BucketCore) {
@@ -133,13 +132,8 @@ class Deleter {
   }
 
   async byWhere(table: TableCore, where: AnyQuery["where"]): Promise<number> {
-    const filter = this.#filter = await table.compile({ where: where! }, { deletes: true });
-    const order = await table.pages.fastestOrder(filter);
-    // Follow a pass in index order with a pass in key order. A concurrent write may move a row behind the cursor of the
-    // first pass, and the second finds the few such rows.
-    for (const query of order === undefined ? [filter] : [{ ...filter, order }, filter]) {
-      for await (const page of table.pages.find(query)) await this.#delete(page);
-    }
+    this.#search = await table.search({ where: where! });
+    for await (const page of this.#search.findAll()) await this.#delete(page);
     return this.#deletedCount;
   }
 
@@ -188,12 +182,9 @@ class Deleter {
     const { store } = this.#bucket;
     await store.keyMutexes.retry([listed.key], async () => {
       const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
-      return entry !== undefined && this.#matchesFilter(entry) ? await this.#tryDelete(entry) : undefined;
+      const matches = entry !== undefined && await this.#search?.matches(entry) !== false;
+      return matches ? await this.#tryDelete(entry) : undefined;
     }, this.call?.signal);
-  }
-
-  #matchesFilter(entry: KvEntry): boolean {
-    return this.#filter === undefined || searchEntries([entry], { ...this.#filter, limit: 1 }).length === 1;
   }
 
   async #tryDelete(entry: KeyAndRevision): Promise<typeof CONFLICT | undefined> {

@@ -176,10 +176,16 @@ test("a caller that has lost its lock deletes nothing more", async () => {
   assert.equal(await service.use(orders).count(), 2);
 });
 
-test("a bound that is no date fails deleteMany, and find and count warn of it once", async () => {
-  const Visit = z.object({ at: z.date(), note: z.string(), due: z.union([z.date(), z.number()]) });
+test("a bound that is no date fails every query", async () => {
+  const Visit = z.object({
+    at: z.date(),
+    note: z.string(),
+    due: z.union([z.date(), z.number()]),
+    time: z.iso.datetime().nullish(),
+    day: z.iso.date().optional(),
+  });
   await using world = await open({ rows: 0, resource: table("visits", Visit) });
-  const { table: visits, lines } = world;
+  const { table: visits } = world;
   for (const year of [2025, 2026, 2027]) {
     await visits.set(`${year}`, { at: new Date(`${year}-06-01`), note: "a", due: year });
   }
@@ -192,21 +198,23 @@ test("a bound that is no date fails deleteMany, and find and count warn of it on
     "20260601",
     "202",
     " 2026",
+    "2026-6-1",
+    "2026-06-01 10:00",
+    "2026-13",
   ];
   for (const bound of [...texts, 2e12]) {
-    for (const end of ["from", "to"]) {
-      await assert.rejects(deleteMany(visits, { where: { at: { [end]: bound } } }), {
+    for (const [field, end] of [["at", "from"], ["at", "to"], ["time", "to"], ["day", "from"]]) {
+      const query = { where: { [field]: { [end]: bound } } };
+      const refusal = {
         status: "invalid_argument",
-        message: new RegExp(`where.at.${end} must be a date`),
-      });
+        message: new RegExp(`where.${field}.${end} must be a date`),
+      };
+      await assert.rejects(deleteMany(visits, query), refusal);
+      await assert.rejects(visits.count(query), refusal);
+      await assert.rejects(Array.fromAsync(visits.find(query)), refusal);
     }
   }
-  const warnings = () => lines.filter((line) => line.includes("no date"));
   assert.equal(await visits.count({ where: { at: { from: "2025", to: "2027-07" } } }), 3);
-  assert.deepEqual(warnings(), []);
-  assert.equal(await visits.count({ where: { at: { to: "30d" } } }), 3);
-  assert.equal((await Array.fromAsync(visits.find({ where: { at: { to: "31d" } } }))).length, 3);
-  assert.equal(warnings().length, 1);
   assert.equal(await deleteMany(visits, { where: { at: { to: "2026" } } }), 1);
   assert.equal(await deleteMany(visits, { where: { at: { to: "2026-07" }, due: { from: 0 } } }), 1);
   assert.equal(await deleteMany(visits, { where: { note: { to: "b" } } }), 1);

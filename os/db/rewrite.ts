@@ -243,7 +243,7 @@ class Rewriter {
       const row = value.isInput && !this.#isDryRun
         ? withFieldsOf(await this.#bucket.storedInput(key, value), value)
         : value;
-      this.#bucket.checkValue(key, row.stored);
+      this.#bucket.checkValue(key, row);
       const storedValue = parseEntryValue(entry.key, entry.value);
       if (isSameValue(row.stored, storedValue)) return "skipped";
       const step = { key: entry.key, value: utf8(row.json), revision: entry.revision, keepTtl: true };

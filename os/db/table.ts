@@ -24,17 +24,18 @@ import {
 import type { Draft } from "../kv/draft.ts";
 import { isCompoundFieldList } from "../store/compound_index.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
+import type { KvEntry } from "../store/kv.ts";
 import { MAX_INDEXED_BYTES } from "../store/long_texts.ts";
 import { checkName, isFieldName, listFieldOf } from "../store/names.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
 import { duplicateError, duplicateField } from "../store/unique.ts";
 import { databases } from "./databases.ts";
-import { dateFieldsOf } from "./date_fields.ts";
+import { dateFieldsOf, missortedDateOf } from "./date_fields.ts";
 import { digestFieldOf, isStoredAsParsed, withIndexableValues } from "./row_values.ts";
 import { type SharedTableState, TableIndexes, UNPARSED_UNIQUE_WARNING } from "./table_indexes.ts";
 import { TablePages } from "./table_pages.ts";
+import { defaultsFor, TableSearch } from "./table_search.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
-import type { DbQuery } from "../store/db.ts";
 import {
   type AnyQuery,
   compileQuery,
@@ -44,6 +45,7 @@ import {
   isSearchableText,
   type ListField,
   type Query,
+  sortDefaultOf,
 } from "../store/query.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
 
@@ -55,7 +57,7 @@ export interface Row<T> extends Entry<T> {
 
 /** A bucket that can be searched. An invalid query fails with `invalid_argument`. */
 export interface Table<T> extends Bucket<T> {
-  /** Returns the rows that match. It reads them in pages, so it may see writes that happen meanwhile. */
+  /** Returns the rows that match. It reads them in pages, so it may see writes that happen meanwhile, but yields each key only once. */
   find(query?: Query<T>, options?: ScanOptions): AsyncIterable<Row<T>>;
   /** Returns the number of rows that match `where`. */
   count(query?: Pick<Query<T>, "where">): Promise<number>;
@@ -251,10 +253,10 @@ export class TableCore extends BucketCore {
 
   /**
    * Applies PostgreSQL's limits on values in all stores, so that a program does not begin to fail when it moves to
-   * PostgreSQL.
+   * PostgreSQL. Also refuses a date that would sort wrongly.
    */
-  override checkValue(key: string, value: unknown): void {
-    const { name, index } = this.#sharedState;
+  override checkValue(key: string, row: StoredValue, before?: KvEntry): void {
+    const [{ name, index, schema }, value] = [this.#sharedState, row.stored];
     const invalidFieldError = (field: string, problem: string) =>
       new MuonError("invalid_argument", `The field ${field} of ${name}/${key} ${problem}`, { id: "muon.db" });
     JSON.stringify(value, (field, fieldValue) => {
@@ -263,6 +265,13 @@ export class TableCore extends BucketCore {
       }
       throw invalidFieldError(field, "has U+0000 or half a surrogate pair, which a table cannot store");
     });
+    const dateField = missortedDateOf(schema, row, before);
+    if (dateField !== undefined) {
+      throw invalidFieldError(
+        dateField,
+        "would sort wrongly: a date must be in the years 0 to 9999, and its text in UTC",
+      );
+    }
     for (const field of index) {
       const fieldValue: unknown = Object(value)[field];
       if (typeof fieldValue === "string" && utf8(fieldValue).length > MAX_INDEXED_BYTES) {
@@ -277,14 +286,20 @@ export class TableCore extends BucketCore {
   ): AsyncGenerator<Row<unknown>, void> {
     checkOptionNames(options, { names: ["onInvalid"], of: "table.find" });
     const { onInvalid } = options;
-    const compiledQuery = await this.compile(query);
+    const search = await this.search(query);
+    const { query: compiledQuery, sortDefault } = search;
     let { limit } = compiledQuery;
-    for await (
-      const entries of this.pages.find(compiledQuery, { rowsNeeded: () => limit, warnsIfSlow: true })
-    ) {
+    // Remember the keys of a sorted query, because a write may move a row behind the cursor, so that it is read again.
+    const seenKeys = compiledQuery.order && new Set<string>();
+    for await (const entries of search.find({ rowsNeeded: () => limit, warnsIfSlow: true })) {
       for (const entry of entries) {
+        if (limit === 0) return;
+        if (seenKeys?.has(entry.key)) continue;
+        seenKeys?.add(entry.key);
         const storedValue = tryParseEntryValue(entry);
-        const position = cursorPositionOf(entry, compiledQuery, storedValue);
+        const position = entry.sortValue === undefined
+          ? cursorPositionOf(entry, compiledQuery, storedValue)
+          : { key: entry.key, value: entry.sortValue };
         // Await only a real promise: most schemas are synchronous, and each `await` costs as much as running a small
         // schema.
         const decodeResult = onInvalid === undefined
@@ -297,7 +312,7 @@ export class TableCore extends BucketCore {
           key: row.key,
           value: row.value,
           revision: row.revision,
-          cursor: cursorOf(position, compiledQuery),
+          cursor: cursorOf(position, compiledQuery, sortDefault),
         };
         const pendingPause = this.#sharedState.store.loop.next();
         if (pendingPause !== undefined) await pendingPause;
@@ -306,28 +321,32 @@ export class TableCore extends BucketCore {
   }
 
   async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
-    const { table, where, has } = await this.compile(query);
-    return await this.pages.count({ table, where, ...has && { has } });
+    return await (await this.search(query, { isSorted: false })).count();
   }
 
   /**
-   * Checks a query, and translates it for the store.
+   * Checks a query, and prepares it for the store.
    *
-   * @param options `deletes`: whether the query is for a deletion. A bound of a date field that is not a date is then
-   *   an error, and not just a warning.
+   * @param options `isSorted`: whether the order of the query applies. @default {true}
    */
-  async compile(query: AnyQuery, { deletes = false }: { readonly deletes?: boolean } = {}): Promise<DbQuery> {
-    const { name, schema, indexed } = this.#sharedState;
-    const dateFields = dateFieldsOf(schema, (error, field) => {
-      if (deletes) throw error;
-      const reason = `Give from and to of ${field} a Date, or an ISO text such as 2030-02-01`;
-      this.#indexes.warnOnce(
-        "a query compares a date field with a value that is no date, and may find wrong rows",
-        reason,
-      );
+  async search(
+    query: AnyQuery,
+    { isSorted = true }: { readonly isSorted?: boolean } = {},
+  ): Promise<TableSearch> {
+    const [table, { pages }] = [this.#sharedState, this];
+    const { where, order, ...others } = compileQuery(table.name, query, dateFieldsOf(table.schema));
+    if (!table.indexed) await this.#indexes.indexBeforeFirstQuery();
+    const compiledQuery = {
+      ...others,
+      order: isSorted ? order : undefined,
+      where: await pages.withParsedValues(where),
+    };
+    const defaults = await defaultsFor(compiledQuery, table);
+    return new TableSearch(compiledQuery, {
+      table,
+      pages,
+      defaults,
+      sortDefault: sortDefaultOf(query.after),
     });
-    const compiledQuery = compileQuery(name, query, dateFields);
-    if (!indexed) await this.#indexes.indexBeforeFirstQuery();
-    return { ...compiledQuery, where: await this.pages.withParsedValues(compiledQuery.where) };
   }
 }

@@ -8,7 +8,7 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { BucketOptions } from "../kv/bucket_writes.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { indexPlansFor, storedIndexesOf } from "../store/compound_index.ts";
-import type { Db, DbFilter, DbQuery, DbValue } from "../store/db.ts";
+import type { Db, DbAbilities, DbFilter, DbQuery, DbValue } from "../store/db.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { cursorPositionOf } from "../store/query.ts";
 import { checkStoreSupportsQuery } from "../store/query_abilities.ts";
@@ -36,6 +36,8 @@ export interface TableSearchState extends BucketOptions, DeclaredIndexes {
   readonly context?: ResourceContext;
   /** A cached row on which queries test how the schema transforms a value. */
   sample?: KvEntry | undefined;
+  /** The fields that queries have named, and that have no default. */
+  fieldsWithoutDefault?: Set<string>;
   /** Warns of the queries that lack an index. */
   slowQueries?: SlowQueryDetector;
 }
@@ -46,6 +48,15 @@ export interface TablePageOptions {
   readonly rowsNeeded?: () => number;
   /** Whether to warn of a missing index. Set it if the program, and not muon, has chosen the order. @default {false} */
   readonly warnsIfSlow?: boolean;
+}
+
+/** The result of {@link TablePages.readPage}. */
+export interface TablePage {
+  readonly entries: readonly KvEntry[];
+  /** Whether further rows may follow. */
+  readonly isFull: boolean;
+  /** The number of rows that the next page should have, or 0 if it need not grow. */
+  readonly grownSize: number;
 }
 
 /** Runs the searches of one handler in a table, a page at a time. */
@@ -70,25 +81,40 @@ export class TablePages {
         after,
         limit: Math.min(rowsNeeded(), pageSize),
       };
-      const entries = await this.use("find", async (db, options) => {
-        this.#checkQuery(db, pageQuery);
-        const startedAt = this.#now();
-        const boundedPage = db.name === "muon" ? pageQuery : { ...pageQuery, bytes: PAGE_BYTES };
-        const entries = await findInParts(db, boundedPage, options);
-        const durationMs = this.#now() - startedAt;
-        // Never grow the pages for the service `muon.db`: it allows no larger pages, and does not know the table's
-        // declaration.
-        if (db.name !== "muon") {
-          pageSize = Math.max(pageSize, grownPageSize(entries, { took: durationMs, where: query.where }));
-        }
-        if (warnsIfSlow) this.#slowQueries?.warnIfSlow(db, { query: pageQuery, result: entries, durationMs });
-        return entries;
-      });
+      const { entries, isFull, grownSize } = await this.readPage(pageQuery, { warnsIfSlow });
+      pageSize = Math.max(pageSize, grownSize);
       yield entries;
-      if (entries.length < pageQuery.limit && valueBytesOf(entries) < PAGE_BYTES) return;
-      this.#call?.signal.throwIfAborted();
+      if (!isFull) return;
       if (rowsNeeded() > 0) after = cursorPositionOf(entries.at(-1)!, query);
     }
+  }
+
+  /** Reads one page. */
+  readPage(query: DbQuery, { warnsIfSlow }: Pick<TablePageOptions, "warnsIfSlow">): Promise<TablePage> {
+    if (query.after !== undefined) this.#call?.signal.throwIfAborted();
+    return this.use("find", async (db, options) => {
+      this.#checkQuery(db, query);
+      const startedAt = this.#now();
+      const entries = await findInParts(
+        db,
+        db.name === "muon" ? query : { ...query, bytes: PAGE_BYTES },
+        options,
+      );
+      const durationMs = this.#now() - startedAt;
+      if (warnsIfSlow) this.#slowQueries?.warnIfSlow(db, { query, result: entries, durationMs });
+      return {
+        entries,
+        isFull: entries.length >= query.limit || valueBytesOf(entries) >= PAGE_BYTES,
+        // Never grow the pages for the service `muon.db`: it allows no larger pages, and does not know the table's
+        // declaration.
+        grownSize: db.name === "muon" ? 0 : grownPageSize(entries, { took: durationMs, where: query.where }),
+      };
+    });
+  }
+
+  /** Returns the abilities of the table's store. */
+  abilities(): Promise<DbAbilities> {
+    return this.#sharedState.store.use((kv) => Promise.resolve(asSearchableDb(kv).can), this.#call);
   }
 
   /** Returns the number of rows that match. */
@@ -122,8 +148,8 @@ export class TablePages {
    * other.
    */
   async fastestOrder({ where }: DbFilter): Promise<DbQuery["order"]> {
-    const { store, index, compound = [] } = this.#sharedState;
-    const { can } = await store.use((kv) => Promise.resolve(asSearchableDb(kv)), this.#call);
+    const { index, compound = [] } = this.#sharedState;
+    const can = await this.abilities();
     const indexedConditions = where.filter(({ field }) => index.includes(field));
     const hasLookup = indexedConditions.some((condition) =>
       "in" in condition && !isMultiValueCondition(condition)

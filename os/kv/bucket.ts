@@ -106,6 +106,8 @@ interface NewValue {
   readonly key: string;
   readonly value: unknown;
   readonly isUpdate: boolean;
+  /** The entry that an `update` has read. @default {none} */
+  readonly before?: KvEntry | undefined;
   /** What an `update` must keep of the stored value. @default {nothing} */
   readonly unchangedParts?: UnchangedParts | undefined;
 }
@@ -247,7 +249,13 @@ export class BucketCore implements Bucket<unknown> {
         if (storedEntry !== undefined) checkUpdateIsMeant(storedEntry, value, taken);
         try {
           if (value !== undefined && value !== DELETE_ENTRY) {
-            const pendingWrite = this.#set({ key, value, isUpdate: true, unchangedParts }, {
+            const pendingWrite = this.#set({
+              key,
+              value,
+              isUpdate: true,
+              before: storedEntry,
+              unchangedParts,
+            }, {
               ...taken,
               revision,
             });
@@ -278,8 +286,12 @@ export class BucketCore implements Bucket<unknown> {
     return write;
   }
 
-  /** Throws if a value may not be stored, although it fits the schema. A table overrides this. */
-  checkValue(_key: string, _stored: unknown): void {}
+  /**
+   * Throws if a value may not be stored, although it fits the schema. A table overrides this.
+   *
+   * @param _before The entry that an `update` changes.
+   */
+  checkValue(_key: string, _value: StoredValue, _before?: KvEntry): void {}
 
   /**
    * Returns what to store for a value if the schema's output cannot be stored, so that its input is stored instead. A
@@ -290,7 +302,7 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async #set(
-    { key, value, isUpdate, unchangedParts }: NewValue,
+    { key, value, isUpdate, before, unchangedParts }: NewValue,
     options: CapturedWriteOptions,
   ): Promise<Entry<unknown>> {
     const storeKey = this.#storeKeyOf(key);
@@ -322,7 +334,7 @@ export class BucketCore implements Bucket<unknown> {
       if (unchangedParts !== undefined) {
         row = await unchangedParts.restoreIn(row, { returned: value, schema: this.#options.schema });
       }
-      this.checkValue(key, row.stored);
+      this.checkValue(key, row, before);
     } catch (error) {
       if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
       throw error;

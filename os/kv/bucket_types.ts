@@ -10,7 +10,10 @@ import type { EventToPublish } from "../outbox/waiting_event.ts";
 import type { Fence } from "../store/fence.ts";
 
 /** The result with which the function of {@link Bucket.update} deletes the entry. */
-export const DELETE_ENTRY: unique symbol = /* @__PURE__ */ Symbol.for("muon.deleteEntry");
+// Use no `unique symbol`, which the compiler widens in the result of an async function.
+export const DELETE_ENTRY = /* @__PURE__ */ Symbol.for("muon.deleteEntry") as symbol & {
+  readonly deletesEntry: true;
+};
 
 /** An entry of a bucket. */
 export interface Entry<T> {

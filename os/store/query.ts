@@ -81,19 +81,20 @@ export type AnyQuery = Query<Record<string, Scalar>>;
 /** The maximum numbers of fields in `where`, and of values in `in`. */
 export const QUERY_LIMITS = { fields: 16, values: 1_000 } as const;
 
+/** Matches an ISO date with a time, and its beginnings from the year on. */
+const ISO_BEGINNING =
+  /^\d{4}(-((0[1-9]|1[0-2])(-((0[1-9]|[12]\d|3[01])(T(\d\d[\d:.]*(Z|[+-][\d:]+)?)?)?)?)?)?)?$/;
+
 /** Tells a query which fields of a table are dates. */
 export interface DateFields {
   /** Whether a field may be compared with a `Date`. */
   mayBeDate(field: string): boolean;
   /** Whether a field is a date, so that an ISO string with a time and a zone is interpreted as that instant. */
   isDate(field: string): boolean;
-  /** Whether a field holds dates, and never numbers. @default {no field does} */
-  hasDatesWithoutNumbers?(field: string): boolean;
-  /**
-   * Called with the error for a bound of a date field that is not a date. Unless it throws, the bound is compared as it
-   * is. @default {nothing}
-   */
-  onInvalidBound?(error: MuonError, field: string): void;
+  /** Whether a field is a date that the program, too, has as an ISO text. @default {no field is} */
+  isDateText?(field: string): boolean;
+  /** Whether a field of dates also takes numbers. @default {no field does} */
+  takesNumbers?(field: string): boolean;
 }
 
 /**
@@ -165,10 +166,24 @@ export function cursorPositionOf(entry: KvEntry, { order }: Sorting, row?: unkno
   };
 }
 
-/** Encodes a position as a URL-safe cursor. The cursor stays valid if the entry is changed or deleted. */
-export function cursorOf({ key, value }: CursorPosition, { table, order }: Sorting): string {
-  const json = JSON.stringify([orderText(order), key.slice(table.length + 1), value]);
-  return toBase64Url(utf8(json));
+/**
+ * Encodes a position as a URL-safe cursor. The cursor stays valid if the entry is changed or deleted.
+ *
+ * @param sortDefault The value by which the rows sort that lack the field of the order. @default {they sort first}
+ */
+export function cursorOf(
+  { key, value }: CursorPosition,
+  { table, order }: Sorting,
+  sortDefault?: DbValue,
+): string {
+  const parts = [orderText(order), key.slice(table.length + 1), value];
+  return toBase64Url(utf8(JSON.stringify(sortDefault === undefined ? parts : [...parts, sortDefault])));
+}
+
+/** Returns the `sortDefault` of a cursor that {@link compileQuery} has accepted, if it has one. */
+export function sortDefaultOf(cursor: string | undefined): DbValue | undefined {
+  const value: unknown = cursor && JSON.parse(text(fromBase64Url(cursor)))[3];
+  return value === undefined ? undefined : checkedValue("after", value);
 }
 
 function parseCursor(cursor: string, { table, order }: Sorting): CursorPosition {
@@ -240,11 +255,12 @@ function conditionsOf(
         undefined,
       );
     }
-    const bound = normalizeTime(toStored(`${path}.${end}`, condition[end]));
-    if (dates?.onInvalidBound !== undefined && isInvalidDateBound(bound, { field, dates })) {
+    const givenBound = toStored(`${path}.${end}`, condition[end]);
+    const bound = dates?.isDateText?.(field) ? utcTextOf(givenBound) : normalizeTime(givenBound);
+    if (dates !== undefined && isInvalidDateBound(bound, { field, dates })) {
       const ruleText =
         `${path}.${end} must be a date, or the beginning of an ISO text, such as 2030 or 2030-02`;
-      dates.onInvalidBound(invalidQueryError(ruleText, condition[end]), field);
+      throw invalidQueryError(ruleText, condition[end]);
     }
     return bound;
   });
@@ -270,8 +286,15 @@ function isInvalidDateBound(
   bound: DbValue,
   { field, dates }: { readonly field: string; readonly dates: DateFields },
 ): boolean {
-  if (typeof bound === "number") return dates.hasDatesWithoutNumbers?.(field) === true;
-  return bound !== null && !/^\d{4}(-|$)/.test(bound) && dates.isDate(field);
+  if (bound === null || typeof bound === "string" && ISO_BEGINNING.test(bound)) return false;
+  if (typeof bound === "number" && dates.takesNumbers?.(field)) return false;
+  return dates.isDate(field) || dates.isDateText?.(field) === true;
+}
+
+/** Converts an ISO text with an offset to UTC. It gets no fraction of a second that it had not, as texts are compared. */
+function utcTextOf(value: DbValue): DbValue {
+  const time = typeof value === "string" && !value.endsWith("Z") ? storedTimeOf(value) : undefined;
+  return time === undefined ? value : String(value).includes(".") ? time : time.replace(".000", "");
 }
 
 /**

@@ -11,6 +11,7 @@ import type { AnyQuery } from "../../os/store/query.ts";
 import { type Table, table } from "../../os/db/table.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { testDbCompound } from "./db_compound.ts";
+import { testDbDefaults } from "./db_defaults.ts";
 import { testDbOptions } from "./db_options.ts";
 import type { KvSuite } from "./kv.ts";
 import { anyValueSchema, createTestDefiner, StoreUser, UNIMPLEMENTED_ERROR } from "./store_user.ts";
@@ -230,6 +231,7 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
     });
   }
   testDbOptions({ name, create, ttl, skip });
+  testDbDefaults({ name, create, ttl, skip });
   testDbCompound({ name, create, ttl, skip });
 }
 

@@ -68,7 +68,7 @@ function* matchObjectTypes(comparison: SchemaComparison, pair: SchemaPair): Gene
 function fieldsMissedByQueries(comparison: SchemaComparison, root: SchemaPair): string[] {
   const fields: string[] = [];
   for (const { old, forms, reader } of matchObjectTypes(comparison, root)) {
-    const { properties, required } = propertiesOf(old);
+    const { properties } = propertiesOf(old);
     for (const newType of forms) {
       if (
         comparison.membersOf(root.from, "from").some((oldType) => isUnchanged({ from: oldType, to: newType }))
@@ -80,12 +80,9 @@ function fieldsMissedByQueries(comparison: SchemaComparison, root: SchemaPair): 
       const convertsRow = newType !== reader || mayConvert(reader);
       for (const [name, to] of Object.entries(propertiesOf(newType).properties)) {
         const from = Object.hasOwn(properties, name) ? properties[name] : undefined;
-        const getsDefault = from === undefined && "x-default" in Object(to) ||
-          hasSearchableDefault(to) && !required.has(name) && !("default" in Object(from));
-        const isConverted = from === undefined
-          ? convertsRow || mayConvert(to) && propertiesOf(newType).required.has(name)
-          : isRetyped(comparison, { from, to }, convertsRow);
-        if (getsDefault || isConverted) fields.push(name);
+        if (from === undefined ? convertsRow : isRetyped(comparison, { from, to }, convertsRow)) {
+          fields.push(name);
+        }
       }
     }
   }
@@ -136,15 +133,6 @@ function renamedFields(comparison: SchemaComparison, root: SchemaPair): string[]
   return renameWarnings.map((warning) =>
     `${warning}. To keep its data, write both fields, and run rewrite after the deploy`
   );
-}
-
-/**
- * Whether a query would notice the default of a field. A query treats a missing field as `null`, and cannot match an
- * object or an empty list.
- */
-function hasSearchableDefault(schema: unknown): boolean {
-  const { default: value = null } = Object(schema);
-  return typeof value !== "object" || Array.isArray(value) && value.length > 0;
 }
 
 function mayConvert(schema: unknown): boolean {

@@ -16,19 +16,12 @@ const tagged = (...shapes) =>
 
 /** The old schema, the new schema, the fields that queries miss, and the fields that may be renamed. */
 const CHANGES = {
-  "a new default": [row({}), row({ a: text.default("") }), ["a"]],
-  "a new default in a loose object": [z.looseObject({}), z.looseObject({ a: text.default("") }), ["a"]],
-  "a new default with a transform": [row({}), row({ a: text.transform(same).default("") }), ["a"]],
-  "defaults that no query needs": [
+  "new defaults": [
     row({}),
-    row({ a: text.nullable().default(null), b: z.array(text).default([]), c: row({}).default({}) }),
+    row({ a: text.default(""), b: z.array(text).default(["new"]), c: text.catch("") }),
   ],
-  "a default list": [row({}), row({ a: z.array(text).default(["new"]) }), ["a"]],
-  "a default for an optional field": [row({ a: optional }), row({ a: text.default("") }), ["a"]],
-  "a default for a required field": [row({ a: text }), row({ a: text.default("") })],
-  "another default": [row({ a: text.default("x") }), row({ a: text.default("") })],
+  "a default for an optional field": [row({ a: optional }), row({ a: text.default("") })],
   "new optional fields": [z.looseObject({}), z.looseObject({ a: optional, b: z.coerce.date().optional() })],
-  "a new field with a fallback": [row({}), row({ a: text.catch("") }), ["a"]],
   "a coercion": [row({ a: text }), row({ a: z.coerce.number().optional() }), ["a"]],
   "a union of two types": [row({ a: text }), row({ a: z.union([z.number(), text.transform(Number)]) }), [
     "a",
@@ -68,9 +61,12 @@ const CHANGES = {
   "a removed field": [row({ a: text }), row({})],
   "a recursive type": [tree({ a: text }), tree({ b: optional }), [], ["value.a", "value.children[].a"]],
   "a further kind of row": [tagged({ a: text }), tagged({ a: text }, { b: text.default("") })],
-  "a change of one kind": [tagged({ a: text }, { b: text }), tagged({ a: text }, { a: text.default("") }), [
-    "a",
-  ], ["value.b"]],
+  "a change of one kind": [
+    tagged({ a: text }, { b: text }),
+    tagged({ a: text }, { a: text.default("") }),
+    [],
+    ["value.b"],
+  ],
 };
 
 for (const [change, [old, now, missed = [], renamed = []]] of Object.entries(CHANGES)) {

@@ -20,10 +20,6 @@ const ANNOTATING_OPTIONS: typeof LENIENT = {
     LENIENT.override(context);
     const acceptanceDifference = acceptanceDifferenceOf(context.zodSchema._zod.def);
     if (acceptanceDifference !== undefined) context.jsonSchema["x-accepts"] = acceptanceDifference;
-    // Mark a default that is missing from the JSON Schema: zod leaves out the default of a transform.
-    if (context.zodSchema._zod.def.type === "default" && !("default" in context.jsonSchema)) {
-      context.jsonSchema["x-default"] = true;
-    }
   },
 };
 
