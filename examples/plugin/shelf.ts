@@ -2,7 +2,7 @@
  * A registry plugin: services find each other through a small HTTP server, `store.ts`, which stands for your database.
  *
  *     npx tsx examples/plugin/store.ts
- *     npx tsx examples/greeter/main.ts --registry ./examples/plugin/shelf.ts --registry_address 127.0.0.1:8500
+ *     npx tsx examples/greeter/main.ts --registry ./examples/plugin/shelf.ts --registry_address 127.0.0.1:8500 --broker http
  */
 import {
   createPolledRegistry,

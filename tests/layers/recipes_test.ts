@@ -35,7 +35,8 @@ for (const recipe of recipes) {
   const { events, place } = await import("./" + recipe);
   const placed = Promise.withResolvers();
   const service = createService({ ...inMemory(), name: "shop", logLevel: "warn", settings, uses: [events] })
-    .subscribe("order.wanted", place).subscribe("order.placed", placed.resolve);
+    .subscribe("order.wanted", place, { everyNode: true })
+    .subscribe("order.placed", placed.resolve, { everyNode: true });
   await service.start();
   await service.publish("order.wanted", runtime + " " + recipe);
   console.log((await placed.promise).id);

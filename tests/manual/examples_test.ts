@@ -92,7 +92,7 @@ describe("the example", () => {
     await using store = spawnOn(here, "examples/plugin/store.ts", { env: { PORT: "0", TOKEN: "secret" } });
     const [, port] = await store.ready(/"port":(\d+)/);
     const address = `127.0.0.1:${port}`;
-    const env = { MICRO_SHELF_TOKEN: "secret" };
+    const env = { MICRO_SHELF_TOKEN: "secret", MICRO_BROKER: "http" };
     const args = [
       "--registry",
       "./examples/plugin/shelf.ts",
