@@ -182,7 +182,7 @@ export interface SubscribeTopicOptions {
    * without a queue starts at this position each time the service starts. This option needs a broker that retains
    * events.
    *
-   * @default {"new"}
+   * @default {"new", but ten minutes back for the first queue that a topic has ever had}
    */
   readonly from?: ReadFrom;
   /**

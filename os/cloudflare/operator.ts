@@ -70,9 +70,11 @@ export async function manageDeadLetters(
   { method, url }: Request,
   deadLetters: DeadLetters,
 ): Promise<Response> {
-  const id = new URL(url).searchParams.get("id");
+  const { searchParams } = new URL(url);
+  const id = searchParams.get("id");
+  const force = searchParams.get("force") === "true";
   if (method === "GET") return Response.json(await listDeadLetters(deadLetters));
-  if (method === "POST" && id) return Response.json(await redriveDeadLetters(deadLetters, { id }));
+  if (method === "POST" && id) return Response.json(await redriveDeadLetters(deadLetters, { id, force }));
   if (method === "DELETE" && id) {
     return Response.json({ removed: await removeDeadLetters(deadLetters, { id }) });
   }

@@ -37,8 +37,6 @@ const DUE_TIME_BY_ID_PREFIX = "muon.events.later/";
 const DEAD_LETTER_PREFIX = "muon.events.dead/";
 /** The number of digits to which a time in a key is padded. */
 const TIME_DIGITS = 16;
-/** How long dead letters are kept, in ms. */
-const DEAD_LETTER_TTL = 30 * 86_400_000;
 /** The maximum number of events that one alarm publishes. */
 const MAX_EVENTS_PER_ALARM = 100;
 
@@ -200,7 +198,7 @@ export async function storeDeadLetter(
 ): Promise<void> {
   const time = clock.wall();
   const key = `${DEAD_LETTER_PREFIX}${paddedTimeOf(time)}/${uuid(entropy)}`;
-  await kv.commit([{ key, value: encodeCbor({ ...deadLetter, time }), ttl: DEAD_LETTER_TTL }]);
+  await kv.commit([{ key, value: encodeCbor({ ...deadLetter, time }) }]);
 }
 
 /** Stores the dead letters of a Worker in a Durable Object. */

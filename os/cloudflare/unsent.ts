@@ -16,8 +16,6 @@ import { sendToQueue } from "./queued_event.ts";
 import { MIN_RETRY_DELAY, retryDelayAfter } from "./retry_delays.ts";
 
 const UNSENT_PREFIX = "muon.events.unsent/";
-/** How long an unsent message is stored, in ms. Dead letters are stored equally long. */
-const UNSENT_MESSAGE_TTL = 30 * 86_400_000;
 /** The maximum number of messages that one alarm sends to one queue. */
 const MAX_MESSAGES_PER_ALARM = 100;
 
@@ -72,7 +70,7 @@ export class UnsentMessages {
     const now = Math.floor(clock.wall());
     this.#sql.commit(
       messages.map(({ binding, body }) => (
-        { key: `${UNSENT_PREFIX}${binding}/${now}/${uuid(entropy)}`, value: body, ttl: UNSENT_MESSAGE_TTL }
+        { key: `${UNSENT_PREFIX}${binding}/${now}/${uuid(entropy)}`, value: body }
       )),
     );
     for (const { binding } of messages) {

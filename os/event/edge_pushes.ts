@@ -312,10 +312,11 @@ class Pusher implements EdgePusher {
 
 /**
  * Returns the options for subscribing at the broker. A subscription without a queue gets a queue of its own, so that
- * the nodes of `muon os` share its events.
+ * the nodes of `muon os` share its events. That queue begins with new events, as such a subscription does in a process.
  */
 function optionsOf({ service, announced: { member, options } }: DesiredSubscription): SubscribeOptions {
-  return { ...options, queue: options.queue ?? `edge.${service}.${member}` };
+  if (options.queue !== undefined) return options;
+  return { ...options, queue: `edge.${service}.${member}`, from: options.from ?? "new" };
 }
 
 function resultOf(response: PushResponse): DeliveryResult {

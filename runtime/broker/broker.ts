@@ -198,7 +198,10 @@ export interface SubscribeOptions {
   readonly concurrency?: number;
   /** How failed deliveries are retried. @default {the broker's policy} */
   readonly retry?: Partial<RetryPolicy> | undefined;
-  /** Where a new queue, or a subscription without a queue, starts to read. Needs `can.replay`. @default {"new"} */
+  /**
+   * Where a new queue, or a subscription without a queue, starts to read. Needs `can.replay`.
+   * @default {"new", but ten minutes back for the first queue of a topic}
+   */
   readonly from?: ReadFrom | undefined;
   /** Whether the handler relies on postponing messages. Needs `can.postpone`. @default {false} */
   readonly postpones?: boolean;
@@ -299,10 +302,13 @@ export interface DeadLetters extends AsyncIterable<DeadLetter> {
    * Delivers a letter's message again, only to the queue or subscription that gave it up. Attempts are counted from 1
    * again, and the letter is deleted. If the message fails again, it becomes a new letter.
    *
+   * @param options `force` also delivers a letter that is 30 days old. An outbox's `first` has forgotten its event by then,
+   * so the handler may repeat an effect.
    * @throws {MuonError} `not_found`, if the letter is no longer kept; `resource_exhausted`, if the subscription has no
-   * room; `failed_precondition`, if the subscription is closed. In the last two cases, the letter is kept.
+   * room; `failed_precondition`, if the subscription is closed, or the letter needs `force`. In the last two cases, the
+   * letter is kept.
    */
-  redrive(letter: DeadLetter): Promise<void>;
+  redrive(letter: DeadLetter, options?: { readonly force?: boolean | undefined }): Promise<void>;
 }
 
 /** A message that the broker has stored. */

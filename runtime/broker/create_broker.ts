@@ -30,6 +30,7 @@ import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } from "./delivery_policy.ts";
 import type { BrokerDriver, InternalJoinOptions, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
 import { Inbox } from "./inbox.ts";
+import type { Member } from "./member.ts";
 import { fitHeaders } from "./native.ts";
 import { isInspectOnly } from "./routes.ts";
 import { Scheduler } from "./scheduler.ts";
@@ -38,6 +39,11 @@ import { StoredDeadLetters } from "./stored_letters.ts";
 
 /** The latest time that a `Date` can have, in ms since the epoch. */
 const MAX_DATE_TIME = 8.64e15;
+/**
+ * How far back the first queue of a topic begins, in ms. The publisher of a new topic may be up before its subscriber,
+ * and no other queue has the events that it has published meanwhile.
+ */
+const FIRST_QUEUE_HISTORY = 600_000;
 /** How long closing waits for messages that are being published, in ms. */
 const FLUSH_TIMEOUT = 2_000;
 
@@ -125,7 +131,7 @@ class DriverBroker implements Broker {
     this.#log = log;
     this.#policy = deliveryPolicyOf(context.policy);
     if ("listen" in driver) this.deadLetters = new MemoryDeadLetters({ clock, log });
-    else if (driver.letters !== undefined) this.deadLetters = new StoredDeadLetters(driver.letters);
+    else if (driver.letters !== undefined) this.deadLetters = new StoredDeadLetters(driver.letters, clock);
     if (driver.read !== undefined) this.read = (topic, options) => this.#read(topic, options);
     if (driver.queues !== undefined) this.queues = () => this.#runIfOpen("queues", () => driver.queues!());
     if (driver.deleteQueue !== undefined) {
@@ -277,7 +283,10 @@ class DriverBroker implements Broker {
   ): Promise<Subscription> {
     const { system, retry } = this.#context;
     const log = this.#log;
-    const queueMember = await driver.join(topic, join);
+    const queueMember = join.queue !== undefined && subscribe.from === undefined &&
+        await driver.isFirstQueue?.(topic, join.queue)
+      ? await this.#joinFirstQueue(driver, topic, join)
+      : await driver.join(topic, join);
     const leaveQueue = async (): Promise<void> => {
       try {
         const events = await queueMember.leave();
@@ -310,6 +319,17 @@ class DriverBroker implements Broker {
       buried: () => void (this.deadLetters instanceof StoredDeadLetters && this.deadLetters.total++),
       ended: leaveQueue,
     });
+  }
+
+  async #joinFirstQueue(driver: QueueDriver, topic: string, join: JoinOptions): Promise<Member> {
+    const time = Math.max(0, Math.floor(this.#context.system.clock.wall()) - FIRST_QUEUE_HISTORY);
+    try {
+      return await driver.join(topic, { ...join, from: { time } });
+    } catch (error) {
+      if (MuonError.from(error).status !== "out_of_range") throw error;
+      // Retention has deleted an event since that time, so all events that are left are recent enough.
+      return await driver.join(topic, { ...join, from: "first" });
+    }
   }
 
   async #listen(

@@ -10,6 +10,7 @@ import type { Logger } from "../system/log.ts";
 import { traceOfEvent } from "../model/trace.ts";
 import type { DeadLetter, DeadLetters } from "./broker.ts";
 import { LETTER_KEYS } from "./event_identity.ts";
+import { checkLetterAge } from "./old_letters.ts";
 
 /** Options of {@link MemoryDeadLetters}. */
 export interface MemoryDeadLettersOptions {
@@ -93,7 +94,7 @@ export class MemoryDeadLetters implements DeadLetters {
     return kept;
   }
 
-  async redrive(letter: DeadLetter): Promise<void> {
+  async redrive(letter: DeadLetter, options?: { readonly force?: boolean | undefined }): Promise<void> {
     await undefined;
     const again = this.#letters.get(letter);
     if (again === undefined) {
@@ -101,6 +102,7 @@ export class MemoryDeadLetters implements DeadLetters {
         id: "muon.broker",
       });
     }
+    if (options?.force !== true) checkLetterAge(letter, this.#options.clock.wall());
     again();
     this.remove(letter);
   }

@@ -104,6 +104,11 @@ export interface QueueDriver extends DriverBase {
    * after this method resolves.
    */
   join(topic: string, options: JoinOptions): Promise<Member>;
+  /**
+   * Whether `queue` would be the first queue that the topic has ever had. Such a queue also gets the events of the last
+   * ten minutes, unless its subscriber has set `from`. Needs `can.replay`. @default {every queue begins with new events}
+   */
+  isFirstQueue?(topic: string, queue: string): Promise<boolean>;
   /** The store of the dead letters. @default {none that a process can read} */
   readonly letters?: LetterStore;
 }

@@ -5,7 +5,6 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 
 /** The default retention of brokers that store events on a disk, in ms: 7 days. */
@@ -31,13 +30,11 @@ export function checkRetention(retention: number): number {
 }
 
 /**
- * Returns a function that checks whether an hour has passed since this call. A broker may delete unused named queues
- * only after it has run for that hour: after a long downtime of the whole system, every queue looks unused until its
- * subscriber has started.
+ * Returns the name of a row in a broker's table of topics, which records that a queue of the topic was deleted. No topic
+ * can have this name, because it contains a space.
  */
-export function startQueueDeletionGrace(clock: Clock): () => boolean {
-  const graceEndsAt = clock.now() + 3_600_000;
-  return () => clock.now() >= graceEndsAt;
+export function deletedQueueRowOf(topic: string): string {
+  return `${topic} had a queue`;
 }
 
 /** How a process uses a topic. */

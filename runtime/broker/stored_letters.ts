@@ -5,8 +5,10 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import type { Clock } from "../system/clock.ts";
 import type { DeadLetter, DeadLetters } from "./broker.ts";
 import { LETTER_KEYS } from "./event_identity.ts";
+import { checkLetterAge } from "./old_letters.ts";
 
 /** A dead letter, and its id in the store. */
 export interface StoredLetter {
@@ -60,9 +62,11 @@ export class StoredDeadLetters implements DeadLetters {
   total = 0;
   readonly refreshSize?: () => Promise<void>;
   readonly #store: LetterStore;
+  readonly #clock: Clock;
   readonly #ids = new WeakMap<DeadLetter, string>();
 
-  constructor(store: LetterStore) {
+  constructor(store: LetterStore, clock: Clock) {
+    this.#clock = clock;
     this.#store = store;
     if (store.refreshSize !== undefined) this.refreshSize = () => store.refreshSize!();
   }
@@ -76,7 +80,8 @@ export class StoredDeadLetters implements DeadLetters {
     return id !== undefined && await this.#store.remove(id);
   }
 
-  async redrive(letter: DeadLetter): Promise<void> {
+  async redrive(letter: DeadLetter, options?: { readonly force?: boolean | undefined }): Promise<void> {
+    if (options?.force !== true) checkLetterAge(letter, this.#clock.wall());
     const id = this.#ids.get(letter);
     const result = id === undefined ? "missing" : await this.#store.redrive(id, letter);
     if (result === "delivered") return;

@@ -80,7 +80,7 @@ export async function redriveDeadLetters(
   const notRemoved: NonNullable<Redriven["notRemoved"]>[number][] = [];
   for (const deadLetter of await collectMatching(deadLetters, filter)) {
     try {
-      await deadLetters!.redrive(deadLetter);
+      await deadLetters!.redrive(deadLetter, { force: filter.force });
       redeliveredCount++;
     } catch (thrown) {
       const { status, detail } = MuonError.from(thrown);

@@ -50,7 +50,7 @@ export interface SubscriptionDefinition extends RecordOptions {
   readonly timeout?: number | undefined;
   /** How an event is redelivered after its handler failed. @default {the service's `eventRetry`, else the broker's} */
   readonly retry?: Partial<RetryPolicy> | undefined;
-  /** Where to start reading, for a new queue or a subscription without a queue. @default {"new"} */
+  /** Where to start reading, for a new queue or a subscription without a queue. @default {the broker's} */
   readonly from?: ReadFrom | undefined;
   /** Interceptors for the handler, outermost first. The interceptors of the service do not run for events. */
   readonly interceptors?: readonly Interceptor[];

@@ -98,6 +98,8 @@ export interface LetterQuery {
   readonly topic?: string | undefined;
   /** Selects only the dead letters of this queue. @default {all queues} */
   readonly queue?: string | undefined;
+  /** Whether a redelivery includes the dead letters that are 30 days old. @default {false} */
+  readonly force?: boolean | undefined;
 }
 
 /** Response of `Debug.Letters`. */

@@ -353,9 +353,9 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
 function queryIn(input: unknown): LetterQuery | undefined {
   const { only } = Object(input);
   if (only === undefined) return undefined;
-  const { id, topic, queue } = Object(only);
+  const { id, topic, queue, force } = Object(only);
   if (typeof id === "string" && [topic, queue].every((text) => typeof (text ?? "") === "string")) {
-    return { id, topic, queue };
+    return { id, topic, queue, ...force === true && { force } };
   }
   throw ownError("invalid_argument", '"only" takes { "id", "topic", "queue" }, of which "id" is required');
 }

@@ -49,7 +49,7 @@ export interface SubscribeToOptions {
    * Where a new queue starts: `"first"` delivers all events that the broker has kept. A subscription without a queue
    * starts there each time the service starts. The broker must keep events.
    *
-   * @default {"new"}
+   * @default {"new", but ten minutes back for the first queue that a topic has ever had}
    */
   readonly from?: ReadFrom;
   /** Run around the handler, inside the `interceptors` of `createService`; the first is the outermost. @default {[]} */

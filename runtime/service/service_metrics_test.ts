@@ -10,7 +10,9 @@ test("muon_dead_letters follows the server, and keeps its value while the server
   const system = createVirtualSystem({ clock });
   let respond;
   const store = { size: 0, refreshSize: async () => void (store.size = await respond()) };
-  const broker = Object.assign(createMemoryBroker({ system }), { deadLetters: new StoredDeadLetters(store) });
+  const broker = Object.assign(createMemoryBroker({ system }), {
+    deadLetters: new StoredDeadLetters(store, system.clock),
+  });
   await using service = createService({ ...inMemory(), name: "shop", broker, system, log: SILENT })
     .subscribe("t", () => {}, { everyNode: true });
   await service.start();

@@ -17,6 +17,7 @@ import { SubscriptionStats } from "../events/event_stats.ts";
 import { eventHandler } from "../events/event_handler.ts";
 import { withoutPostponing } from "../events/postponing.ts";
 import { otherVersionsOf } from "./other_versions.ts";
+import { postponeWhileUnready } from "./outage_retries.ts";
 import { drainAll, until } from "../mesh/phases.ts";
 import {
   ADDITIONAL_QUEUE_METHODS,
@@ -58,7 +59,7 @@ export interface SubscriptionsOptions {
   /** Makes the calls of handlers, and publishes their events. */
   readonly outgoing: Outgoing;
   /** Is notified of each handled event, so that a node that was idle runs its readiness checks again. */
-  readonly readiness: Pick<Readiness, "hasChecks" | "noteWork">;
+  readonly readiness: Pick<Readiness, "hasChecks" | "noteWork" | "failing">;
   /** Manages the subscriptions that can be paused. */
   readonly storedQueues: StoredQueues;
   /** Aborted when the service stops. */
@@ -207,7 +208,12 @@ export class Subscriptions {
         });
         const combinedHandler = combineHandlers(handlers, run);
         const { can } = brokerOf(broker, topic);
-        const handleDelivery = can.postpone ? combinedHandler : withoutPostponing(combinedHandler, log);
+        const deliveryOptions = deliveryOptionsOf(sharedOptions, options.eventRetry);
+        const handleDelivery = !can.postpone
+          ? withoutPostponing(combinedHandler, log)
+          : readiness.hasChecks
+          ? postponeWhileUnready(combinedHandler, { readiness, retry: deliveryOptions.retry, system })
+          : combinedHandler;
         const subscribe = (): Promise<Subscription> =>
           broker.subscribe(
             topic,
@@ -217,7 +223,7 @@ export class Subscriptions {
               // another event or of the publisher.
               return this.#trackHandler(run(handleDelivery, delivery));
             },
-            deliveryOptionsOf(sharedOptions, options.eventRetry),
+            deliveryOptions,
           );
         const isStored = queue !== undefined && (can.keepsQueues ?? can.durable);
         const sharedWork = isStored

@@ -173,8 +173,13 @@ async function deadLetterFilterFor(
   };
 }
 
-function queryOf({ id = "all", topic, queue }: LetterQuery): LetterQuery {
-  return { id, ...topic !== undefined && { topic }, ...queue !== undefined && { queue } };
+function queryOf({ id = "all", topic, queue, force }: LetterQuery): LetterQuery {
+  return {
+    id,
+    ...topic !== undefined && { topic },
+    ...queue !== undefined && { queue },
+    ...force && { force },
+  };
 }
 
 /**

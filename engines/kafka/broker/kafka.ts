@@ -311,6 +311,12 @@ function createKafkaDriver(
       // A server that does not support topic ids returns an id of only zeros.
       return id !== undefined && /[^0-]/.test(id) ? id : undefined;
     },
+    async isFirstQueue(topic, queue) {
+      if (names.isExternal) return false;
+      const [eventTopic] = await cluster.withRetries(() => topicsOf(topic, undefined));
+      // A group that another client has created is no new queue, although it has no origin.
+      return !await queueOrigins.hasHadQueue(eventTopic!) && !await queues.has({ topic, queue });
+    },
     queues: () => listQueues(cluster, names, queueOrigins),
     deleteQueue: (topic, queue) => queues.delete({ topic, queue }),
     [Symbol.asyncDispose]() {

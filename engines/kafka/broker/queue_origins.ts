@@ -76,7 +76,14 @@ export class QueueOrigins {
   async delete(queue: string, topic: KafkaTopic): Promise<void> {
     const key = keyOf(queue, topic);
     if (await this.#table.get(key).catch(ignoreAccessDenied) === undefined) return;
+    await this.#table.put({ key: deletedQueueKeyOf(topic), header: {}, body: utf8("deleted") });
     await this.#table.put({ key, header: {}, body: undefined });
+  }
+
+  /** Whether a topic has a queue, or had one. `true` if the account may not read the origins. */
+  async hasHadQueue(topic: KafkaTopic): Promise<boolean> {
+    const keys = await this.#table.keys().catch(ignoreAccessDenied);
+    return keys?.some((key) => key === deletedQueueKeyOf(topic) || key.startsWith(keyOf("", topic))) ?? true;
   }
 
   /** Returns each queue that has a stored origin, with the name and id of its topic. */
@@ -107,6 +114,11 @@ export class QueueOrigins {
     if (!isRefusal(error)) throw error;
     this.#cluster.warnOnce(`a queue that loses its offsets will begin as a new queue: ${error.reason}`);
   };
+}
+
+/** Returns the key that records that a queue of a topic was deleted. It has no space, unlike the key of an origin. */
+function deletedQueueKeyOf({ name, id }: KafkaTopic): string {
+  return `${name}/${id}`;
 }
 
 function keyOf(queue: string, { name, id }: Pick<KafkaTopic, "name" | "id">): string {

@@ -18,7 +18,7 @@ import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
 import type { Broker, DeadLetters, QueueState, RetryPolicy } from "../../../runtime/broker/broker.ts";
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
+import { checkRetention, deletedQueueRowOf, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { readTopic } from "./history.ts";
 import { postgresSchedule } from "./delayed_events.ts";
@@ -213,10 +213,19 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
         oldest: row.oldest ?? undefined,
       })),
     async deleteQueue(topic, queue) {
-      await brokerDatabase.query("DELETE FROM muon_broker_queue WHERE topic = $1 AND name = $2", [
-        topic,
-        queue,
-      ]);
+      await brokerDatabase.query(
+        `WITH recorded AS (INSERT INTO muon_broker_topic(name) VALUES ($3) ON CONFLICT DO NOTHING)
+        DELETE FROM muon_broker_queue WHERE topic = $1 AND name = $2`,
+        [topic, queue, deletedQueueRowOf(topic)],
+      );
+    },
+    async isFirstQueue(topic) {
+      const rows = await brokerDatabase.query(
+        `SELECT 1 FROM muon_broker_queue WHERE topic = $1 AND name IS NOT NULL
+        UNION ALL SELECT 1 FROM muon_broker_topic WHERE name = $2`,
+        [topic, deletedQueueRowOf(topic)],
+      );
+      return rows.length === 0;
     },
 
     async [Symbol.asyncDispose]() {

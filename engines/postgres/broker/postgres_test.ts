@@ -179,13 +179,15 @@ describe("postgres broker", { skip }, () => {
     await assert.rejects(readDuringDeletion("c", { from: { after: "1" }, beforeQuery: 2 }), gap);
   });
 
-  test("abandoned queues are deleted with their work, and a member of a lost queue goes on where it was", async () => {
+  test("idle queues and old dead letters stay, a deleted queue loses its work, and a member of a lost queue goes on where it was", async () => {
     const lines = [];
-    const machine = await system();
-    let uptime = 0;
-    const clock = { ...machine.clock, now: () => machine.clock.now() + uptime };
     const log = lineLogger((line) => lines.push(line));
-    await using broker = await open(url, { retention: 200, log, system: { ...machine, clock } });
+    await using broker = await open(url, { retention: 200, log });
+    const failing = await broker.subscribe("d", () => ({ deadLetter: "a bug" }), { queue: "failing" });
+    await broker.publish("d", messageOf("1"));
+    await until(async () => (await sql(url, "TABLE muon_broker_dead")).length === 1);
+    await failing.drain();
+    await broker.deleteQueue("d", "failing");
     const stopped = await broker.subscribe("t", () => ({ retry: 60_000 }), { queue: "abandoned" });
     const got = [];
     await broker.subscribe("t", ({ message }) => void got.push(message.id), { queue: "lost" });
@@ -197,15 +199,16 @@ describe("postgres broker", { skip }, () => {
     await sql(
       url,
       `UPDATE muon_broker_queue SET seen = now() - interval '31 days' WHERE name = 'abandoned';
+      UPDATE muon_broker_dead SET time = now() - interval '31 days';
       DELETE FROM muon_broker_queue WHERE name = 'lost'; SELECT muon_publish('t', '2')`,
     );
     await broker.publish("swept", messageOf("1"));
     await until(async () => got.length === 2 && (await ids(broker, "swept")).length === 0);
-    assert.equal((await broker.queues()).length, 2, "a process that has just started deletes no queue");
-    uptime = 3_600_000;
+    assert.equal((await broker.queues()).length, 2, "a queue stays, however long it is idle");
+    assert.equal((await Array.fromAsync(broker.deadLetters)).length, 1);
+    await broker.deleteQueue("t", "abandoned");
     await until(async () => (await sql(url, "TABLE muon_broker_work")).length === 0);
     assert.deepEqual((await broker.queues()).map(({ queue }) => queue), ["lost"]);
-    assert.match(lines.join(), /queue deleted with the events.*abandoned/);
     assert.match(lines.join(), /the server has lost a queue/);
   });
 });

@@ -4,12 +4,7 @@
  * @module
  */
 
-import {
-  DISK_RETENTION,
-  nextRetention,
-  startQueueDeletionGrace,
-  type TopicRole,
-} from "../../../runtime/broker/retention.ts";
+import { DISK_RETENTION, nextRetention, type TopicRole } from "../../../runtime/broker/retention.ts";
 import { savesStatements } from "../../../runtime/system/poll_tick.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
@@ -26,16 +21,11 @@ const SWEEP_INTERVAL = { least: 200, most: 60_000 } as const;
 const LOW_TRAFFIC_SWEEP_INTERVAL = 600_000;
 /** How long an unnamed queue is retained after the process of its subscription was last seen, in ms. */
 const UNNAMED_QUEUE_TTL = 7 * 86_400_000;
-/** How long a queue without subscribers, or a dead letter, is retained, in ms. */
-const ABANDONED_TTL = 30 * 86_400_000;
 
 const DELETE_OLD_QUEUES_SQL = `
 WITH members AS (DELETE FROM muon_broker_member WHERE until < ${msFromNowSql(-UNNAMED_QUEUE_TTL)})
-DELETE FROM muon_broker_queue
-WHERE seen < ${msFromNowSql(-UNNAMED_QUEUE_TTL)} AND (name IS NULL OR $1 AND seen < ${
-  msFromNowSql(-ABANDONED_TTL)
-}) RETURNING topic, name`;
-/** This statement and the next each delete one batch, and return a row if they should run again. */
+DELETE FROM muon_broker_queue WHERE seen < ${msFromNowSql(-UNNAMED_QUEUE_TTL)} AND name IS NULL`;
+/** Deletes one batch, and returns a row if it should run again. */
 const DELETE_ORPHANED_WORK_SQL = `
 WITH RECURSIVE ${distinctValuesSql("queue", "muon_broker_work")}, orphan AS (
   SELECT value FROM found WHERE value IS NOT NULL AND NOT EXISTS (SELECT FROM muon_broker_queue WHERE id = value) LIMIT 1
@@ -43,11 +33,6 @@ WITH RECURSIVE ${distinctValuesSql("queue", "muon_broker_work")}, orphan AS (
   DELETE FROM muon_broker_work WHERE queue = (TABLE orphan) AND position = ANY (ARRAY(
     SELECT position FROM muon_broker_work WHERE queue = (TABLE orphan) ORDER BY position LIMIT ${BATCH_ROWS}))
 ) TABLE orphan`;
-const DELETE_OLD_DEAD_LETTERS_SQL = `
-WITH deleted AS (
-  DELETE FROM muon_broker_dead WHERE time < ${msFromNowSql(-ABANDONED_TTL)} AND
-    id = ANY (ARRAY(SELECT id FROM muon_broker_dead ORDER BY id LIMIT ${BATCH_ROWS})) RETURNING id
-) SELECT FROM deleted LIMIT 1`;
 /** Lists the topics from the events table, so that it also finds topics that were published to only through SQL. */
 const LIST_TOPICS_SQL = `WITH RECURSIVE ${
   distinctValuesSql("topic", "muon_broker_event")
@@ -96,7 +81,7 @@ export interface SweeperOptions {
   readonly retention: number | undefined;
   /** The clock that schedules the sweeps. */
   readonly clock: Clock;
-  /** Logs queues that are deleted, and failures. */
+  /** Logs failures. */
   readonly log: Logger;
 }
 
@@ -104,7 +89,6 @@ export interface SweeperOptions {
 export class Sweeper implements Disposable {
   readonly #database: BrokerDatabase;
   readonly #options: SweeperOptions;
-  readonly #mayDeleteQueues: () => boolean;
   readonly #topicsWithRetention = { publisher: new Set<string>(), subscriber: new Set<string>() };
   readonly #stopController = new AbortController();
   #runningSweeps: Promise<void> | undefined;
@@ -112,7 +96,6 @@ export class Sweeper implements Disposable {
   constructor(server: BrokerDatabase, options: SweeperOptions) {
     this.#database = server;
     this.#options = options;
-    this.#mayDeleteQueues = startQueueDeletionGrace(options.clock);
   }
 
   /** Starts the periodic sweeps, and stores this process's retention for a topic, once for each role. Never rejects. */
@@ -177,23 +160,12 @@ export class Sweeper implements Disposable {
   }
 
   async #deleteExpiredRows(signal: AbortSignal): Promise<void> {
-    const { deadLetters, log } = this.#options;
+    const { deadLetters } = this.#options;
     const query = <Row>(statement: string, parameters: readonly unknown[] = []): Promise<Row[]> =>
       this.#database.query<Row>(statement, parameters, { signal });
     this.#database.checkAgain();
-    const deletedQueues = await query<{ topic: string; name: string | null }>(DELETE_OLD_QUEUES_SQL, [
-      this.#mayDeleteQueues(),
-    ]);
-    for (const { topic, name: queue } of deletedQueues) {
-      if (queue === null) continue;
-      log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
-        topic,
-        queue,
-      });
-    }
-    for (const statement of [DELETE_ORPHANED_WORK_SQL, DELETE_OLD_DEAD_LETTERS_SQL]) {
-      while ((await query(statement)).length > 0);
-    }
+    await query(DELETE_OLD_QUEUES_SQL);
+    while ((await query(DELETE_ORPHANED_WORK_SQL)).length > 0);
     await deadLetters.count();
     for (const { value: topic } of await query<{ value: string }>(LIST_TOPICS_SQL)) {
       for (let after: string | null = "0"; after !== null;) {

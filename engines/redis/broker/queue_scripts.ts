@@ -468,23 +468,19 @@ return call('ZREM', KEYS[8], ARGV[1])`,
    *
    * KEYS: events, queues, alone, deleted.
    *
-   * ARGV: topic, ms to retain events, ms to retain queues without consumers, ms to retain subscriptions without a
-   * queue, "1" to delete handled events of any age.
+   * ARGV: topic, ms to retain events, ms to retain subscriptions without a queue, "1" to delete handled events of any
+   * age.
    *
-   * Returns two lists of queues that have been unused for too long, the named queues and the unnamed queues, and then
-   * the number of deleted events.
+   * Returns the list of the subscriptions without a queue that have expired, and the number of deleted events.
    */
   muonSweep: {
     numberOfKeys: 4,
     lua: `${LUA_PRELUDE}
-local topic, retention, queueTtl, aloneTtl, early = unpack(ARGV)
+local topic, retention, aloneTtl, early = unpack(ARGV)
 local QUEUES, ALONE, DELETED = KEYS[2], KEYS[3], KEYS[4]
 local at = now()
-local unused = { {}, call('ZRANGEBYSCORE', ALONE, '-inf', at - aloneTtl), 0 }
+local unused = { call('ZRANGEBYSCORE', ALONE, '-inf', at - aloneTtl), 0 }
 local queues = call('HGETALL', QUEUES)
-for i = 1, #queues, 2 do
-  if tonumber(queues[i + 1]) < at - queueTtl then table.insert(unused[1], queues[i]) end
-end
 if call('EXISTS', EVENTS) == 0 then return unused end
 local first = string.format('%.0f-0', early == '1' and #queues > 0 and at or math.max(0, at - retention))
 for _, group in ipairs(call('XINFO', 'GROUPS', EVENTS)) do
@@ -496,7 +492,7 @@ local gone = first ~= '0-0' and call('XREVRANGE', EVENTS, '(' .. first, '-', 'CO
 if gone then
   ${requirePermissions("XTRIM")}
   call('HSET', DELETED, topic, gone[1])
-  unused[3] = call('XTRIM', EVENTS, 'MINID', first)
+  unused[2] = call('XTRIM', EVENTS, 'MINID', first)
 end
 return unused`,
   },

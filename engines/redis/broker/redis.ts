@@ -281,7 +281,11 @@ function redisDriver(
         SHORT_RETRY_OPTIONS,
       ),
     queues: () => readQueueStates(keyspace),
-    deleteQueue: (topic, queue) => sweeper.drop(topic, queue),
+    async deleteQueue(topic, queue) {
+      await store.recordHadQueue(topic);
+      await sweeper.drop(topic, queue);
+    },
+    isFirstQueue: async (topic) => !await store.hasHadQueue(topic),
 
     async [Symbol.asyncDispose]() {
       sweeper.stop();

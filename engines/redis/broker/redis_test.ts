@@ -128,7 +128,7 @@ describe("redis broker", { skip }, () => {
     assert.deepEqual([await count("ledger"), await count("usual")], [1, 1]);
   });
 
-  test("a process deletes an unused queue only when it has run for an hour", async () => {
+  test("a queue that is idle for weeks keeps its events", async () => {
     await flush(url);
     const admin = new Redis(url);
     using _ = { [Symbol.dispose]: () => admin.disconnect() };
@@ -136,14 +136,14 @@ describe("redis broker", { skip }, () => {
     let uptime = 0;
     const clock = { ...machine.clock, now: () => machine.clock.now() + uptime };
     await using broker = await open(url, { retention: 100, system: { ...machine, clock } });
+    uptime = 7_200_000;
     await (await broker.subscribe("t", () => {}, { queue: "invoices" })).drain();
     const [queues] = await admin.keys("*queues*");
     await admin.hset(queues, "invoices", Date.now() - 35 * 86_400_000);
+    await broker.publish("t", messageOf("1"));
     await broker.publish("swept", messageOf("1"));
     await until(async () => (await Array.fromAsync(broker.read("swept", {}))).length === 0);
-    assert.equal((await broker.queues()).length, 1);
-    uptime = 3_600_000;
-    await until(async () => (await broker.queues()).length === 0);
+    assert.deepEqual((await broker.queues()).map(({ waiting }) => waiting), [1]);
   });
 
   test("a server that a backlog has filled is worked off, and takes events again", async () => {

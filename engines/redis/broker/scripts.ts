@@ -23,6 +23,7 @@
  * | `muon:retention` | hash | topic → its retention in ms, or 0 for the default; unlisted topics are not swept |
  * | `muon:dead` | stream | dead letters, with a copy of the event |
  * | `muon:topics` | set | all topics |
+ * | `muon:had-queue` | set | topics of which a queue was deleted |
  * | `muon:deleted` | hash | topic → position of the last event that was deleted |
  *
  * @module

@@ -4,12 +4,7 @@
  * @module
  */
 
-import {
-  nextRetention,
-  startQueueDeletionGrace,
-  type TopicRole,
-  UNSET_RETENTION,
-} from "../../../runtime/broker/retention.ts";
+import { nextRetention, type TopicRole, UNSET_RETENTION } from "../../../runtime/broker/retention.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
@@ -18,8 +13,6 @@ import type { Keyspace } from "./keys.ts";
 
 /** The default retention, in ms. It is short because Redis holds events in memory. */
 const FALLBACK_RETENTION = 3_600_000;
-/** How long a queue without consumers is retained, in ms. */
-const QUEUE_TTL = 30 * 86_400_000;
 /** How long a subscription without a queue is retained after its process was last seen, in ms. */
 const UNNAMED_QUEUE_TTL = 600_000;
 /** The minimum time between two sweeps, in ms. */
@@ -39,7 +32,6 @@ export interface SweeperOptions {
 export class Sweeper {
   readonly #keyspace: Keyspace;
   readonly #options: SweeperOptions;
-  readonly #mayDeleteQueues: () => boolean;
   readonly #topicsWithRetention = { publisher: new Set<string>(), subscriber: new Set<string>() };
   #timer: Timer | undefined;
   #lastEmergencySweepAt = -Infinity;
@@ -48,7 +40,6 @@ export class Sweeper {
   constructor(keyspace: Keyspace, options: SweeperOptions) {
     this.#keyspace = keyspace;
     this.#options = options;
-    this.#mayDeleteQueues = startQueueDeletionGrace(options.system.clock);
   }
 
   /**
@@ -175,20 +166,12 @@ export class Sweeper {
     const args = [
       topic,
       Math.round(retention || FALLBACK_RETENTION),
-      QUEUE_TTL,
       UNNAMED_QUEUE_TTL,
       shouldDeleteEarly ? 1 : 0,
     ];
     const reply = await this.#keyspace.call("muonSweep", [...keys, ...args]);
-    const [unusedQueues, unnamedQueues, events] = reply as [Uint8Array[], Uint8Array[], number];
-    const deletableQueues = this.#mayDeleteQueues() ? unusedQueues : [];
-    for (const group of [...deletableQueues, ...unnamedQueues]) await this.drop(topic, text(group));
-    for (const queue of deletableQueues.map(text)) {
-      log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
-        topic,
-        queue,
-      });
-    }
+    const [unnamedQueues, events] = reply as [Uint8Array[], number];
+    for (const group of unnamedQueues) await this.drop(topic, text(group));
     if (!shouldDeleteEarly || events === 0) return;
     log.warn(
       "Redis is full, so events that all queues have handled are deleted early: give it more memory, or keep them " +

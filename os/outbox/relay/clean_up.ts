@@ -5,15 +5,11 @@
  * @module
  */
 
+import { HANDLED_RETENTION } from "../../../runtime/broker/old_letters.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { RelaySource } from "../outbox_store.ts";
 
-/**
- * How long the ids of handled events are retained, in ms: 30 days, which is as long as the broker `sqlite` retains dead
- * letters.
- */
-const HANDLED_RETENTION = 30 * 86_400_000;
 /** How often old ids are deleted, in ms. */
 const CLEAN_UP_INTERVAL = 3_600_000;
 

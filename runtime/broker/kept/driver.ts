@@ -64,6 +64,7 @@ function createStoringDriver(options: StoringDriverOptions): QueueDriver {
       }
     },
 
+    isFirstQueue: (topic) => Promise.resolve(!events.topic(topic).hasHadQueue),
     queues: () => Promise.resolve(events.queues),
     deleteQueue(name, queue) {
       const topic = events.topic(name);
@@ -85,6 +86,7 @@ function join(
     for (const storedMessage of topic.messagesAfter(topic.start(joinOptions.from))) queue.add(storedMessage);
     topic.queues.add(queue);
   }
+  topic.hasHadQueue ||= queue.name !== undefined;
   queue.consumerCount++;
   // From now on, a virtual clock lets a handler run to its end, however many microtasks that takes.
   void clock.nextTurn?.();

@@ -22,6 +22,8 @@ export class StoredMemoryTopic {
   readonly queues: Set<StoredMemoryQueue> = new Set();
   /** Reports each new message. */
   readonly changeNotifier: ChangeNotifier;
+  /** Whether the topic has a named queue, or had one. */
+  hasHadQueue = false;
   readonly #name: string;
   readonly #clock: Clock;
   readonly #history: StoredMessage[] = [];

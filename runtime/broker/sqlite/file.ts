@@ -11,7 +11,7 @@ import { type SqlDatabase, sqlFailure } from "../../system/database.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import { ChangeNotifier } from "../changes.ts";
-import { DISK_RETENTION, nextRetention, startQueueDeletionGrace, type TopicRole } from "../retention.ts";
+import { DISK_RETENTION, nextRetention, type TopicRole } from "../retention.ts";
 import { EventHistory } from "./history.ts";
 import { Repairs } from "./repairs.ts";
 import { prepareTables, type StatementCache, statementsOf } from "./schema.ts";
@@ -73,7 +73,6 @@ export class EventsFile implements AsyncDisposable {
   /** Reports changes of the file, made by this process or by other processes. */
   readonly changeNotifier: ChangeNotifier;
   readonly #options: EventsFileOptions;
-  readonly #mayDeleteQueues: () => boolean;
   #pendingOpen: Promise<OpenFile> | undefined;
   #openedFile: OpenFile | undefined;
   #database: SqlDatabase | undefined;
@@ -95,7 +94,6 @@ export class EventsFile implements AsyncDisposable {
       );
     }
     this.#options = options;
-    this.#mayDeleteQueues = startQueueDeletionGrace(options.system.clock);
     this.changeNotifier = new ChangeNotifier(options.system.clock, POLL_INTERVAL);
   }
 
@@ -299,7 +297,7 @@ export class EventsFile implements AsyncDisposable {
     const openedFile = this.#openedFile!;
     if (!this.isCurrent(openedFile)) return;
     const { deleting, shrinking } = sweep ??= {
-      deleting: openedFile.history.sweep(clock.wall(), log, this.#mayDeleteQueues()),
+      deleting: openedFile.history.sweep(clock.wall()),
       shrinking: shrinkDatabaseFile(this.#database!),
     };
     let hasMoreSteps = false;

@@ -5,7 +5,6 @@
  */
 
 import type { MuonError } from "../../model/errors.ts";
-import type { Logger } from "../../system/log.ts";
 import type { ReadFrom, StoredMessage } from "../broker.ts";
 import { countToReachBytes } from "../pages.ts";
 import { DISK_RETENTION, eventsDeletedError, UNSET_RETENTION } from "../retention.ts";
@@ -16,8 +15,6 @@ import { messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
  * without a queue name.
  */
 const UNNAMED_QUEUE_TTL = 7 * 86_400_000;
-/** How long a queue without subscribers, or a dead letter, is kept, in ms. */
-const ABANDONED_TTL = 30 * 86_400_000;
 
 /** How far a reader has read in a topic. */
 export interface ReaderProgress {
@@ -123,24 +120,12 @@ export class EventHistory {
   }
 
   /**
-   * Deletes expired queues, subscriptions, dead letters and events. Run each step of the generator in its own
-   * transaction.
+   * Deletes expired subscriptions and events. Run each step of the generator in its own transaction. Named queues and
+   * dead letters never expire, because they hold events that nobody has handled.
    */
-  *sweep(now: number, log: Logger, mayDeleteNamedQueues: boolean): Generator<void, void> {
+  *sweep(now: number): Generator<void, void> {
     const sql = this.#sql;
-    const deleteAbandonedQueues = sql(
-      "DELETE FROM queue WHERE seen<=? AND (name IS NULL OR seen<=?) RETURNING topic, name",
-    );
-    const namedQueueCutoff = mayDeleteNamedQueues ? now - ABANDONED_TTL : null;
-    for (
-      const { topic, name: queue } of deleteAbandonedQueues.all(now - UNNAMED_QUEUE_TTL, namedQueueCutoff)
-    ) {
-      if (queue === null) continue;
-      log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
-        topic,
-        queue,
-      });
-    }
+    sql("DELETE FROM queue WHERE seen<=? AND name IS NULL").run(now - UNNAMED_QUEUE_TTL);
     sql("DELETE FROM member WHERE until<=? OR queue NOT IN (SELECT id FROM queue)").run(
       now - UNNAMED_QUEUE_TTL,
     );
@@ -152,10 +137,6 @@ export class EventHistory {
     for (let id = selectNextQueueId.get(0)!.id!; id !== null; id = selectNextQueueId.get(id)!.id!) {
       while (deleteOrphanedWork.run(id, id, id, STEP_LIMITS.rows).changes > 0) yield;
     }
-    const deleteOldDeadLetters = sql(
-      "DELETE FROM dead WHERE time<=? AND id IN (SELECT id FROM dead ORDER BY id LIMIT ?)",
-    );
-    while (deleteOldDeadLetters.run(now - ABANDONED_TTL, STEP_LIMITS.rows).changes > 0) yield;
     for (const { name } of sql("SELECT name FROM topic").all()) {
       yield* this.#deleteExpiredEvents(String(name), now);
     }

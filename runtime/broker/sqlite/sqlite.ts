@@ -113,6 +113,11 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
       return subscribeInEventsFile(file, { ...options, topic, lease, system, log });
     },
 
+    async isFirstQueue(topic) {
+      const { store } = await file.open();
+      return !file.repairAndRead(() => store.hasHadQueue(topic));
+    },
+
     async *read(topic, { from = "first", follow = false, signal }) {
       checkSequencePosition(from, "sqlite");
       const openedFile = await file.open();

@@ -99,19 +99,38 @@ describe("sqlite broker", () => {
     await slow[Symbol.asyncDispose]();
   });
 
-  test("after a long pause, a process deletes an unused queue only when it has run for an hour", async () => {
+  test("an idle queue and a dead letter stay for weeks, and the old letter needs force", async () => {
     using at = directory();
     const clock = fileClock();
     {
       await using subscriber = open(at.path, clock);
-      await subscriber.subscribe("t", () => {}, { queue: "invoices" });
+      await subscriber.subscribe("t", () => ({ deadLetter: "a bug" }), { queue: "invoices" });
+      await subscriber.publish("t", messageOf("1"));
+      while (subscriber.deadLetters.size === 0) await clock.advance(10);
     }
     clock.jump(35 * DAY);
     await using publisher = open(at.path, clock);
-    await publisher.publish("t", messageOf("1"));
-    for (const [minutes, left] of [[59, 1], [12, 0]]) {
-      await clock.advance(minutes * 60_000);
-      assert.equal((await publisher.queues()).length, left);
+    await publisher.publish("t", messageOf("2"));
+    await clock.advance(75 * 60_000);
+    const [letter] = await Array.fromAsync(publisher.deadLetters);
+    await assert.rejects(publisher.deadLetters.redrive(letter), /35 days ago.*force/);
+    await publisher.deadLetters.redrive(letter, { force: true });
+    assert.deepEqual((await publisher.queues()).map(({ waiting }) => waiting), [2]);
+  });
+
+  test("the first queue of a topic begins ten minutes back, or with what retention has left", async () => {
+    for (const [retention, expected] of [[undefined, ["9", "0"]], [120_000, ["0"]]]) {
+      using at = directory();
+      const clock = fileClock();
+      await using broker = open(at.path, clock, { retention });
+      for (const [id, minutes] of [["11", 2], ["9", 9], ["0", 0]]) {
+        await broker.publish("t", messageOf(id));
+        await clock.advance(minutes * 60_000);
+      }
+      const ids = [];
+      await broker.subscribe("t", ({ message }) => void ids.push(message.id), { queue: "mailer" });
+      while (!ids.includes("0")) await clock.advance(10);
+      assert.deepEqual(ids, expected);
     }
   });
 
@@ -227,7 +246,11 @@ describe("sqlite broker", () => {
     await refused;
     other.exec("COMMIT");
     other.close();
-    await broker.publish("t", messageOf("3"));
+    // A sweep that has met the lock may still wait for its next try, and the event waits behind it.
+    let isStored = false;
+    const stored = broker.publish("t", messageOf("3")).finally(() => isStored = true);
+    await turn(clock, () => isStored);
+    await stored;
     const kept = await Array.fromAsync(broker.read!("t", {}));
     assert.deepEqual(kept.map(({ message }) => message.id), ["1", "3"]);
   });

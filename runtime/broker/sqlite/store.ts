@@ -8,6 +8,7 @@
 import type { SqlValue } from "../../system/database.ts";
 import type { DeadLetter, Message } from "../broker.ts";
 import { countToReachBytes } from "../pages.ts";
+import { deletedQueueRowOf, UNSET_RETENTION } from "../retention.ts";
 import { type RetryShare, UNBLOCKED_OFFSET } from "../retry_share.ts";
 import { COUNT_PAGE_SIZE, messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
 
@@ -106,11 +107,18 @@ export class EventStore {
     return queue !== undefined && this.#statements.queue.get(topic, queue) !== undefined;
   }
 
+  /** Whether a topic has a named queue, or had one. */
+  hasHadQueue(topic: string): boolean {
+    return this.#statements.anyQueue.get(topic, deletedQueueRowOf(topic)) !== undefined;
+  }
+
   /** Deletes a queue. Its rows in the table `work` may be many, so they are left to the next retention sweep. */
   deleteQueue(topic: string, queue: string): void {
     this.#receiverCount = undefined;
     const row = this.#statements.queue.get(topic, queue);
-    if (row !== undefined) this.#statements.dropQueue.run(row.id!);
+    if (row === undefined) return;
+    this.#statements.dropQueue.run(row.id!);
+    this.#statements.addTopic.run(deletedQueueRowOf(topic), UNSET_RETENTION);
   }
 
   /** Adds a subscription, and creates its queue if necessary. A new queue begins after the position `start`. */
@@ -400,6 +408,10 @@ function prepareStatements(sql: StatementCache) {
     ),
 
     queue: sql("SELECT * FROM queue WHERE topic=? AND name=?"),
+    anyQueue: sql(
+      "SELECT 1 FROM queue WHERE topic=? AND name IS NOT NULL UNION ALL SELECT 1 FROM topic WHERE name=?",
+    ),
+    addTopic: sql("INSERT OR IGNORE INTO topic(name, retention) VALUES(?, ?)"),
     byId: sql("SELECT * FROM queue WHERE id=?"),
     // Queue ids are derived from the clock, so that a new queue never gets the id of a queue that was lost together
     // with `sqlite_sequence`.

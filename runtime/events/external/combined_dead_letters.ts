@@ -45,7 +45,7 @@ export class CombinedDeadLetters implements DeadLetters {
     return await this.#storeOf(deadLetter)?.remove(deadLetter) ?? false;
   }
 
-  async redrive(deadLetter: DeadLetter): Promise<void> {
+  async redrive(deadLetter: DeadLetter, options?: { readonly force?: boolean | undefined }): Promise<void> {
     const actualBroker = this.#actualBrokers.get(deadLetter);
     if (actualBroker !== undefined && !(actualBroker instanceof ExternalBroker)) {
       throw new MuonError(
@@ -55,7 +55,7 @@ export class CombinedDeadLetters implements DeadLetters {
       );
     }
     const store = this.#storeOf(deadLetter);
-    if (store !== undefined) return await store.redrive(deadLetter);
+    if (store !== undefined) return await store.redrive(deadLetter, options);
     throw new MuonError("not_found", `the dead letter "${deadLetter.message.id}" is not kept`, {
       id: "muon.broker",
     });

@@ -41,6 +41,7 @@ export default defineCommand({
   ],
   flags: {
     again: { type: "string", help: "Deliver a dead letter again, by its id or its event's, or all" },
+    force: { type: "boolean", help: "With --again: also deliver dead letters that are 30 days old" },
     discard: { type: "string", help: "Delete a dead letter, by its id or its event's, or all" },
     queue: { type: "string", help: "Only the dead letters of this queue" },
     delete_queue: { type: "string", help: "Delete a queue without members, and its events" },
@@ -83,6 +84,9 @@ export default defineCommand({
     }
     if (eventId !== undefined && !listsDelayedEvents) {
       throw wrongUse("--id goes with --later", "muon help events");
+    }
+    if (commandLine.flags.force && deadLetterIdToRedeliver === undefined) {
+      throw wrongUse("--force goes with --again", "muon help events");
     }
     if (newBrokerName !== undefined && oldBrokerName === undefined) {
       throw wrongUse("--to goes with --reassign", "muon help events");
@@ -127,6 +131,7 @@ export default defineCommand({
       return await actions.redeliverAction(io, commandLine, {
         ...deadLetterQuery,
         id: deadLetterIdToRedeliver,
+        force: commandLine.flags.force,
       });
     }
     if (deadLetterIdToDiscard !== undefined) {

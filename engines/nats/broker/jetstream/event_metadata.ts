@@ -74,7 +74,7 @@ export class EventMetadataStore {
     );
   }
 
-  /** Deletes the record at a stream position, in the background. If that fails, the record expires later. */
+  /** Deletes the record at a stream position, in the background. If that fails, the record stays. */
   forget(position: number): void {
     const { manager, layout } = this.#options.jetstream;
     manager.streams.deleteMessage(layout.eventMetadata.name, position, false).catch(() => {});

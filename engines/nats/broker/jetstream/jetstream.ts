@@ -33,7 +33,14 @@ import { jetStreamSchedule } from "./delayed_events.ts";
 import { JetStreamDeadLetters } from "./dead_letters.ts";
 import { JetStreamSubscriber } from "./member.ts";
 import { EventMetadataStore } from "./event_metadata.ts";
-import { consumerLocationOf, deleteConsumers, listQueueStates } from "./queues.ts";
+import {
+  type ConsumerLocation,
+  consumerLocationOf,
+  deleteConsumers,
+  deletedQueueSubjectOf,
+  isFirstQueue,
+  listQueueStates,
+} from "./queues.ts";
 import { readStream, storedTimeOf } from "./read.ts";
 import { StreamSettingsChecker } from "./settings.ts";
 import { readStored, readStoredExternal } from "./stored_message.ts";
@@ -231,6 +238,23 @@ function createJetStreamDriver(
     throw nats.error(action, error);
   };
 
+  async function locationOf(topic: string, queue: string): Promise<ConsumerLocation> {
+    return consumerLocationOf(await streams.of(topic), {
+      subject: prefix + topic,
+      queue,
+      isExact: isExternal,
+    });
+  }
+
+  async function deleteQueue(topic: string, queue: string): Promise<void> {
+    await deleteConsumers(jetstream, await locationOf(topic, queue));
+    // An account may lack the stream of event metadata. The topic's next queue then counts as its first.
+    const record = { subject: deletedQueueSubjectOf(topic), data: new Uint8Array(0) };
+    await streams.send(jetstream.layout.eventMetadata, record).catch((error) => {
+      if (!isRefusal(error)) throw error;
+    });
+  }
+
   return {
     name: "jetstream",
     can: isExternal ? { ...BROKER_ABILITIES.jetstream!, schedule: false } : BROKER_ABILITIES.jetstream!,
@@ -316,14 +340,13 @@ function createJetStreamDriver(
 
     storedId: () => storedIdOf(jetstream, streams).catch(throwAsFailureOf("read the stream of dead letters")),
     queues: () => listQueueStates(jetstream).catch(throwAsFailureOf("list the queues")),
-    deleteQueue: (topic, queue) =>
-      streams.of(topic).then((stream) =>
-        deleteConsumers(
-          jetstream,
-          consumerLocationOf(stream, { subject: prefix + topic, queue, isExact: isExternal }),
-        )
-      )
-        .catch(throwAsFailureOf("delete the queue")),
+    deleteQueue: (topic, queue) => deleteQueue(topic, queue).catch(throwAsFailureOf("delete the queue")),
+    async isFirstQueue(topic, queue) {
+      if (isExternal) return false;
+      checkNameLength(prefix + topic, queue);
+      return await locationOf(topic, queue).then((location) => isFirstQueue(jetstream, topic, location))
+        .catch(throwAsFailureOf("subscribe"));
+    },
 
     async [Symbol.asyncDispose]() {
       isClosed = true;

@@ -46,6 +46,19 @@ test("a server without JetStream is recognized with another version of the clien
   await assert.rejects(openJetStream({ connection, servers: "nats" }), /has no JetStream/);
 });
 
+test("the streams that hold dead letters lose the age limit of earlier releases", { skip }, async () => {
+  const connect = () => connectNats({ address, clock: { ...system.clock }, log: SILENT });
+  await using nats = await connect();
+  const { manager: { streams }, layout: { deadLetters, redelivery } } = await openJetStream(nats);
+  await streams.add({ ...deadLetters.config, name: deadLetters.name, max_age: 30 * 86_400e9 });
+  await using broker = await createJetStreamBroker({ nats: await connect(), system });
+  const subscription = await broker.subscribe("t", () => {}, { queue: "q" });
+  await until(async () => (await streams.info(deadLetters.name)).config.max_age === 0);
+  assert.deepEqual([(await streams.info(redelivery.name)).config.max_age, subscription.warnings], [0, []]);
+  await subscription.drain();
+  for (const name of await Array.fromAsync(streams.names())) await streams.delete(name);
+});
+
 describe("jetstream broker", () => {
   /** Runs a test with a broker, and with the server's own API. */
   const run = (

@@ -13,6 +13,7 @@ import {
   decodeJetStreamName,
   encodeJetStreamName,
   isMissing,
+  isRefusal,
   type JetStream,
   NANOS_PER_MS,
 } from "./streams.ts";
@@ -123,7 +124,7 @@ async function addMissingConsumers(
         added: false,
       };
     }
-    const consumerInfo = await addConsumerWithinLimits(consumers, stream, {
+    const pendingConsumer = addConsumerWithinLimits(consumers, stream, {
       ...config,
       ...(durable
         ? { durable_name: config.name }
@@ -133,7 +134,16 @@ async function addMissingConsumers(
       max_deliver: -1,
       max_ack_pending: MAX_ACK_PENDING,
     });
-    return { info: consumerInfo, added: true };
+    try {
+      return { info: await pendingConsumer, added: true };
+    } catch (error) {
+      // The server refuses the request if another process has just created the consumer with another start.
+      const info = isRefusal(error)
+        ? await consumers.info(stream, config.name).catch((): null => null)
+        : null;
+      if (info === null) throw error;
+      return { info, added: false };
+    }
   };
   const { info: redeliveryConsumer } = await ensureConsumer(redelivery.name, {
     name: `${stream}+${name}`,
@@ -175,6 +185,36 @@ export async function deleteConsumers(
   await manager.streams.purge(redelivery.name, { filter: `${redelivery.prefix}${stream}.${name}` }).catch(
     nullIfMissing,
   );
+}
+
+/** Returns the subject, within the stream of event metadata, that records that a topic's queue was deleted. */
+export function deletedQueueSubjectOf(topic: string): string {
+  return `had-queue.${encodeJetStreamName(topic)}`;
+}
+
+/**
+ * Whether a topic has never had a queue. `false` if the account may not find that out.
+ *
+ * @param location The location of the queue that is about to be joined.
+ */
+export async function isFirstQueue(
+  { manager: { consumers, streams }, layout: { prefix, eventMetadata } }: JetStream,
+  topic: string,
+  { stream, name }: ConsumerLocation,
+): Promise<boolean> {
+  try {
+    // List the consumers only if nothing else decides, because a subscriber needs no right to list them.
+    if (await consumers.info(stream, name).catch(nullIfMissing) !== null) return false;
+    const last_by_subj = eventMetadata.prefix + deletedQueueSubjectOf(topic);
+    if (await streams.getMessage(eventMetadata.name, { last_by_subj }).catch(nullIfMissing)) return false;
+    if ((await streams.info(stream)).state.consumer_count === 0) return true;
+    return !(await Array.fromAsync(consumers.list(stream))).some(({ config }) =>
+      config.durable_name && (config.filter_subject || prefix + topic) === prefix + topic
+    );
+  } catch (error) {
+    if (isRefusal(error)) return false;
+    throw error;
+  }
 }
 
 /** Returns when a consumer's oldest unhandled event was stored, in ms since the epoch. */

@@ -12,6 +12,9 @@ import { type InternalStream, isMissing, isRefusal, type JetStream, NANOS_PER_MS
 /** How long the result of checking the streams' settings is cached for all subscriptions of a process, in ms. */
 const SETTINGS_CACHE_TTL = 30_000;
 
+/** The `max_age` with which releases before 0.2.0 have created the internal streams, in ns: 30 days. */
+const FORMER_MAX_AGE = 30 * 86_400_000 * NANOS_PER_MS;
+
 /** Returns a warning for each harmful setting of a queue's JetStream consumer. */
 export function consumerWarnings(consumer: ConsumerInfo): string[] {
   const { stream_name, name, config, num_ack_pending, num_redelivered } = consumer;
@@ -45,10 +48,10 @@ export function consumerWarnings(consumer: ConsumerInfo): string[] {
   return problems.map((problem) => `the consumer "${name}" of the stream "${stream_name}" ${problem}`);
 }
 
-/** Returns the settings that make one of muon's internal streams delete messages sooner than muon intends. */
+/** Returns the settings that make one of muon's internal streams delete messages by itself. */
 function harmfulSettings(actual: StreamConfig, wanted: InternalStream["config"]): string[] {
   const settings: string[] = [];
-  if (actual.max_age > 0 && actual.max_age < (wanted.max_age ?? Infinity)) {
+  if (actual.max_age > 0) {
     settings.push(`max_age ${formatSeconds(actual.max_age)}`);
   }
   if (actual.discard === "old" && (actual.max_msgs > 0 || actual.max_bytes > 0)) settings.push("discard old");
@@ -101,7 +104,12 @@ export class StreamSettingsChecker {
 
   async #checkStream(stream: InternalStream): Promise<void> {
     try {
-      const { config } = await this.#jetstream.manager.streams.info(stream.name);
+      const { streams } = this.#jetstream.manager;
+      let { config } = await streams.info(stream.name);
+      // If the account may not update the stream, the limit stays, and the warning asks an operator to remove it.
+      if (config.max_age === FORMER_MAX_AGE) {
+        config = (await streams.update(stream.name, { max_age: 0 }).catch(() => ({ config }))).config;
+      }
       const warnings = harmfulSettings(config, stream.config).map((setting) =>
         `the stream "${stream.name}" has ${setting}, so NATS may delete events that muon keeps there: change that setting`
       );

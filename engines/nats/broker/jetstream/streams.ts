@@ -22,9 +22,6 @@ import { DISK_RETENTION } from "../../../../runtime/broker/retention.ts";
 /** Nanoseconds in a millisecond: JetStream counts in nanoseconds. */
 export const NANOS_PER_MS = 1_000_000;
 
-/** How long dead letters, redelivered events and event metadata are retained, in ns: 30 days. */
-const INTERNAL_STREAM_RETENTION = 30 * 86_400_000 * NANOS_PER_MS;
-
 /** The shortest and the longest retention that the server accepts, in ms. A longer retention is treated as unlimited. */
 const [MIN_RETENTION, MAX_RETENTION] = [100, 200 * 365 * 86_400_000];
 /** The maximum length of the name of a stream or consumer. */
@@ -78,15 +75,9 @@ function layoutOf(namespace: string | undefined, isExternal: boolean): StreamLay
     prefix: isExternal ? "" : prefix,
     isExternal,
     formatMarker: `${prefix}muon.format`,
-    deadLetters: internalStream("muon_dead_letters", "muon.dead.*.*", { max_age: INTERNAL_STREAM_RETENTION }),
-    redelivery: internalStream("muon_redelivery", "muon.redelivery.*.*", {
-      max_age: INTERNAL_STREAM_RETENTION,
-      retention: "workqueue",
-    }),
-    eventMetadata: internalStream("muon_notes", "muon.notes.>", {
-      max_age: INTERNAL_STREAM_RETENTION,
-      max_msgs_per_subject: 1,
-    }),
+    deadLetters: internalStream("muon_dead_letters", "muon.dead.*.*", {}),
+    redelivery: internalStream("muon_redelivery", "muon.redelivery.*.*", { retention: "workqueue" }),
+    eventMetadata: internalStream("muon_notes", "muon.notes.>", { max_msgs_per_subject: 1 }),
     delayedEvents: internalStream("muon_later", "muon.later.*.*", {
       retention: "workqueue",
       max_msgs_per_subject: 1,
