@@ -148,6 +148,11 @@ export interface SubscribeTopicOptions {
    */
   readonly everyNode?: boolean;
   /**
+   * Says that another service may have the same queue on this topic, so that each gets only some of the events, as while
+   * a service is renamed. Without this option in one of the two, the second service fails at its start. @default {false}
+   */
+  readonly sharedQueue?: boolean;
+  /**
    * Requires a broker that stores events while no subscriber of the queue is running; with any other broker, the start
    * fails. A broker that stores events does so for every queue, even without this option. `nsq` does not count as a
    * broker that stores events.

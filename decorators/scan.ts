@@ -375,6 +375,7 @@ function readSubscription(note: SubscribeNote, at: At & { readonly member: strin
     input,
     queue,
     everyNode,
+    sharedQueue: note.sharedQueue,
     timeout,
     durable,
     concurrency,

@@ -21,6 +21,7 @@ import type { Parsed, SubscribeDecoratorOf } from "./types.ts";
 const OPTIONS: Readonly<Record<keyof (SubscribeNameOptions<AnySchema> & RecordOptions), true>> = {
   queue: true,
   everyNode: true,
+  sharedQueue: true,
   durable: true,
   concurrency: true,
   input: true,
@@ -89,7 +90,7 @@ function noteOf(
     durable,
     concurrency,
     timeout,
-    ...given(options, ["interceptors", "retry", "from", "tombstones", "raw"]),
+    ...given(options, ["sharedQueue", "interceptors", "retry", "from", "tombstones", "raw"]),
   };
   if (typeof topic === "string") return { as: "subscribe", topic, ...said, ...given(options, ["input"]) };
   if (typeof topic !== "object" || topic === null) {

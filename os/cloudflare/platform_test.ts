@@ -38,11 +38,10 @@ test("the finally of a stream runs after its client has left", async () => {
   await workers.printed(/finally has run/);
 });
 
-test("the start warns once of everyNode, and of an outbox on D1", async () => {
+test("the start warns once of everyNode, and an outbox on D1 refuses its writes", async () => {
   await workers.printed(/everyNode.*topic=news.*watch/);
-  await workers.printed(/outbox cannot work on D1.*publish/);
-  assert.equal((await fetch(`${workers.url}/outbox`)).status, 204);
+  assert.match(await (await fetch(`${workers.url}/outbox`)).text(), /outbox cannot work on D1.*publish/);
   await (await fetch(`${workers.url}/context`)).text();
   await workers.printed(/work has ended.*work has ended/s);
-  assert.equal(workers.output().match(/everyNode|cannot work on D1/g).length, 2);
+  assert.equal(workers.output().match(/everyNode/g).length, 1);
 });

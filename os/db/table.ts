@@ -120,8 +120,10 @@ export function table<T extends object>(
   const resource: Resource<TableCore> & BuiltInResource = {
     name: `table ${name}`,
     isBuiltIn: true,
+    holdsTimers: true,
     open: (context) => {
       const [store, locksStore] = [context.use(databases).of(name), context.use(stores).of(LOCKS_BUCKET)];
+      store.offerTimers();
       return new TableCore({
         name,
         schema,

@@ -20,7 +20,9 @@ import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/mo
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import { type CapturedEvent, checkEvent, topicOf } from "../outbox/waiting_event.ts";
+import type { Parent } from "../../runtime/server/server_call.ts";
+import type { PreparedEvent } from "../outbox/prepare_event.ts";
+import { type CapturedEvent, topicOf } from "../outbox/waiting_event.ts";
 import {
   type Bucket,
   type Change,
@@ -67,8 +69,12 @@ export function kv<S extends StandardSchemaV1>(
   const resource: Resource<BucketCore> & BuiltInResource = {
     name: `kv ${name}`,
     isBuiltIn: true,
-    open: ({ use }) =>
-      new BucketCore({ name, schema, store: use(stores).of(name), locks: use(stores).of(LOCKS_BUCKET) }),
+    holdsTimers: true,
+    open({ use }) {
+      const store = use(stores).of(name);
+      store.offerTimers();
+      return new BucketCore({ name, schema, store, locks: use(stores).of(LOCKS_BUCKET) });
+    },
     ready: (bucket) => bucket.ready(),
     bind: (bucket, context) => withTrackedCalls(bucket.within(context), context),
     report: (bucket) => bucket.report(),
@@ -492,8 +498,10 @@ export class BucketCore implements Bucket<unknown> {
   #commitStep(step: KvStep, options: CapturedWriteOptions): Promise<number> {
     const { publish } = options;
     if (publish === undefined) return this.#sendStep(step, options);
-    const checkResult = checkEvent(publish);
-    return checkResult?.then(() => this.#sendStep(step, options)) ?? this.#sendStep(step, options);
+    const prepared = this.#options.store.prepare(publish, this.#call as Parent | undefined);
+    const send = (event: PreparedEvent): Promise<number> =>
+      this.#sendStep(step, { ...options, publish: event });
+    return isPromise(prepared) ? prepared.then(send) : send(prepared);
   }
 
   #sendStep(step: KvStep, { lease, publish }: CapturedWriteOptions): Promise<number> {

@@ -6,6 +6,7 @@
 
 import { PackageLoads } from "../../runtime/system/package_loads.ts";
 import { FairLoop } from "../../runtime/broker/fair_loop.ts";
+import { outboxes } from "../../runtime/events/outboxes.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { endedContext } from "../../runtime/model/ended_context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -34,6 +35,7 @@ import { StoreOriginCheck, type WithOrigin } from "../store/origin.ts";
 import { IsolateCopies } from "./isolate_copies.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
+import type { PreparedEvent } from "../outbox/prepare_event.ts";
 import { StoreOutbox } from "../outbox/store_outbox.ts";
 import { KeyMutexes } from "./key_mutexes.ts";
 import { parseStoreUrls } from "./urls.ts";
@@ -167,6 +169,7 @@ export class Store {
   #originCheck: StoreOriginCheck | undefined;
   #isolateCopies: IsolateCopies | undefined;
   readonly #outbox: StoreOutbox;
+  #timersRegistration: Disposable | undefined;
 
   constructor(context: ResourceContext, url: string, kind: StoreKind = KV_STORE_KIND) {
     this.#kind = kind;
@@ -250,6 +253,11 @@ export class Store {
     return this.#outbox.captureEvent(event);
   }
 
+  /** Runs the interceptors for a captured event, and checks it. The result is `undefined` if they have dropped it. */
+  prepare(event: CapturedEvent, parent: Parent | undefined): PreparedEvent | Promise<PreparedEvent> {
+    return this.#outbox.prepareEvent(event, parent);
+  }
+
   /** Returns the commit step that adds an event to the outbox. Call {@link Store.committed} after the commit. */
   publication(event: EventToPublish | CapturedEvent, parent: Parent | undefined): KvStep {
     return this.#outbox.step(event, parent);
@@ -282,6 +290,13 @@ export class Store {
   /** Deletes a delayed event from the outbox if it is not due yet. Returns whether there was such an event. */
   cancelEvent(name: EventName, call: StoreCall | undefined): Promise<boolean> {
     return this.use(() => this.#outbox.cancel(name), call);
+  }
+
+  /** Lets `ctx.cancelEvent` delete the timers of this store. A bucket or table calls this, because its writes may set timers. */
+  offerTimers(): void {
+    this.#timersRegistration ??= this.#context.use(outboxes).addTimers((topic, id) =>
+      this.use(async (kv) => kv.can.steps > 1 ? await this.#outbox.cancel({ topic, id }) : undefined)
+    );
   }
 
   async #openKv(): Promise<Kv> {
@@ -427,6 +442,7 @@ export class Store {
 
   async close(): Promise<void> {
     this.#closing.abort();
+    this.#timersRegistration?.[Symbol.dispose]();
     try {
       await this.#outbox[Symbol.asyncDispose]();
     } finally {

@@ -10,6 +10,7 @@ import { MysqlOutbox } from "../../engines/mysql/outbox/mysql_outbox.ts";
 import type { MysqlPool, PostgresLayer } from "./orm/layer_types.ts";
 import { hasMethods, isBunSqlWithoutPostgres, layerOfPool, underlyingClientOf } from "./orm/layers.ts";
 import { unsuitableClient } from "./orm/unsuitable_client.ts";
+import type { EventName } from "./outbox_entries.ts";
 import type {
   Backlog,
   BatchOutcome,
@@ -24,7 +25,7 @@ import type { OutboxWriter } from "./sql/writer.ts";
 import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
 
 /** An outbox that writes events within the program's database transactions. */
-export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready">;
+export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready" | "cancelTimer">;
 
 /** Options of {@link openOutbox}. */
 export interface OpenOutboxOptions extends SqlOutboxOptions {
@@ -146,6 +147,10 @@ class DeferredOutbox implements TransactionalOutbox {
 
   async deliverNow(topic: string, id: string): Promise<boolean> {
     return await (await this.#getOutbox()).deliverNow(topic, id);
+  }
+
+  async cancelTimer(timer: EventName): Promise<boolean> {
+    return await (await this.#getOutbox()).cancelTimer(timer);
   }
 
   async reassign(from: string, to: string): Promise<number> {

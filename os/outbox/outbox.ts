@@ -41,16 +41,15 @@ import type {
   ServerTransaction,
 } from "./orm/layer_types.ts";
 import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
-import { underlyingClientOf } from "./orm/layers.ts";
+import { hasMethods, underlyingClientOf, untrackedOrmOf } from "./orm/layers.ts";
+import { type PreparedEvent, prepareEvent } from "./prepare_event.ts";
 import { Relays } from "./relay/relays.ts";
-import { isD1, SetUpWarnings, warnOfD1 } from "./set_up_warnings.ts";
 import { ClientTrial } from "./sql/client_trial.ts";
 import { laneIdOf } from "./sql/rows.ts";
 import { SqliteOutbox } from "./sqlite_outbox.ts";
 import {
   type CapturedEvent,
   captureEvent,
-  checkEvent,
   encodeWaitingEvent,
   type EventToPublish,
   type OutboxPublishOptions,
@@ -73,8 +72,10 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
    * `delay` or `at`, the outbox itself stores the event until it is due, so this works with every broker.
    *
    * @returns The id of the event.
-   * @throws {TypeError} If the database has no open transaction, or the topic is invalid.
-   * @throws {MuonError} `invalid_argument`, if the event does not fit the topic's schema.
+   * @throws {TypeError} If the database has no open transaction, the topic is invalid, or the service does not list the
+   *   outbox in `uses`.
+   * @throws {MuonError} `invalid_argument`, if the event does not fit the topic's schema; `unimplemented`, if it has a
+   *   key, and the broker keeps no order.
    */
   publish<S extends StandardSchemaV1>(
     transaction: Transaction,
@@ -139,7 +140,7 @@ export interface OutboxOptions {
    * The resource of your Kysely instance. Set it if you pass Kysely's underlying client to {@link outbox}, as you must
    * on MySQL and SQLite. The outbox can then detect the end of every transaction, including the very first.
    *
-   * @default {the outbox starts to track Kysely's transactions when it receives the first transaction}
+   * @default {the outbox refuses the transactions of an ORM that it has not seen}
    */
   readonly orm?: Resource<unknown> | undefined;
 }
@@ -195,6 +196,7 @@ export function outbox(
   const resource: Resource<DatabaseOutboxImpl> & BuiltInResource = {
     name: "outbox",
     isBuiltIn: true,
+    holdsTimers: true,
     open: (context) =>
       openDatabaseOutbox(database, { ...settings, isOpenedLate: isOpenedLate(resource, context) }, context),
     ready: (events) => events.store.ready(),
@@ -216,12 +218,12 @@ interface OutboxSettings {
 
 /**
  * Whether a service opens the resource only at its first use, and not at the start. This is never reported on the edge,
- * where each request opens its own resources.
+ * where each request opens its own resources, nor in a test, whose process is not restarted.
  */
 function isOpenedLate(resource: AnyResource, context: ResourceContext): boolean {
-  const { isStarting, isListed } = meshInternalsOf(context);
+  const { broker, isStarting, isListed } = meshInternalsOf(context);
   return serviceNamesOf(context).length > 0 && context.isolate === undefined && !isStarting?.() &&
-    !isListed?.(resource);
+    !isListed?.(resource) && !broker?.can?.simulatesDurable;
 }
 
 function settingsOf(options: (Partial<PostgresLayer<never>> & OutboxOptions) | undefined): OutboxSettings {
@@ -257,9 +259,10 @@ function openDatabaseOutbox(
   const relays = new Relays({ codecs, context });
   const servicesWithOwnLane = lane === "common" ? [] : serviceNamesOf(context);
   if (orm !== undefined) trackOrm(context.use(orm));
-  const isOnD1 = isD1(resource, context);
-  // On D1, log a warning instead of testing the client. A failed test would also stop the Worker's other methods.
-  if (isOnD1) warnOfD1(resource, context);
+  // Cloudflare's D1 looks like SQLite, but has batches instead of transactions.
+  const isOnD1 = context.isolate !== undefined &&
+    hasMethods(underlyingClientOf(context.use(resource)), "prepare", "exec", "batch");
+  // On D1, refuse each write instead of testing the client. A failed test would also stop the Worker's other methods.
   const clientTrial = layer !== undefined || isOnD1 ? undefined : clientTrialOf(resource, context);
   const store = openOutbox(() => context.use(resource), {
     clock,
@@ -284,15 +287,17 @@ function openDatabaseOutbox(
     deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relays.wake()),
     reassign: (from, to) => store.reassign(from, to).finally(() => relays.wake()),
   });
-  const setUpWarnings = new SetUpWarnings({ log, isOpenedLate, hasCustomDatabaseLayer: layer !== undefined });
+  const timers = context.use(outboxes).addTimers((topic, id) => store.cancelTimer({ topic, id }));
   return new DatabaseOutboxImpl({
     store,
     relays,
     servicesWithOwnLane,
-    registration,
+    registrations: [registration, timers],
     codecs,
     context,
-    setUpWarnings,
+    isOpenedLate,
+    isOnD1,
+    tracksTransactions: layer === undefined,
     trial: clientTrial,
   });
 }
@@ -319,8 +324,11 @@ interface OutboxDependencies {
   /** The names of the services that write to their own lanes. */
   readonly servicesWithOwnLane: readonly string[];
   readonly codecs: Codecs;
-  readonly registration: Disposable;
-  readonly setUpWarnings: SetUpWarnings;
+  readonly registrations: readonly Disposable[];
+  readonly isOpenedLate: boolean;
+  readonly isOnD1: boolean;
+  /** Whether the outbox must notice the end of an ORM's transaction. It cannot with a layer of the program. */
+  readonly tracksTransactions: boolean;
   readonly trial: ClientTrial | undefined;
   readonly context: ResourceContext;
 }
@@ -356,27 +364,30 @@ class DatabaseOutboxImpl {
     // This call only validates the transaction. The transaction is validated again below, because it may end while an
     // asynchronous schema is awaited.
     this.#writerIn(transaction);
-    this.#dependencies.setUpWarnings.onPublish();
     if (!Array.isArray(events) || events.some((item) => !("options" in Object(item)))) {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
     const { codecs, context } = this.#dependencies;
     const capturedEvents = events.map((event) => captureEvent(event, { codecs, context }));
-    const validations = capturedEvents.map((event) => {
-      const validation = checkEvent(event);
-      event.passed.keep();
-      if (validation === undefined) return undefined;
-      // Prevent an unhandled rejection: nothing awaits the validation if this method throws first.
-      validation.catch(() => {});
-      if (!isSynchronous) return validation;
+    if (this.#dependencies.isOpenedLate && events.some(({ topic }) => !topic?.name?.startsWith("muon."))) {
       throw new TypeError(
-        `The schema of ${event.topic.name} is asynchronous, and a transaction of SQLite cannot wait for it`,
+        "The outbox is not in uses, so after a restart nothing would publish its timers and waiting events. List it " +
+          "in the uses of the service",
       );
+    }
+    const preparations = capturedEvents.map((event) => {
+      const preparation = prepareEvent(event, { context, parent: this.#serverCall, isSynchronous });
+      // Prevent an unhandled rejection: nothing awaits the preparation if this method throws first.
+      if (isPromise(preparation)) preparation.catch(() => {});
+      return preparation;
     });
-    return this.#writeAfterValidation(validations, () => {
-      const encodedEvents = capturedEvents.map((event) => this.#encodeEvent(event));
-      const ids = encodedEvents.map(({ id }) => id);
+    return this.#writeAfter(preparations, (preparedEvents) => {
+      const encodedOrDropped = preparedEvents.map((event) => event && this.#encodeEvent(event));
+      const ids = encodedOrDropped.map((event, at) =>
+        event?.id ?? capturedEvents[at]!.options.id ?? uuid(context.system.entropy)
+      );
+      const encodedEvents = encodedOrDropped.filter((event) => event !== undefined);
       const addResult = this.store.writerIn(transaction).add(withoutReplacedTimers(encodedEvents));
       return isPromise(addResult) ? addResult.then(() => ids) : ids;
     });
@@ -391,7 +402,7 @@ class DatabaseOutboxImpl {
     const topic = topicOf(topicOrName);
     checkTopicName(topic?.name);
     checkEventId(id, "The id of an event");
-    return this.#writeAfterValidation(
+    return this.#writeAfter(
       [undefined],
       () => this.store.writerIn(transaction).cancel({ topic: topic.name, id }),
     );
@@ -407,28 +418,43 @@ class DatabaseOutboxImpl {
   }
 
   async close(): Promise<void> {
-    this.#dependencies.registration[Symbol.dispose]();
+    for (const registration of this.#dependencies.registrations) registration[Symbol.dispose]();
     await this.#dependencies.relays[Symbol.asyncDispose]();
     await this.store[Symbol.asyncDispose]();
   }
 
   #writerIn(transaction: unknown): OutboxWriter {
-    this.#dependencies.trial?.throwIfRefused();
-    this.#dependencies.setUpWarnings.onTransaction(transaction);
+    const { trial, isOnD1, tracksTransactions } = this.#dependencies;
+    trial?.throwIfRefused();
+    if (isOnD1) {
+      throw new TypeError(
+        "An outbox cannot work on D1, which has no transactions. Keep these rows in a table of muon, and write them " +
+          "with the option publish, or use PostgreSQL",
+      );
+    }
+    // Ask before the store inspects the transaction. That starts the tracking, so only the first use would be refused.
+    const untrackedOrm = tracksTransactions ? untrackedOrmOf(transaction) : undefined;
+    if (untrackedOrm !== undefined) {
+      throw new TypeError(
+        `The outbox has not seen ${untrackedOrm} before this transaction, so it cannot tell when the transaction ends. ` +
+          "Pass the resource of the ORM, as in outbox(client, { orm: db }), and list the outbox in uses",
+      );
+    }
     return this.store.writerIn(transaction);
   }
 
   /**
-   * Runs a write after its events have been validated. Writes that have no validation to wait for start in the order of
-   * their calls.
-   *
-   * @param validations For each event of the write, the validation that is still running, or `undefined`.
+   * Runs a write after its events have been prepared. Writes that have nothing to wait for start in the order of their
+   * calls.
    */
-  #writeAfterValidation<T>(
-    validations: readonly (Promise<unknown> | undefined)[],
-    change: () => T | Promise<T>,
+  #writeAfter<T>(
+    preparations: readonly (PreparedEvent | Promise<PreparedEvent>)[],
+    change: (events: readonly PreparedEvent[]) => T | Promise<T>,
   ): T | Promise<T> {
-    return this.store instanceof SqliteOutbox ? change() : Promise.all(validations).then(change);
+    // For SQLite, no preparation is a promise.
+    return this.store instanceof SqliteOutbox
+      ? change(preparations as readonly PreparedEvent[])
+      : Promise.all(preparations).then(change);
   }
 
   #encodeEvent(event: CapturedEvent): NewEvent {

@@ -333,6 +333,12 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
     return this.#runInWriteTransaction(() => statements.map((statement) => this.#run(statement)).at(-1)!);
   }
 
+  async deleteRow(position: string, mark: string): Promise<boolean> {
+    const deleteSql =
+      "DELETE FROM muon_outbox WHERE position = CAST($1 AS bigint) AND refused = $2 RETURNING position";
+    return (await this.write([deleteSql, position, mark])).length > 0;
+  }
+
   async updatePage(update: RowUpdate): Promise<number> {
     return (await this.write(pageUpdateOf(update, SQL_EXPRESSIONS))).length;
   }

@@ -17,6 +17,7 @@ import { captureContext, type RunInContext } from "../../runtime/system/async_co
 import { idlePollInterval, timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { Closing } from "../../runtime/util/closing.ts";
+import { type PreparedEvent, prepareEvent } from "./prepare_event.ts";
 import { Relay } from "./relay/relay.ts";
 import {
   type CapturedEvent,
@@ -110,6 +111,11 @@ export class StoreOutbox implements AsyncDisposable {
       codecs: this.#codecs ??= createCodecs([], LIMITS),
       context: this.#context,
     });
+  }
+
+  /** Runs the interceptors for a captured event, and checks it. See {@link prepareEvent}. */
+  prepareEvent(event: CapturedEvent, parent: Parent | undefined): PreparedEvent | Promise<PreparedEvent> {
+    return prepareEvent(event, { context: this.#context, parent });
   }
 
   /**

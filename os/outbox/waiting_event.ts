@@ -10,15 +10,14 @@ import { brokerOf, externalBrokerOf } from "../../runtime/broker/routes.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/model/call.ts";
 import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
-import { checkSingleTopic, checkTopicName } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { checkSingleTopic } from "../../runtime/model/definition.ts";
 import { isSystemTopic, noBrokerError } from "../../runtime/broker/no_broker.ts";
 import { checkEventId, dueTime, NO_BROKER } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
-import { REJECTED_VALUE_ERRORS } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
+import { checkGuarantees } from "../../runtime/events/guarantees.ts";
 import { PassedEvent } from "../../runtime/events/passed_event.ts";
 import {
   ACCOUNT_HEADER,
@@ -40,6 +39,12 @@ import { headersOfRecordFormat, type StoredRecordFormat } from "./record_format.
  * it is not published with the event.
  */
 export const WRITER_HEADER = "Micro-Outbox-Service";
+
+/**
+ * The header of an event whose interceptors have run at its write. For an event without it, such as one that a release
+ * before 0.2.0 has stored, they run when it is published.
+ */
+export const INTERCEPTED_HEADER = "Micro-Outbox-Intercepted";
 
 /** An event that was committed and is not published yet. */
 export interface WaitingEvent {
@@ -107,6 +112,14 @@ export interface CapturedEvent extends Omit<EventToPublish, "event"> {
   readonly passed: PassedEvent;
   /** The record settings that the outbox stores with the event. */
   readonly form: StoredRecordFormat;
+  /** The id that the interceptors have seen. @default {the option `id`, or a new id} */
+  readonly id?: string;
+  /** The event's metadata after the interceptors. @default {they have not run} */
+  readonly metadata?: Metadata;
+  /** That metadata after its credentials were replaced. @default {that is done when the event is encoded} */
+  readonly sealed?: Sealed;
+  /** The result of `prepareEvent`, which a write that is repeated uses again. */
+  preparation?: { readonly result: CapturedEvent | undefined | Promise<CapturedEvent | undefined> };
 }
 
 /**
@@ -128,7 +141,6 @@ export function captureEvent(
     codecs,
     form: recordFormat,
     isExternal,
-    log: context.log,
   });
   const optionsCopy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(
     options,
@@ -145,24 +157,10 @@ export function captureEvent(
   };
 }
 
-/**
- * Checks an event against the schema of its topic. Returns a promise only if the schema is asynchronous.
- *
- * @throws {TypeError} If the topic's name is invalid.
- * @throws {MuonError} `invalid_argument`, if the event does not match the schema. If a call fails with this error, the
- *   stack is logged.
- */
-export function checkEvent({ topic, passed }: CapturedEvent): Promise<unknown> | undefined {
-  checkTopicName(topic?.name);
-  const throwRefusal = (error: unknown): never => {
-    if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
-    throw error;
-  };
-  try {
-    return passed.check()?.catch(throwRefusal);
-  } catch (error) {
-    return throwRefusal(error);
-  }
+/** Returns the metadata of an event before the interceptors: what its call forwards, and its own. */
+export function initialMetadataOf({ metadata }: OutboxPublishOptions, parent: Parent | undefined): Metadata {
+  const ownMetadata = Metadata.from(metadata);
+  return parent === undefined ? ownMetadata : parent.forwarded.without(FENCE).with(ownMetadata);
 }
 
 /** A schema that accepts any value, for a topic that is known only by its name. */
@@ -181,10 +179,11 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
  * @param writer `parent` is the call whose handler writes the event. The event inherits that call's trace and forwarded
  *   metadata.
  * @throws {TypeError | RangeError} If an option is invalid, or the topic is a pattern.
+ * @throws {MuonError} `unimplemented`, if the event has a key, and the broker keeps no order.
  * @throws {RefusedMessage} If the broker is known to refuse an event of this size.
  */
 export function encodeWaitingEvent(
-  { topic, passed, options, form }: CapturedEvent,
+  { topic, passed, options, form, id: interceptedId, metadata: intercepted, sealed }: CapturedEvent,
   writer: {
     readonly context: Pick<ResourceContext, "use" | "system" | "brokerName">;
     readonly parent: Parent | undefined;
@@ -201,19 +200,16 @@ export function encodeWaitingEvent(
   }
   const now = Math.floor(clock.wall());
   const dueAt = dueTime(options, now);
-  const id = options.id ?? uuid(entropy);
+  const id = interceptedId ?? options.id ?? uuid(entropy);
   checkEventId(id, 'Option "id" of an event');
-  const ownMetadata = Metadata.from(options.metadata);
-  const mergedMetadata = writer.parent === undefined
-    ? ownMetadata
-    : writer.parent.forwarded.without(FENCE).with(ownMetadata);
+  const mergedMetadata = intercepted ?? initialMetadataOf(options, writer.parent);
   const isExternal = form.external === true;
   const withoutCredentials = (headers: WaitingEvent["header"]): WaitingEvent["header"] =>
     stripCredentials(headers, { use, isExternal });
   const { metadata, account }: Sealed = isExternal
     ? { metadata: Metadata.from(withoutCredentials(mergedMetadata.toJSON())), account: undefined }
     : hasCredentials(mergedMetadata)
-    ? use(eventCredentials).sealNow(mergedMetadata, writer.parent?.invocation)
+    ? sealed ?? use(eventCredentials).sealNow(mergedMetadata, writer.parent?.invocation)
     : { metadata: mergedMetadata, account: inheritedAccount(writer.parent?.invocation) };
   const { header, body } = passed.encoded();
   const waitingEvent: WaitingEvent = {
@@ -227,6 +223,7 @@ export function encodeWaitingEvent(
         form.headers === undefined ? form : { ...form, headers: withoutCredentials(form.headers) },
       ),
       ...account !== undefined && { [ACCOUNT_HEADER]: account },
+      ...intercepted !== undefined && { [INTERCEPTED_HEADER]: "1" },
     },
     body,
     broker: brokerName(),
@@ -234,6 +231,7 @@ export function encodeWaitingEvent(
     at: dueAt,
   };
   const { broker } = meshInternalsOf(writer.context);
+  if (broker !== undefined) checkGuarantees(brokerOf(broker, topic.name), topic.name, options);
   checkSize(waitingEvent, broker && brokerOf(broker, topic.name).can?.maxEvent);
   return dueAt === undefined
     ? waitingEvent

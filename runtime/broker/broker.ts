@@ -331,6 +331,8 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
   readonly address?: string | undefined;
   /** What this broker supports. */
   readonly can: BrokerAbilities;
+  /** Connects, if `can` is only assumed until then. @default {`can` is known} */
+  learnAbilities?(): Promise<void>;
   /**
    * Receives events on the service's own port.
    *

@@ -49,6 +49,10 @@ export class LazyBroker implements Broker {
     this.#createBroker = create;
   }
 
+  async learnAbilities(): Promise<void> {
+    if (this.can === ASSUMED_ABILITIES) await this.#open();
+  }
+
   async publish(topic: string, message: Message, options?: PublishMessageOptions): Promise<Receipt> {
     const broker = await this.#open();
     if (options?.at !== undefined && broker.can.schedule !== true) {

@@ -58,6 +58,8 @@ export interface Vouched {
   readonly occurrence?: string | undefined;
   /** Whether the event comes from an outbox, so that any process may have written it. @default {false} */
   readonly relayed?: boolean;
+  /** Whether the interceptors have run when the event was written, and so do not run again. @default {false} */
+  readonly intercepted?: boolean;
   /**
    * The sequence of events that an outbox publishes together, and in which this event must keep its order.
    * @default {the event is published alone}

@@ -1,11 +1,12 @@
 /** Events for later, and other things that `publish` needs of its broker. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, createService, jsonLogger, SILENT } from "../../mod.ts";
+import { connect, createService, SILENT } from "../../mod.ts";
 import { system } from "../../preset.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { RefusedMessage } from "../broker/broker.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
+import { LazyBroker } from "../edge/lazy_broker.ts";
 import { normalizedServerName } from "./broker_name.ts";
 
 const DAY = 86_400_000;
@@ -67,8 +68,8 @@ test("wrong times are refused", async () => {
   await assert.rejects(mesh.cancelEvent("t", undefined), /id of an event must be/);
 });
 
-test("a broker that cannot wait refuses events for later, and one without order or counts is warned of once", async () => {
-  const [sent, lines] = [[], []];
+test("a broker refuses events for later, keys and required events if it cannot honour them", async () => {
+  const sent = [];
   const broker = {
     name: "own",
     can: { uncounted: true },
@@ -76,30 +77,38 @@ test("a broker that cannot wait refuses events for later, and one without order 
     subscribe() {},
     async [Symbol.asyncDispose]() {},
   };
-  await using mesh = await connect({ ...inMemory(), broker, log: jsonLogger((line) => lines.push(line)) });
+  await using mesh = await connect({ ...inMemory(), broker, log: SILENT });
   const refusal = {
     status: "unimplemented",
     message: /own broker keeps no events for later.*--broker memory/,
   };
   for (const delay of [0, 1]) await assert.rejects(mesh.publish("t", 1, { delay }), refusal);
   await assert.rejects(mesh.cancelEvent("t", "1"), refusal);
+  const refusalOf = (message) => ({ status: "unimplemented", notProcessed: true, message });
+  await assert.rejects(
+    mesh.publish("t", 1, { key: "" }),
+    refusalOf(/has a key.*keeps no order.*--broker sqlite/),
+  );
+  await assert.rejects(mesh.publish("t", 1, { required: true }), refusalOf(/is required.*cannot tell/));
   assert.deepEqual(sent, []);
-  for (const key of "ab") await mesh.publish("t", 1, { key, required: true });
-  assert.equal(lines.filter((line) => /is required.*cannot tell/.test(line)).length, 1);
-  assert.equal(lines.filter((line) => /has a key.*keeps no order.*--broker sqlite/.test(line)).length, 1);
+  await mesh.publish("t", 1, { required: false });
+  await mesh.publish("muon.changed", 1, { key: "a", required: true });
+  assert.equal(sent.length, 2);
 });
 
-test("an event with a key warns of the memory broker, but not in a test, whose queues keep the order", async () => {
-  const counts = [];
-  for (
-    const options of [inMemory(), { ...inMemory(), broker: createMemoryBroker({ system: await system() }) }]
-  ) {
-    const lines = [];
-    await using mesh = await connect({ ...options, log: jsonLogger((line) => lines.push(line)) });
-    await mesh.publish("t", 1, { key: "a" });
-    counts.push(lines.filter((line) => line.includes("keeps no order")).length);
-  }
-  assert.deepEqual(counts, [0, 1]);
+test("the memory broker refuses a key, but not in a test, whose queues keep the order", async () => {
+  await using inTest = await connect({ ...inMemory(), log: SILENT });
+  await inTest.publish("t", 1, { key: "a" });
+  const broker = createMemoryBroker({ system: await system() });
+  await using mesh = await connect({ ...inMemory(), broker, log: SILENT });
+  await assert.rejects(mesh.publish("t", 1, { key: "a" }), /memory broker keeps no order/);
+});
+
+test("a broker that connects at its first use refuses the first key, too", async () => {
+  const part = createMemoryBroker({ system: await system() });
+  const broker = new LazyBroker("memory", () => Promise.resolve({ part, closing: part }));
+  await using mesh = await connect({ ...inMemory(), broker, log: SILENT });
+  await assert.rejects(mesh.publish("t", 1, { key: "a" }), /memory broker keeps no order/);
 });
 
 test("the http broker refuses an event that is too large for good", async () => {

@@ -72,7 +72,7 @@ export function createOtherBrokerFinder(
  * Returns all services with their nodes, from the first event of a watch. Malformed records are dropped, because a
  * registry from a plugin may return anything.
  */
-async function readRegisteredServices(
+export async function readRegisteredServices(
   registry: Registry,
   signal: AbortSignal,
 ): Promise<readonly ServiceRecord[]> {

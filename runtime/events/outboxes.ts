@@ -31,10 +31,14 @@ export interface OpenOutbox extends Pick<OutboxState, "name" | "store">, Schedul
   reassign(from: string, to: string): Promise<number>;
 }
 
+/** Deletes a timer in an outbox. Resolves to whether there was one, or to `undefined` if the outbox cannot hold timers. */
+export type CancelTimer = (topic: string, id: string) => Promise<boolean | undefined>;
+
 /** The registry of a process's open outboxes. */
 export class Outboxes implements Disposable {
   readonly #context: ResourceContext;
   readonly #openOutboxes = new Set<OpenOutbox>();
+  readonly #cancelFunctions = new Set<CancelTimer>();
   #timer: Timer | undefined;
 
   constructor(context: ResourceContext) {
@@ -49,6 +53,19 @@ export class Outboxes implements Disposable {
       this.#timer ??= this.#scheduleOrphanCheck(ORPHAN_CHECK_DELAYS.first);
     }
     return { [Symbol.dispose]: () => void this.#openOutboxes.delete(outbox) };
+  }
+
+  /**
+   * Lets {@link Outboxes.cancel} reach an outbox, which need not be open yet. Disposing the result ends that.
+   */
+  addTimers(cancel: CancelTimer): Disposable {
+    this.#cancelFunctions.add(cancel);
+    return { [Symbol.dispose]: () => void this.#cancelFunctions.delete(cancel) };
+  }
+
+  /** Deletes a timer in all outboxes, and returns the result of each. */
+  cancel(topic: string, id: string): readonly ReturnType<CancelTimer>[] {
+    return Array.from(this.#cancelFunctions, (cancel) => cancel(topic, id));
   }
 
   /** The open outboxes, as sources of delayed events. */

@@ -10,10 +10,12 @@ import { typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { PassedValue } from "../model/passed_value.ts";
 import { LIMITS } from "../model/policy.ts";
-import { validate } from "../model/schema/schema.ts";
-import type { Logger } from "../system/log.ts";
+import { validateEvent } from "../model/schema/converted_json.ts";
+import { declaredShapeOf } from "../model/schema/declared_shape.ts";
+import { type AnySchema, validate } from "../model/schema/schema.ts";
 import { isPromise } from "../util/async.ts";
 import { isJsonValue } from "../util/json.ts";
+import { declaredPartOf, isPartOf } from "./declared_part.ts";
 import {
   decodeEvent,
   encodeAs,
@@ -23,7 +25,6 @@ import {
   type EventTopic,
 } from "./event_codec.ts";
 import type { RecordForm } from "./record_options.ts";
-import { warnOfUndeclaredKeys } from "./undeclared_keys.ts";
 
 const BYTES_CONTENT_TYPE = "application/octet-stream";
 
@@ -45,13 +46,13 @@ export interface EventEncoding {
    * @default {false}
    */
   readonly isExternal?: boolean;
-  /** Logs a warning if the event has keys that the topic's schema does not declare. @default {no warning} */
-  readonly log?: Logger | undefined;
 }
 
 /** Validates and encodes an event in the state in which it was passed, even if the caller changes the object later. */
 export class PassedEvent extends PassedValue<EncodedEvent> {
   readonly #encoding: EventEncoding;
+  /** Whether the last encoding has left out keys that the schema does not declare. */
+  #hasLeftOutKeys = false;
 
   constructor(event: unknown, encoding: EventEncoding) {
     super(event);
@@ -59,18 +60,10 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
   }
 
   /**
-   * Whether subscribers receive exactly the value that was passed: either JSON can represent it without loss, or it is
-   * not encoded at all.
-   */
-  get isCarriedUnchanged(): boolean {
-    const { raw, tombstone } = this.#encoding.form ?? {};
-    return raw || tombstone || isJsonValue(this.value, LIMITS.maxDepth);
-  }
-
-  /**
-   * Checks the event against the schema of its topic. Returns a promise only if the schema is asynchronous.
+   * Checks the event against the schema of its topic: as it was passed, and as its subscribers will read it. Returns a
+   * promise only if the schema is asynchronous.
    *
-   * @throws {MuonError} `invalid_argument`, if the event does not match the schema.
+   * @throws {MuonError} `invalid_argument`, if the event does not match the schema, or cannot be encoded.
    */
   check(): Promise<unknown> | undefined {
     const { name, schema } = this.#encoding.topic;
@@ -80,18 +73,16 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
     // are not sent.
     if (typeOf(schema) !== undefined && typeof event === "object" && event !== null) return undefined;
     const validation = validate(schema, event, `event for ${name}`);
-    if (!isPromise(validation)) return this.#warnOfUndeclaredKeys(event, validation);
+    if (!isPromise(validation)) return this.#checkEncoded(schema, validation);
     this.keep();
     // If the caller has changed the object during the asynchronous validation, the result may describe another value.
     // Validate the snapshot in that case.
-    const revalidateIfChanged = (ifUnchanged: () => unknown): unknown => {
+    const revalidateIfChanged = (): unknown => {
       const snapshot = this.current();
-      return snapshot === event ? ifUnchanged() : validate(schema, snapshot, `event for ${name}`);
+      return snapshot === event ? validation : validate(schema, snapshot, `event for ${name}`);
     };
-    return validation.then(
-      (parsed) => revalidateIfChanged(() => this.#warnOfUndeclaredKeys(event, parsed)),
-      () => revalidateIfChanged(() => validation),
-    );
+    return validation.then(revalidateIfChanged, revalidateIfChanged)
+      .then((parsed) => this.#checkEncoded(schema, parsed));
   }
 
   /** @throws {MuonError} `invalid_argument`, if the event cannot be encoded. */
@@ -108,10 +99,13 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
       const { body } = encodeAs(BYTES_CONTENT_TYPE, this.value, codecs, { name });
       return { header: { "Content-Type": contentType ?? BYTES_CONTENT_TYPE }, body };
     }
-    if (contentType !== undefined) return encodeAs(contentType, this.value, codecs, topic);
+    const shape = schema === undefined || typeOf(schema) !== undefined ? undefined : declaredShapeOf(schema);
+    const event = shape === undefined ? this.value : declaredPartOf(this.value, shape);
+    this.#hasLeftOutKeys = !Object.is(event, this.value);
+    if (contentType !== undefined) return encodeAs(contentType, event, codecs, topic);
     return isExternal && typeOf(schema) === undefined
-      ? encodeAs(EVENT_CONTENT_TYPE, this.value, codecs, topic)
-      : encodeEvent(this.value, codecs, topic);
+      ? encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic)
+      : encodeEvent(event, codecs, topic);
   }
 
   protected decode({ header, body }: EncodedEvent): unknown {
@@ -120,10 +114,22 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
     return decodeEvent({ id: "", header, body: body.slice() }, codecs, topic.schema);
   }
 
-  #warnOfUndeclaredKeys(event: unknown, parsed: unknown): undefined {
-    const { topic, log } = this.#encoding;
-    if (log !== undefined && parsed !== event) {
-      warnOfUndeclaredKeys({ topic: topic.name, event, parsed }, log);
+  /**
+   * Encodes a valid event, and checks the result if that may differ. For example, an instance of a class may become a
+   * text, which every subscriber would refuse.
+   */
+  #checkEncoded(schema: AnySchema, parsed: unknown): Promise<unknown> | undefined {
+    const { topic: { name }, form } = this.#encoding;
+    if (form?.raw || typeOf(schema) !== undefined) return undefined;
+    if (declaredShapeOf(schema) === undefined && isPartOf(parsed, this.current())) {
+      this.value = parsed;
+      this.forget();
     }
+    const encoded = this.encoded();
+    if (!this.#hasLeftOutKeys && isJsonValue(this.value, LIMITS.maxDepth)) return undefined;
+    const again = (): unknown => this.decode(encoded);
+    const what = `event for ${name}, as its subscribers would read it,`;
+    const validation = validateEvent(schema, { value: again(), again }, what);
+    return isPromise(validation) ? validation : undefined;
   }
 }

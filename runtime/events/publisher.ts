@@ -8,9 +8,8 @@ import { type Broker, type Message, RefusedMessage } from "../broker/broker.ts";
 import type { PublishOptions, Receipt } from "../model/call.ts";
 import { CallStats } from "../model/call_stats.ts";
 import { canceled } from "../client/pending_call.ts";
-import { typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import { type Topic, Values } from "../model/context.ts";
+import type { Topic } from "../model/context.ts";
 import { checkSingleTopic, checkTopicName } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
 import { checkEventId, dueTime, NO_BROKER } from "../model/event.ts";
@@ -24,12 +23,11 @@ import { MuonError, ofCall, valueText } from "../model/errors.ts";
 import { untilAborted } from "../util/async.ts";
 import type { Handler, Interceptor, Invocation } from "../model/interceptor.ts";
 import { openTransaction, warnOfEscape } from "../model/open_transaction.ts";
-import { interceptPassed, takeOptions } from "../model/passed_value.ts";
+import { takeOptions } from "../model/passed_value.ts";
 import { FENCE, Metadata } from "../model/metadata.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { checkNames } from "../model/policy.ts";
-import { validateEvent } from "../model/schema/converted_json.ts";
 import { type AnySchema, schemaProblem } from "../model/schema/schema.ts";
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
@@ -37,7 +35,7 @@ import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from ".
 import { withoutNull } from "../util/without_null.ts";
 import type { Parent } from "../server/server_call.ts";
 import { StatsTable } from "../model/stats_table.ts";
-import { decodeEvent, isReservedHeader } from "./event_codec.ts";
+import { isReservedHeader } from "./event_codec.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
@@ -48,7 +46,10 @@ import {
   VOUCHED,
   type Vouched,
 } from "./event_credentials.ts";
+import { eventInvocation, interceptEvent } from "./event_interceptors.ts";
+import { checkGuarantees } from "./guarantees.ts";
 import type { FindElsewhere } from "./other_brokers.ts";
+import type { Outboxes } from "./outboxes.ts";
 import { PassedEvent } from "./passed_event.ts";
 import { type RecordForm, recordFormOf, withOwnHeaders } from "./record_options.ts";
 
@@ -127,8 +128,6 @@ export class Publisher {
     senders: new Senders(),
   }));
   readonly #traces: Traced;
-  #warnedOfKey = false;
-  #warnedOfRequired = false;
 
   constructor(options: PublisherOptions) {
     this.#options = options;
@@ -154,7 +153,8 @@ export class Publisher {
    * @throws {TypeError} If the topic's name is invalid or a pattern, or an option is wrong.
    * @throws {MuonError} `invalid_argument`, if the event does not fit the topic's schema or cannot be encoded, or if a
    * metadata key is a reserved header name; `unavailable`, if the event is `required` and no subscriber accepted it;
-   * the broker's error, if it does not accept the message.
+   * `unimplemented`, if the broker cannot honour `key` or `required`; the broker's error, if it does not accept the
+   * message.
    */
   async publish(
     topic: string | Topic,
@@ -183,8 +183,11 @@ export class Publisher {
     const at = options.delay === undefined && options.at === undefined
       ? undefined
       : this.#dueTime(name, options);
-    if (options.key !== undefined && !this.#warnedOfKey) this.#checkOrder(name);
-    if (options.required && !this.#warnedOfRequired) this.#checkCounted(name);
+    const vouched = (given as { readonly [VOUCHED]?: Vouched } | undefined)?.[VOUCHED];
+    // An outbox has checked its event at the write, and must publish whatever it has stored.
+    if ((options.key !== undefined || options.required) && !vouched?.relayed) {
+      checkGuarantees(brokerOf(this.#options.broker, name), name, options);
+    }
     const own = Metadata.from(options.metadata);
     const { parent } = options;
     const outer = parent?.signal;
@@ -201,24 +204,13 @@ export class Publisher {
       ? recorder?.open({ kind: "producer", service, endpoint: name }, caller, metadata)
       : undefined;
     const started = system.clock.now();
-    const invocation: Invocation = {
-      side: "client",
-      kind: "event",
-      service: "",
-      endpoint: name,
-      input: event,
+    const invocation = eventInvocation(name, event, {
       metadata: span === undefined ? metadata : withinSpan(metadata, span),
-      values: new Values(),
-      signal: signal ?? NEVER ?? new AbortController().signal,
-      deadline: parent?.deadline,
-      parent: parent?.invocation,
-      attempt: 0,
-      node: undefined,
-      context: undefined,
+      parent,
+      signal,
       use: this.#options.use,
-    };
+    });
     const id = options.id ?? uuid(system.entropy);
-    const vouched = (given as { readonly [VOUCHED]?: Vouched } | undefined)?.[VOUCHED];
     const transaction = openTransaction();
     // On workerd, an outbox relays in the async context that has opened its store.
     if (transaction !== undefined && !vouched?.relayed) {
@@ -237,11 +229,10 @@ export class Publisher {
       contentType: options.contentType,
       form,
       isExternal,
-      log: this.#options.log,
     });
     const send: Handler = (final) =>
       this.#send(final, { id, schema, passed, options, form, signal, vouched, at, occurrence });
-    const handle = interceptors.length === 0
+    const handle = interceptors.length === 0 || vouched?.intercepted
       ? send
       : interceptEvent(interceptors, send, { invocation, passed });
     // Schemas, interceptors and brokers may ignore the signal, so `untilAborted` ends the wait for them.
@@ -274,18 +265,29 @@ export class Publisher {
   }
 
   /**
-   * Deletes an event that is not due yet, and returns whether there was one.
+   * Deletes an event that is not due yet, in the broker and in the outboxes, and returns whether there was one. A
+   * failure counts only if the event was not found elsewhere.
    *
    * @throws {TypeError} If the topic or the id is invalid.
-   * @throws {MuonError} `unimplemented`, if the broker keeps no events for later.
+   * @throws {MuonError} `unimplemented`, if neither the broker nor an outbox keeps events for later.
    */
-  async cancel(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
+  async cancel(topic: string | Pick<Topic, "name">, id: string, outboxes: () => Outboxes): Promise<boolean> {
     const name = typeof topic === "string" ? topic : topic?.name;
     checkTopicName(name);
     checkEventId(id, "The id of an event");
     const broker = brokerOf(this.#options.broker, name);
-    if (broker.cancel === undefined) throw this.#noSchedule(name);
-    return await broker.cancel(name, id);
+    const inOutboxes = outboxes().cancel(name, id);
+    const inBroker = broker.cancel?.(name, id) ?? Promise.reject(this.#noSchedule(name));
+    const results = await Promise.allSettled([inBroker, ...inOutboxes]);
+    if (results.some((result) => result.status === "fulfilled" && result.value)) return true;
+    const hasOutbox = results.slice(1).some((result) =>
+      result.status === "rejected" || result.value === false
+    );
+    for (const result of results) {
+      if (result.status === "fulfilled") continue;
+      if (!hasOutbox || MuonError.from(result.reason).status !== "unimplemented") throw result.reason;
+    }
+    return false;
   }
 
   /** A broker that cannot wait refuses every time, also one that has come: otherwise it would fail only now and then. */
@@ -307,22 +309,6 @@ export class Publisher {
     return new MuonError("unimplemented", detail, { id: "muon.client", notProcessed: true });
   }
 
-  #checkOrder(topic: string): void {
-    const { log } = this.#options;
-    const broker = brokerOf(this.#options.broker, topic);
-    // In a test, the durable queues keep the order. muon's own events have keys, which the program did not ask for.
-    if (broker.can?.ordered || broker.can?.simulatesDurable || topic.startsWith("muon.")) return;
-    this.#warnedOfKey = true;
-    log.warn(
-      `an event has a key, but the ${broker.name} broker keeps no order${
-        brokersInsteadOf(broker, "ordered")
-      }`,
-      {
-        topic,
-      },
-    );
-  }
-
   /** Throws if an event that nobody has taken has durable subscribers, but all of them use another broker. */
   async #checkElsewhere(topic: string): Promise<void> {
     const { findElsewhere, broker } = this.#options;
@@ -334,16 +320,6 @@ export class Publisher {
         `${other.service} uses ${other.broker}. Give all processes the same MUON_BROKER or --broker`,
       { id: "muon.client", notProcessed: true },
     );
-  }
-
-  #checkCounted(topic: string): void {
-    const { log } = this.#options;
-    const broker = brokerOf(this.#options.broker, topic);
-    if (!broker.can?.uncounted) return;
-    this.#warnedOfRequired = true;
-    log.warn(`an event is required, but the ${broker.name} broker cannot tell whether it has subscribers`, {
-      topic,
-    });
   }
 
   async #send(
@@ -360,14 +336,13 @@ export class Publisher {
       readonly occurrence: string | undefined;
     },
   ): Promise<Receipt> {
-    const { codecs, use } = this.#options;
+    const { use } = this.#options;
     const name = invocation.endpoint;
     const broker = brokerOf(this.#options.broker, name);
     const isExternal = externalBrokerOf(this.#options.broker, name) !== undefined;
-    // The original event is sent, not the result of the validation: each subscriber parses it with its own schema,
+    // The event's own values are sent, not the result of the validation: each subscriber parses it with its own schema,
     // which may add defaults and brands.
     const checking = passed.check();
-    const isPlain = schema !== undefined && passed.isCarriedUnchanged;
     if (schema !== undefined || hasCredentials(invocation.metadata)) passed.keep();
     if (schema !== undefined) await checking;
     const sealed: Sealed = hasCredentials(invocation.metadata) && vouched?.keep !== true && !isExternal
@@ -387,12 +362,9 @@ export class Publisher {
     metadata["Micro-Id"] = id;
     if (occurrence !== undefined) metadata[OCCURRENCE_HEADER] = occurrence;
     if (account !== undefined) metadata[ACCOUNT_HEADER] = account;
-    if (schema !== undefined && !isPlain && typeOf(schema) === undefined) {
-      // Encoding may change the event, for example a class instance into text. If the result does not fit the schema,
-      // every subscriber would refuse it, so fail here.
-      const again = (): unknown => decodeEvent(message, codecs, schema);
-      const what = `event for ${name}, as its subscribers would read it,`;
-      await validateEvent(schema, { value: again(), again }, what);
+    if (broker.learnAbilities && (options.key !== undefined || options.required) && !vouched?.relayed) {
+      await broker.learnAbilities();
+      checkGuarantees(broker, name, options);
     }
     const receipt = await broker.publish(
       name,
@@ -414,36 +386,6 @@ export class Publisher {
       );
     }
     return receipt;
-  }
-}
-
-/** Wraps interceptors around a publication, and connects the `input` of its invocation to the passed event. */
-function interceptEvent(
-  interceptors: readonly Interceptor[],
-  send: Handler,
-  { invocation, passed }: { readonly invocation: Invocation; readonly passed: PassedEvent },
-): Handler {
-  Object.defineProperty(invocation, "input", {
-    get: () => passed.lend(),
-    set: (event) => passed.replace(event),
-  });
-  return interceptPassed(interceptors, send, {
-    passedOf(given) {
-      // An interceptor may pass a copy of the invocation on.
-      if (given !== invocation) passed.replace(given.input);
-      return passed;
-    },
-  });
-}
-
-/** `undefined` on older releases of workerd, which refuse an `AbortController` in global scope. */
-const NEVER: AbortSignal | undefined = /* @__PURE__ */ sharedSignal();
-
-function sharedSignal(): AbortSignal | undefined {
-  try {
-    return new AbortController().signal;
-  } catch {
-    return undefined;
   }
 }
 

@@ -50,6 +50,7 @@ import type { CallHandler } from "../transport/transport.ts";
 import { BackgroundWork } from "./phases.ts";
 import type { Components } from "./components.ts";
 import { publicationMetrics } from "../events/event_stats.ts";
+import { outboxes } from "../events/outboxes.ts";
 import { Publisher } from "../events/publisher.ts";
 import { readEvents } from "../events/stored_events.ts";
 import { Resources } from "./resources.ts";
@@ -155,6 +156,7 @@ export class MeshCore implements Mesh, Outgoing {
         outgoing: this,
         services,
         tls: options.tls,
+        callInterceptors: options.callInterceptors ?? [],
         countWritten: (topic, writer) => this.#publisher.countOutbox(topic, "written", writer),
       },
       caller: this.#plainCaller(),
@@ -251,7 +253,10 @@ export class MeshCore implements Mesh, Outgoing {
   }
 
   cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
-    return this.#publisher.cancel(topic, id);
+    return this.#publisher.cancel(topic, id, () => {
+      this.resources.openHoldersOfTimers();
+      return this.resources.use(outboxes);
+    });
   }
 
   read(topic: string | Topic, options?: ReadOptions): AsyncIterable<StoredEvent<never>> {

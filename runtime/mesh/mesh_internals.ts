@@ -5,6 +5,7 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
+import type { Interceptor } from "../model/interceptor.ts";
 import type { AnyResource, Resource, ResourceContext } from "../model/resource.ts";
 import type { RouteProcess } from "../rest/web.ts";
 import type { Outgoing } from "../server/server_call.ts";
@@ -21,6 +22,8 @@ export type MeshInternals =
     readonly tls: DialTlsOptions | undefined;
     /** Makes the calls of handlers. */
     readonly outgoing: Outgoing;
+    /** The interceptors of outgoing calls and events. An outbox runs them when it stores an event. */
+    readonly callInterceptors: readonly Interceptor[];
     /** The services that the mesh belongs to. A mesh from `connect` has no services. */
     readonly services?: readonly ServiceDefinition[] | undefined;
     /**

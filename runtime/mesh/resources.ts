@@ -184,6 +184,16 @@ export class Resources implements AsyncDisposable {
     return checksByName;
   }
 
+  /**
+   * Opens the buckets, tables and outboxes that are listed in `uses`. A service has done
+   * so at its start, but a request on the edge has not.
+   */
+  openHoldersOfTimers(): void {
+    for (const resource of this.#options.uses ?? []) {
+      if ("isBuiltIn" in resource && "holdsTimers" in resource) this.use(resource);
+    }
+  }
+
   /** The resources that are open. */
   get opened(): readonly AnyResource[] {
     return [...this.#instancesByResource.keys()];

@@ -226,10 +226,11 @@ export interface PublishOptions {
   readonly tombstone?: boolean | undefined;
   /** Cancels publishing. */
   readonly signal?: AbortSignal;
-  /** Events with the same topic and key stay in order, if the broker supports it. */
+  /** Events with the same topic and key stay in order. A broker that cannot keep that order refuses the event. */
   readonly key?: string;
   /**
-   * Whether to fail with `unavailable` if no subscriber accepts the event. It may then be published again.
+   * Whether to fail with `unavailable` if no subscriber accepts the event. It may then be published again. A broker that
+   * cannot count subscribers refuses the event.
    *
    * @default {false}
    */

@@ -107,10 +107,11 @@ export interface Caller {
   /** Publishes an event to a topic by name. */
   publish(topic: string, event: unknown, options?: PublishOptions): Promise<Receipt>;
   /**
-   * Deletes an event that was published with `delay` or `at`. Returns `false` if it is published already, or unknown.
+   * Deletes an event that was published with `delay` or `at`, also with a write to a bucket, a table or an outbox that this
+   * process uses. Returns `false` if it is published already, or unknown.
    *
    * @param id The `id` of its receipt.
-   * @throws {MuonError} `unimplemented` if the broker keeps no events for later.
+   * @throws {MuonError} `unimplemented` if neither the broker nor an outbox keeps events for later.
    */
   cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean>;
   /**

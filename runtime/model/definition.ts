@@ -42,6 +42,8 @@ export interface SubscriptionDefinition extends RecordOptions {
   readonly queue?: string | undefined;
   /** Says that every node receives every event. A subscription needs this or a `queue`. @default {false} */
   readonly everyNode?: boolean | undefined;
+  /** Whether another service may have the same queue. @default {false} */
+  readonly sharedQueue?: boolean | undefined;
   /** Whether events are kept while no subscriber of the queue runs. @default {true for a queue, otherwise false} */
   readonly durable?: boolean | undefined;
   /** Maximum number of events that are handled at the same time. @default {the broker's} */
@@ -275,15 +277,16 @@ export function timeoutProblem(timeout: unknown): string | undefined {
 
 /** Returns what is wrong with the options of a subscription for the broker, or `undefined` if they are valid. */
 export function deliveryProblem(
-  { everyNode, durable, concurrency, retry, from, tombstones, raw }: RecordOptions & {
+  { everyNode, sharedQueue, durable, concurrency, retry, from, tombstones, raw }: RecordOptions & {
     readonly everyNode?: unknown;
+    readonly sharedQueue?: unknown;
     readonly durable?: unknown;
     readonly concurrency?: unknown;
     readonly retry?: unknown;
     readonly from?: unknown;
   },
 ): string | undefined {
-  for (const [name, value] of Object.entries({ everyNode, durable, tombstones, raw })) {
+  for (const [name, value] of Object.entries({ everyNode, sharedQueue, durable, tombstones, raw })) {
     if (value === undefined || typeof value === "boolean") continue;
     return `${name} must be true or false: current value is ${textOf(value)}`;
   }

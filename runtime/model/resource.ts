@@ -38,6 +38,8 @@ export type AnyResource = Resource<any>;
 export interface BuiltInResource {
   /** Always `true`. */
   readonly isBuiltIn: true;
+  /** Whether its writes can store delayed events, which `cancelEvent` finds once it is open. @default {false} */
+  readonly holdsTimers?: true;
 }
 
 /** Marks a resource that has nothing to open: its `bind` builds the whole value. */

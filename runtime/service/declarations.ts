@@ -24,6 +24,7 @@ import type { SubscribeToOptions } from "./service.ts";
 const SUBSCRIBE_OPTIONS: Readonly<Record<keyof (SubscribeToOptions & RecordOptions), true>> = {
   queue: true,
   everyNode: true,
+  sharedQueue: true,
   durable: true,
   concurrency: true,
   input: true,
@@ -106,6 +107,15 @@ export function subscribedOf(
   const { queue, everyNode, timeout, durable, concurrency, retry, from, tombstones, raw, interceptors = [] } =
     options;
   const inputSchema = typeof topic === "string" ? options.input : topic.schema;
-  const deliveryOptions = { queue, everyNode, timeout, durable, concurrency, retry, from };
+  const deliveryOptions = {
+    queue,
+    everyNode,
+    timeout,
+    durable,
+    concurrency,
+    retry,
+    from,
+    ...options.sharedQueue && { sharedQueue: true },
+  };
   return { topic: topicName, handler, input: inputSchema, ...deliveryOptions, tombstones, raw, interceptors };
 }

@@ -19,6 +19,7 @@ import type { Server } from "../server/server.ts";
 import { currentAddress, isLoopback } from "../system/host_port.ts";
 import { localStoreMetadata } from "./local_store.ts";
 import { queueSchemas } from "./other_versions.ts";
+import { ownQueueMetadata } from "./queue_owners.ts";
 import type { Ports } from "./ports.ts";
 import { Registration, timesOf } from "./registration.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
@@ -95,10 +96,14 @@ export class OwnRecords {
         id,
         address,
         interceptors: this.#runtimeOptions.options.interceptors,
-        ofSubscription: ({ topic, queue, durable = queue !== undefined }): Record<string, string> =>
-          durable && brokerOf(broker, topic).can?.durable && brokerName
-            ? { [DURABLE_BROKER_KEY]: brokerNameOf(topic, { broker, brokerName }) }
-            : {},
+        ofSubscription(subscription): Record<string, string> {
+          const { topic, queue, durable = queue !== undefined } = subscription;
+          return {
+            ...ownQueueMetadata(subscription),
+            ...durable && brokerOf(broker, topic).can?.durable && brokerName &&
+              { [DURABLE_BROKER_KEY]: brokerNameOf(topic, { broker, brokerName }) },
+          };
+        },
         metadata: {
           ...queueSchemas(definition.name, this.#runtimeOptions.handled),
           ...localStoreMetadata(processInfo),

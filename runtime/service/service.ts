@@ -21,6 +21,11 @@ export interface SubscribeToOptions {
   /** Says that every node receives every event. A subscription needs this or a `queue`. @default {false} */
   readonly everyNode?: boolean;
   /**
+   * Says that another service may have the same queue on this topic, so that each gets only some of the events, as while
+   * a service is renamed. Without this option in one of the two, the second service fails at its start. @default {false}
+   */
+  readonly sharedQueue?: boolean;
+  /**
    * Requires a broker that keeps events while no subscriber of the queue is running; with another broker, the start
    * fails. `sqlite` keeps the events of every queue.
    *
@@ -135,7 +140,7 @@ export interface Service extends Mesh {
    * As {@link Mesh.deadLetters}, from the start on. You can still read them in `afterStop`, including those that no
    * other process took over.
    *
-   * @throws {MuonError} `failed_precondition` before the start; `unimplemented` if the broker keeps none.
+   * @throws {MuonError} `failed_precondition` before the start; `unimplemented` if neither the broker nor an outbox keeps any.
    */
   readonly deadLetters: DeadLetters;
 }

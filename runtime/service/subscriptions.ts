@@ -18,6 +18,7 @@ import { eventHandler } from "../events/event_handler.ts";
 import { withoutPostponing } from "../events/postponing.ts";
 import { otherVersionsOf } from "./other_versions.ts";
 import { postponeWhileUnready } from "./outage_retries.ts";
+import { checkQueueOwners } from "./queue_owners.ts";
 import { drainAll, until } from "../mesh/phases.ts";
 import {
   ADDITIONAL_QUEUE_METHODS,
@@ -164,7 +165,6 @@ export class Subscriptions {
       entropy: system.entropy,
       stopping,
     };
-    const serviceByQueueKey = new Map<string, string>();
     const recordKeyedTopic = keyedTopicsWatcher(log);
     // Prepare all subscriptions first, so that an invalid subscription throws before any queue is joined.
     const queueJoiners = Array.from(
@@ -173,15 +173,6 @@ export class Subscriptions {
         const { definition } = methods[0]!;
         const sharedOptions = mergeSubscriptionOptions(methods.map(({ subscription }) => subscription));
         const { topic, queue } = sharedOptions;
-        const otherService = serviceByQueueKey.get(`${topic} ${queue}`);
-        if (queue !== undefined && otherService !== undefined) {
-          log.warn("two services share a queue, so each gets only some of its events", {
-            topic,
-            queue,
-            services: `${otherService}, ${definition.name}`,
-          });
-        }
-        serviceByQueueKey.set(`${topic} ${queue}`, definition.name);
         const stats = this.#statsFor(definition, sharedOptions);
         const othersMayRead = queue === undefined
           ? undefined
@@ -239,6 +230,7 @@ export class Subscriptions {
         };
       },
     );
+    await checkQueueOwners(handled.map(({ definition }) => definition), components, signal);
     const results = await Promise.allSettled(queueJoiners.map((join) => join()));
     for (const result of results) if (result.status === "fulfilled") this.#watchSubscription(result.value);
     for (const result of results) if (result.status === "rejected") throw result.reason;

@@ -284,6 +284,14 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   pause(): void {}
 
   /** Updates one page of rows with `UPDATE … LIMIT`, because MySQL has neither `RETURNING` nor `LIMIT` in a subquery. */
+  async deleteRow(position: string, mark: string): Promise<boolean> {
+    const deleteSql = "DELETE FROM muon_outbox WHERE position = $1 AND refused = $2";
+    return await this.#runTransaction(
+      "update",
+      (connection) => countAffectedRows(connection, [deleteSql, Number(position), mark]),
+    ) > 0;
+  }
+
   updatePage({ set, where, values }: RowUpdate): Promise<number> {
     const updateSql = `UPDATE muon_outbox FORCE INDEX (marks) SET ${set} WHERE ${where}
       ORDER BY refused, position LIMIT ${ROWS_PER_STATEMENT}`;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
 import postgres from "postgres";
-import { connect, createService, SILENT, system } from "../../../mod.ts";
+import { connect, createService, SILENT } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";

@@ -259,6 +259,12 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return rows.map((row) => typeof row.body === "string" ? { ...row, body: fromBase64(row.body) } : row);
   }
 
+  async deleteRow(position: string, mark: string): Promise<boolean> {
+    const deleteSql =
+      "DELETE FROM muon_outbox WHERE position = CAST($1 AS bigint) AND refused = $2 RETURNING position";
+    return (await this.read([deleteSql, position, mark])).length > 0;
+  }
+
   async updatePage(update: RowUpdate): Promise<number> {
     return (await this.read(pageUpdateOf(update, SQL_EXPRESSIONS))).length;
   }

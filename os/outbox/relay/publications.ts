@@ -1,9 +1,8 @@
 /**
  * Publishes the events of an outbox in order, without waiting for the broker's response to each event.
  *
- * An event passes through the program's interceptors like any other event. The next event starts only when the broker
- * has queued the previous event in a batch, or has stored it. So the order is preserved even with slow interceptors,
- * and with brokers that have no batches.
+ * The next event starts only when the broker has queued the previous event in a batch, or has stored it. So the order is
+ * preserved even with brokers that have no batches.
  *
  * @module
  */
@@ -22,7 +21,7 @@ import type { ResourceContext } from "../../../runtime/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/model/stored_format.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import { splitRecordFormat } from "../record_format.ts";
-import type { WaitingEvent } from "../waiting_event.ts";
+import { INTERCEPTED_HEADER, type WaitingEvent } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. For large events, the time to transmit them is added. */
 export const PUBLISH_TIMEOUT = 5_000;
@@ -124,6 +123,7 @@ export class PublicationSequence {
         keep: hasCredentials(metadata),
         occurrence: header[OCCURRENCE_HEADER],
         relayed: true,
+        intercepted: header[INTERCEPTED_HEADER] !== undefined,
         inSequence: sequenceOptions,
       },
     };

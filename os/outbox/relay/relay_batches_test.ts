@@ -150,20 +150,6 @@ for (const [name, create] of Object.entries(INTERCEPTORS)) {
   });
 }
 
-test("after an interceptor has failed behind the broker, the later events are published again, too", async () => {
-  await using world = await start(inSqlite);
-  await leaveEvents(world, 3);
-  let failures = 1;
-  const interceptor = (next) => async (invocation) => {
-    const receipt = await next(invocation);
-    if (invocation.input === "1" && failures-- > 0) throw down();
-    return receipt;
-  };
-  const shop = await startShop(world, { callInterceptors: [interceptor] });
-  await world.until(() => shop.stored.length === 5);
-  assert.deepEqual(shop.stored, ["0", "1", "2", "1", "2"]);
-});
-
 test("a program that has replaced its broker's publish sees every event", async () => {
   await using world = await start(inSqlite);
   await leaveEvents(world, 5);

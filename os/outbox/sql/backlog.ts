@@ -124,6 +124,17 @@ export async function makeTimerDueNow(table: SqlTable, timer: EventName, now: nu
   return changedCount > 0;
 }
 
+/** Deletes a timer that has not entered its lane yet. Returns whether there was one. */
+export async function deleteTimer(table: SqlTable, timer: EventName): Promise<boolean> {
+  // Read again after each row, because a transaction may have replaced the timer meanwhile.
+  for (let wasFound = false;;) {
+    const [row] = await readTimerRows(table, { ...timer, limit: 1 });
+    if (row === undefined) return wasFound;
+    await table.recordTimerChange(timer);
+    if (await table.deleteRow(String(row.position), String(row.refused))) wasFound = true;
+  }
+}
+
 /**
  * Reassigns the events that are marked for one broker to another broker, and returns their number. If `to` is
  * `ANY_BROKER`, delayed events are not moved.

@@ -23,7 +23,7 @@ import {
   type RelaySource,
 } from "../outbox_store.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
-import { countEvents, dueSinceOf, findTimers, makeTimerDueNow, moveEvents } from "./backlog.ts";
+import { countEvents, deleteTimer, dueSinceOf, findTimers, makeTimerDueNow, moveEvents } from "./backlog.ts";
 import { isTimeoutError } from "./borrowed_pool.ts";
 import { readBrokerIds } from "./broker_ids.ts";
 import type { ClientTrial, TrialSubject } from "./client_trial.ts";
@@ -155,6 +155,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   abstract forget(before: number, signal: AbortSignal): Promise<void>;
   abstract read(statement: Statement): Promise<readonly Row[]>;
   abstract updatePage(update: RowUpdate): Promise<number>;
+  abstract deleteRow(position: string, mark: string): Promise<boolean>;
   abstract pause(): Promise<void> | void;
   abstract lastChangeOf(timer: EventName): Promise<string | undefined>;
   abstract recordTimerChange(timer: EventName): Promise<void>;
@@ -266,6 +267,12 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   async deliverNow(topic: string, id: string): Promise<boolean> {
     await this.prepare();
     return await makeTimerDueNow(this, { topic, id }, Math.floor(this.#options.clock.wall()));
+  }
+
+  /** Deletes a timer outside of the program's transactions. Returns whether there was one. */
+  async cancelTimer(timer: EventName): Promise<boolean> {
+    await this.prepare();
+    return await deleteTimer(this, timer);
   }
 
   async reassign(from: string, to: string): Promise<number> {

@@ -79,6 +79,8 @@ export interface SqlTable {
   read(statement: Statement): Promise<readonly Row[]>;
   /** Applies an update to at most one page of rows. Returns the number of changed rows. */
   updatePage(update: RowUpdate): Promise<number>;
+  /** Deletes the row of `muon_outbox` at a position, if it still has this mark. Returns whether it did. */
+  deleteRow(position: string, mark: string): Promise<boolean>;
   /** Lets other work run between two pages. */
   pause(): Promise<void> | void;
   /**

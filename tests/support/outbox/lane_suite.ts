@@ -36,7 +36,7 @@ async function startWorld(create: CreateStorage<SqlStorage>) {
     const events = outbox(world.database as never, { lane }) as Resource<AnyOutbox>;
     const record: Fails = async (topic, word) => await fails?.(topic, word) ?? void heard.push(word);
     const open = (mesh: Mesh) => events.ready!(mesh.use(events));
-    const process = await world.process(address, record, { ...more, service: name, open });
+    const process = await world.process(address, record, { ...more, service: name, open, uses: [events] });
     /** Writes events in one transaction. A word that has a colon begins with its key. */
     const write = (words: readonly string[], options = {}) =>
       world.transact((open) =>

@@ -147,6 +147,31 @@ export function relayTests(create: CreateStorage): void {
     assert.ok(blog.times[3]! >= written + 400_000);
   });
 
+  test("cancelEvent of the process deletes a timer in its outbox, although its broker has no timers", async () => {
+    await using world = await start(create);
+    const shop = await world.process("a");
+    for (const id of ["paid", "unpaid"]) await shop.write("a", id, { id, delay: 60_000 });
+    const cancel = (topic: string, id: string): Promise<boolean> => shop.mesh.cancelEvent(topic, id);
+    assert.deepEqual([await cancel("b", "paid"), await cancel("a", "paid"), await cancel("a", "paid")], [
+      false,
+      true,
+      false,
+    ]);
+    await world.until(() => shop.heard.length > 0, 10_000);
+    assert.deepEqual([shop.heard, await cancel("a", "unpaid")], [["unpaid"], false]);
+    assert.equal(world.logged(/"level":"error"/), 0);
+  });
+
+  test("a write refuses a key for a broker without order, and a key that is stored is still published", async () => {
+    await using world = await start(create);
+    await world.leave("a", ["stored"], { key: "order" });
+    const shop = await world.process("a", undefined, { isOrdered: false });
+    await assert.rejects(async () => await shop.write("a", "refused", { key: "order" }), /keeps no order/);
+    await shop.write("a", "plain");
+    await world.until(() => shop.heard.length === 2);
+    assert.deepEqual(shop.heard.toSorted(), ["plain", "stored"]);
+  });
+
   test("an event that nobody takes waits for the broker of its durable subscriber", async () => {
     await using world = await start(create);
     const shop = await world.process("a");

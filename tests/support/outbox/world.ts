@@ -10,6 +10,7 @@ import type { OutboxPublishOptions } from "../../../os/outbox/outbox.ts";
 import type { Broker, Message } from "../../../runtime/broker/broker.ts";
 import type { ScheduledMessages } from "../../../runtime/broker/scheduled.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
+import type { AnyResource } from "../../../runtime/model/resource.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import { createVirtualSystem, inMemory, type VirtualClock } from "../../../testing.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
@@ -109,16 +110,25 @@ export async function start<S extends Storage>(create: CreateStorage<S>) {
       clock?: VirtualClock;
       open?(mesh: Mesh): unknown;
       service?: string;
+      uses?: readonly AnyResource[];
+      isOrdered?: boolean;
       storedId?: Broker["storedId"];
     } = {},
   ) {
-    const { clock: own = clock, open = storage.open, service, storedId, ...options } = more;
+    const { clock: own = clock, open = storage.open, service, storedId, isOrdered = true, ...options } = more;
     const { broker, ...records } = recordingBroker(address, { fails, clock });
-    Object.assign(broker, { namespace: options.namespace }, storedId && { storedId });
+    Object.assign(
+      broker,
+      { namespace: options.namespace, can: { ...broker.can, ordered: isOrdered } },
+      storedId && { storedId },
+    );
     const system = createVirtualSystem({ clock: own, seed: meshes.length + 1 });
     const log = jsonLogger((line) => lines.push(line));
     const all = { ...inMemory(), ...storage.options, broker, ...options, system, log };
-    const mesh = service === undefined ? await connect(all) : await startService({ ...all, name: service });
+    const uses = "events" in storage ? [storage.events as AnyResource] : [];
+    const mesh = service === undefined
+      ? await connect(all)
+      : await startService({ uses, ...all, name: service });
     meshes.push(mesh);
     await open(mesh);
     return {

@@ -19,7 +19,10 @@ export default defineCommand({
   flags: {
     required: { type: "boolean", help: "Exit with 1 if no subscriber accepts the event" },
     metadata: { type: "pairs", help: "Send key=value as metadata; may be repeated" },
-    key: { type: "string", help: "Events with the same topic and key stay in order, where the broker can" },
+    key: {
+      type: "string",
+      help: "Events with the same topic and key stay in order; needs a broker that can",
+    },
   },
   needs: "mesh",
   changes: true,

@@ -54,7 +54,9 @@ export default defineCommand({
       if (++eventCount >= maxEventCount) limitReachedResolvers.resolve();
     };
     await checked(async () => {
-      const receivers = queue === undefined ? { everyNode: true } : { queue, durable: false };
+      const receivers = queue === undefined
+        ? { everyNode: true }
+        : { queue, sharedQueue: true, durable: false };
       service.subscribe(topic, printEvent, { tombstones: true, ...receivers });
       io.signal.throwIfAborted();
       await service.start();

@@ -1,0 +1,131 @@
+/**
+ * Does for the event of a write what `publish` does before it sends an event: it runs the interceptors, and checks the
+ * schema. That happens at the write, because an interceptor may read the async context of the request.
+ *
+ * @module
+ */
+
+import { brokerOf } from "../../runtime/broker/routes.ts";
+import { eventCredentials, hasCredentials } from "../../runtime/events/event_credentials.ts";
+import {
+  eventInvocation,
+  type InterceptedEvent,
+  interceptStoredEvent,
+} from "../../runtime/events/event_interceptors.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { checkTopicName } from "../../runtime/model/definition.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { REJECTED_VALUE_ERRORS } from "../../runtime/model/own_errors.ts";
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import type { Parent } from "../../runtime/server/server_call.ts";
+import { uuid } from "../../runtime/system/entropy.ts";
+import { isPromise } from "../../runtime/util/async.ts";
+import { type CapturedEvent, initialMetadataOf } from "./waiting_event.ts";
+
+/** An event that can be encoded, or `undefined` if an interceptor has dropped it. */
+export type PreparedEvent = CapturedEvent | undefined;
+
+/** Who writes an event. */
+export interface EventWriter {
+  /** The context of the outbox. */
+  readonly context: ResourceContext;
+  /** The call whose handler writes the event. */
+  readonly parent: Parent | undefined;
+  /** Whether the write cannot wait, as in a transaction of SQLite. @default {false} */
+  readonly isSynchronous?: boolean;
+}
+
+/**
+ * Runs the interceptors for an event, and checks it against the schema of its topic. Returns a promise only if it has to
+ * wait. A repeated call returns the first result, so that no interceptor changes an event twice.
+ *
+ * @throws {TypeError} If the topic's name is invalid, or a synchronous write would have to wait.
+ * @throws {MuonError} `invalid_argument`, if the event does not match the schema. If a call fails with this error, the
+ *   stack is logged.
+ */
+export function prepareEvent(
+  event: CapturedEvent,
+  writer: EventWriter,
+): PreparedEvent | Promise<PreparedEvent> {
+  return (event.preparation ??= { result: interceptAndCheck(event, writer) }).result;
+}
+
+function interceptAndCheck(
+  event: CapturedEvent,
+  writer: EventWriter,
+): PreparedEvent | Promise<PreparedEvent> {
+  const { topic, passed } = event;
+  const { context: { system: { entropy, platform }, log, use }, parent } = writer;
+  const { callInterceptors: interceptors = [] } = meshInternalsOf(writer.context);
+  checkTopicName(topic?.name);
+  const metadata = initialMetadataOf(event.options, parent);
+  if (interceptors.length === 0) return check({ ...event, metadata }, writer);
+  const id = event.options.id ?? uuid(entropy);
+  const invocation = eventInvocation(topic.name, undefined, {
+    metadata,
+    parent,
+    signal: parent?.signal,
+    use,
+  });
+  const receipt = { id, accepted: 1 };
+  const interception = interceptStoredEvent(invocation, { interceptors, passed, receipt, platform, log });
+  const checkIntercepted = (result: InterceptedEvent | undefined): PreparedEvent | Promise<PreparedEvent> => {
+    if (result === undefined) return undefined;
+    checkTopicName(result.endpoint);
+    // The caller's own token is usually verified by now, but a token that an interceptor has added is not.
+    const hasNewToken = result.metadata.get("authorization") !== metadata.get("authorization");
+    const interceptedEvent = {
+      ...event,
+      topic: { name: result.endpoint, schema: topic.schema },
+      id,
+      metadata: result.metadata,
+    };
+    return !hasNewToken || writer.isSynchronous || event.form.external || !hasCredentials(result.metadata)
+      ? check(interceptedEvent, writer)
+      : use(eventCredentials).seal(result.metadata, parent?.invocation)
+        .then((sealed) => check({ ...interceptedEvent, sealed }, writer));
+  };
+  if (!isPromise(interception)) return checkIntercepted(interception);
+  if (!writer.isSynchronous) return interception.then(checkIntercepted);
+  throw cannotWaitError(
+    interception,
+    `One of the callInterceptors waits before it passes on the event for ${topic.name}`,
+    '. Call next before the first await if call.kind is "event"',
+  );
+}
+
+function check(
+  event: CapturedEvent,
+  { context, isSynchronous }: EventWriter,
+): CapturedEvent | Promise<CapturedEvent> {
+  const { topic: { name }, passed, options } = event;
+  let validation: Promise<unknown> | undefined;
+  try {
+    validation = passed.check()?.catch(throwRefusal);
+  } catch (error) {
+    throwRefusal(error);
+  }
+  passed.keep();
+  if (isSynchronous) {
+    if (validation === undefined) return event;
+    throw cannotWaitError(validation, `The schema of ${name} is asynchronous`);
+  }
+  const { broker } = meshInternalsOf(context);
+  // Ignore a broker that cannot be reached: an outbox must take events during an outage.
+  const abilities = options?.key === undefined || broker === undefined
+    ? undefined
+    : brokerOf(broker, name).learnAbilities?.().catch(() => {});
+  return validation === undefined && abilities === undefined
+    ? event
+    : Promise.all([validation, abilities]).then(() => event);
+}
+
+function throwRefusal(error: unknown): never {
+  if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
+  throw error;
+}
+
+function cannotWaitError(abandoned: Promise<unknown>, cause: string, cure = ""): TypeError {
+  abandoned.catch(() => {});
+  return new TypeError(`${cause}, and a transaction of SQLite cannot wait for it${cure}`);
+}
