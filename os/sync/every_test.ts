@@ -16,7 +16,7 @@ import { inMemory, VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
-import { Every, type EveryOptions, kv, type Tick } from "../mod.ts";
+import { Every, type EveryOptions, kv, lock, type Tick } from "../mod.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { lockStore } from "./lock_store.ts";
 
@@ -63,8 +63,8 @@ function cluster(
   };
 }
 
-/** Versions of a job with `catchUp`. `runs` has the hours since the start at which it has run, each with its `time`. */
-function deployments() {
+/** Versions of a job. `runs` has the hours since the start at which it has run, each with its `time`. */
+function deployments(options: EveryOptions = { catchUp: true }) {
   const clock = new VirtualClock({ start: START });
   const system = createVirtualSystem({ clock });
   const runs: number[][] = [];
@@ -73,7 +73,7 @@ function deployments() {
   const classOf = (when: string, timezone = "UTC") => {
     @Service("shop")
     class Shop {
-      @Every(when, { catchUp: true, timezone })
+      @Every(when, { ...options, timezone })
       async report(tick: Tick) {
         note(tick);
         await sleep(clock, 1_000);
@@ -113,6 +113,45 @@ function deployments() {
       lastRun((all) => all.write("shop/report", { began: START + hour * HOUR, node: "old", status })),
   };
 }
+
+describe("a missed time", () => {
+  /** Returns the runs of nodes that each have a schedule, a start and a stop. */
+  async function runsOf(world, ...nodes) {
+    for (const [when, from, to] of nodes) {
+      await world.until(from);
+      await using _ = await world.node(when);
+      await world.until(to);
+    }
+    return world.runs;
+  }
+
+  test("runs once, also if it is the first time of a new job", async () => {
+    for (const options of [{}, { catchUp: true }]) {
+      const runs = await runsOf(deployments(options), ["0 3 * * *", 0, 2], ["0 3 * * *", 4, 5], [
+        "0 3 * * *",
+        6,
+        7,
+      ]);
+      assert.deepEqual(runs, [[4, 3]]);
+    }
+  });
+
+  test("from before the upgrade does not run by default, however often the node restarts", async () => {
+    const world = deployments({});
+    await world.storeOldRun(3);
+    const runs = await runsOf(world, ["0 3 * * *", 28, 29], ["0 3 * * *", 30, 31], ["0 3 * * *", 52, 53]);
+    assert.deepEqual(runs, [[52, 51]]);
+  });
+
+  test("is not a past time of a schedule that has changed before the first run", async () => {
+    const runs = await runsOf(deployments({}), ["0 9 * * *", 0, 5], ["0 2 * * *", 6, 7], [
+      "0 2 * * *",
+      10,
+      27,
+    ]);
+    assert.deepEqual(runs, [[26, 26]]);
+  });
+});
 
 describe("a changed schedule", () => {
   test("catches up on none of its own earlier times, and on no later time of the old schedule", async () => {
@@ -287,8 +326,8 @@ describe("@Every", () => {
     await assert.rejects(a.use(totals).set("sum", 1, { lease: hung![0].lease }), { status: "aborted" });
   });
 
-  test("makes up for times at which no node ran only with catchUp, and only once", async () => {
-    for (const catchUp of [false, true]) {
+  test("makes up for times at which no node ran unless catchUp is false, and only once", async () => {
+    for (const catchUp of [false, true, undefined]) {
       const { node, clock, runs } = cluster(10_000, { catchUp });
       const first = await node();
       await clock.advance(15_000);
@@ -296,7 +335,7 @@ describe("@Every", () => {
       await clock.advance(30_000);
       await using _second = await node();
       await clock.advance(10_000);
-      assert.deepEqual(runs, catchUp ? [10_000, 20_000, 50_000] : [10_000, 50_000]);
+      assert.deepEqual(runs, catchUp !== false ? [10_000, 20_000, 50_000] : [10_000, 50_000]);
     }
   });
 
@@ -376,6 +415,23 @@ describe("muon job", () => {
     assert.match(await printed, /shop report is done/);
     assert.deepEqual([ended, world.runs[2]], [[160, 220, 280], 200_000]);
     for (const node of nodes) await node.stop();
+  });
+
+  test("settles a missed time, whose run it replaces", async () => {
+    const world = cluster(HOUR);
+    const first = await world.node();
+    await world.clock.advance(0);
+    await first.stop();
+    await world.clock.advance(1.5 * HOUR);
+    await using mesh = await world.mesh();
+    // Hold the job's lock, so that the operator waits for it before the node has caught up.
+    const lease = await mesh.use(lock("muon.jobs")).for("shop/report").acquire();
+    await using node = await world.node();
+    const result = node.use(world.scheduler()).runOnDemand("shop/report", new AbortController().signal);
+    await world.clock.advance(100);
+    await lease.release();
+    await world.clock.advance(HOUR);
+    assert.deepEqual([(await result).status, world.runs], ["ok", [HOUR, 2 * HOUR]]);
   });
 
   test("a stop waits for the run, although the command has ended", async () => {

@@ -40,7 +40,11 @@ export interface EveryOptions {
   readonly timezone?: string;
   /** Time after which a run is aborted and loses its lease, in ms; `Infinity`: no limit. @default {3_600_000} */
   readonly timeout?: number;
-  /** Whether to run once at startup if a scheduled time was missed since the last run. @default {false} */
+  /**
+   * Whether to run once at startup if a scheduled time was missed. With `true`, that includes a time that was missed
+   * before the upgrade to muon 0.2.0.
+   * @default {for the times after 0.2.0 or later has first scheduled the job}
+   */
   readonly catchUp?: boolean;
 }
 
@@ -55,22 +59,38 @@ export interface Tick {
   readonly lease: Lease;
 }
 
-/** The stored record of a job's latest run. The run counts for all scheduled times up to `began`. */
-interface JobRunRecord {
-  readonly began: number;
-  readonly node: string;
-  readonly status: string;
+/** The part of a job's stored entries that says when the job is due. */
+interface WithNextTime {
   /**
    * When the job is due next, according to the schedule that was deployed last; `null` means never. Absent in the
-   * records of 793fbd99 and before.
+   * records of 793fbd99 and before, and until a node has stored it for a new job.
    */
   readonly next?: number | null;
 }
 
-/** A {@link JobRunRecord} with the revision at which it was read. */
-interface StoredJobRun {
-  readonly value: JobRunRecord;
+/** The stored record of a job's latest run. The run counts for all scheduled times up to `began`. */
+interface JobRunRecord extends WithNextTime {
+  readonly began: number;
+  readonly node: string;
+  readonly status: string;
+}
+
+/** The stored record of when a job was first seen. No earlier time counts as missed. */
+interface FirstSeenRecord extends WithNextTime {
+  readonly since: number;
+}
+
+/** A record with the revision at which it was read. */
+interface Stored<T> {
+  readonly value: T;
   readonly revision: number;
+}
+
+/** The time after which a job's scheduled times are still open: its last run, or when it was first seen. */
+interface Baseline extends WithNextTime {
+  readonly time: number;
+  /** Replaces `next` in the store, unless the record has changed. */
+  storeNext(next: number): Promise<unknown>;
 }
 
 /** Returns the first scheduled time after a given time, in ms since the epoch, or `Infinity` if there is none. */
@@ -82,6 +102,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
   readonly #context: ResourceContext;
   readonly #options: ScheduleOptions;
   readonly #runs: JsonDocuments<JobRunRecord>;
+  readonly #firstSeen: JsonDocuments<FirstSeenRecord>;
   readonly #lock: Lock;
   /**
    * The next due time of each job, by name. One schedule can have several jobs, because several services may inherit
@@ -105,6 +126,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
     this.#context = context;
     this.#options = options;
     this.#runs = new JsonDocuments(context.use(lockStore).store, "muon.jobs/");
+    this.#firstSeen = new JsonDocuments(context.use(lockStore).store, "muon.jobs/!since/");
     this.#lock = context.use(jobsLock);
   }
 
@@ -129,7 +151,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
 
   /**
    * Prepares the schedule for a platform that stops idle processes. Call it before the jobs are scheduled. Each job
-   * then catches up on a missed time, even if it has never run before.
+   * then catches up on a missed time, whatever its option `catchUp` says.
    *
    * @param staysAwake Whether the platform would keep the process awake until a run ends. If not, the run waits, or is
    *   left to another node.
@@ -149,17 +171,13 @@ export class Schedule implements Scheduler, RunsOnDemand {
     this.#jobsByName.set(name, job);
     const startedAt = clock.wall();
     const nextTimeAfter = await this.#parseScheduleOnce();
-    const maySleep = this.#staysAwake !== undefined;
-    let dueAt = this.#options.catchUp || maySleep ? undefined : nextTimeAfter(startedAt);
+    let dueAt = this.#catchUp === false ? nextTimeAfter(startedAt) : undefined;
     for (let isFailing = false; !signal.aborted;) {
       try {
-        if (dueAt === undefined) {
-          const lastRun = await this.#runs.get(name);
-          dueAt = Math.min(
-            nextTimeAfter(lastRun === undefined && maySleep ? await this.since(name) : startedAt),
-            lastRun === undefined ? Infinity : await this.#dueAfter(name, lastRun, startedAt),
-          );
-        }
+        dueAt ??= Math.min(
+          nextTimeAfter(startedAt),
+          await this.#dueAfter(await untilAborted(this.#baselineOf(name, startedAt), signal), startedAt),
+        );
         this.#dueTimes.set(name, dueAt);
         while (clock.wall() < dueAt) {
           await sleepUntilPoll(
@@ -186,8 +204,8 @@ export class Schedule implements Scheduler, RunsOnDemand {
   }
 
   /**
-   * Runs a job at an operator's request. The run holds the job's lock, but is not recorded, so it does not replace a
-   * scheduled run.
+   * Runs a job at an operator's request. If the job would catch up on a missed time, this run is recorded as the run for
+   * that time. It replaces no other scheduled run.
    */
   async runOnDemand(name: string, signal: AbortSignal): Promise<JobResult> {
     const job = this.#jobsByName.get(name);
@@ -205,7 +223,17 @@ export class Schedule implements Scheduler, RunsOnDemand {
         signal: AbortSignal.any([signal, job.stopping]),
       });
       log.info("an operator runs a job", { job: name });
-      await this.#run(job, { time: Math.floor(clock.wall()), lease }, result.resolve);
+      const now = Math.floor(clock.wall());
+      for (;;) {
+        const lastRun = await this.#runs.get(name);
+        const time = this.#catchUp === false
+          ? Infinity
+          : await this.#openTimeAfter(await this.#baselineOf(name, now));
+        if (time > now) return void await this.#run(job, { time: now, lease }, result.resolve);
+        if (await this.#runRecorded(job, { time, lease }, { lastRun, ended: result.resolve }) !== undefined) {
+          return;
+        }
+      }
     })();
     this.#onDemandRuns.add(pendingRun);
     await pendingRun.finally(() => this.#onDemandRuns.delete(pendingRun));
@@ -216,9 +244,10 @@ export class Schedule implements Scheduler, RunsOnDemand {
     const { clock } = this.#context.system;
     const nextTimeAfter = await this.#parseScheduleOnce();
     const lastRun = await this.#runs.get(job.name);
-    const dueAt = lastRun === undefined
-      ? nextTimeAfter(await this.since(job.name))
-      : await this.#dueAfter(job.name, lastRun, this.#deployTimes.get(job.name) ?? clock.wall());
+    const dueAt = lastRun === undefined ? nextTimeAfter(await this.since(job.name)) : await this.#dueAfter(
+      this.#baselineOfRun(job.name, lastRun),
+      this.#deployTimes.get(job.name) ?? clock.wall(),
+    );
     if (clock.wall() < dueAt) return dueAt;
     const beganAt = await this.#tryRun(job, dueAt);
     return beganAt === undefined ? clock.wall() + RETRY_DELAY : nextTimeAfter(beganAt);
@@ -231,18 +260,46 @@ export class Schedule implements Scheduler, RunsOnDemand {
    * @param first The time to store if the job is new. @default {now}
    */
   async since(name: string, first?: number): Promise<number> {
-    const { use, system: { clock } } = this.#context;
     if (first !== undefined) this.#deployTimes.set(name, first);
-    const firstSeenTimes = new JsonDocuments<{ readonly since: number }>(
-      use(lockStore).store,
-      "muon.jobs/!since/",
-    );
+    return (await this.#firstSeenOf(name, first ?? this.#context.system.clock.wall())).value.since;
+  }
+
+  /** The option `catchUp`. A process that its platform stops while it is idle must always catch up. */
+  get #catchUp(): boolean | undefined {
+    return this.#staysAwake !== undefined || this.#options.catchUp;
+  }
+
+  /** Returns when a job was first seen. If the job is new, `seenAt` is stored as that time. */
+  async #firstSeenOf(name: string, seenAt: number): Promise<Stored<FirstSeenRecord>> {
     for (;;) {
-      const storedFirstSeen = await firstSeenTimes.get(name);
-      if (storedFirstSeen !== undefined) return storedFirstSeen.value.since;
-      const firstSeenAt = first ?? Math.floor(clock.wall());
-      if (await firstSeenTimes.write(name, { since: firstSeenAt }, { revision: 0 })) return firstSeenAt;
+      const firstSeen = await this.#firstSeen.get(name);
+      if (firstSeen !== undefined) return firstSeen;
+      await this.#firstSeen.write(name, { since: Math.floor(seenAt) }, { revision: 0 });
     }
+  }
+
+  /**
+   * Returns the time after which a job catches up. By default, a run from before the job was first seen does not count,
+   * because 0.1.0 has skipped missed times, and an operator may have made up for them without a record.
+   */
+  async #baselineOf(name: string, seenAt: number): Promise<Baseline> {
+    const lastRun = await this.#runs.get(name);
+    if (lastRun !== undefined && this.#catchUp) return this.#baselineOfRun(name, lastRun);
+    const { value: { since, next }, revision } = await this.#firstSeenOf(name, seenAt);
+    if (lastRun !== undefined && lastRun.value.began >= since) return this.#baselineOfRun(name, lastRun);
+    return {
+      time: since,
+      ...next !== undefined && { next },
+      storeNext: (next) => this.#firstSeen.write(name, { since, next }, { revision }),
+    };
+  }
+
+  #baselineOfRun(name: string, { value: lastRun, revision }: Stored<JobRunRecord>): Baseline {
+    return {
+      ...lastRun,
+      time: lastRun.began,
+      storeNext: (next) => this.#runs.write(name, { ...lastRun, next }, { revision }),
+    };
   }
 
   #parseScheduleOnce(): Promise<NextTimeFunction> {
@@ -254,23 +311,20 @@ export class Schedule implements Scheduler, RunsOnDemand {
    * Returns a scheduled time that the job has missed, or else its first time after `deployed`. If the schedule has
    * changed, that first time is stored, so that no later startup catches up on a time of the old schedule.
    */
-  async #dueAfter(
-    name: string,
-    { value: lastRun, revision }: StoredJobRun,
-    deployed: number,
-  ): Promise<number> {
-    const now = this.#context.system.clock.wall();
-    const nextTimeAfter = await this.#parseScheduleOnce();
-    const storedNextTime = lastRun.next === null ? Infinity : lastRun.next;
-    // A run counts as missed only if both the stored schedule and the current schedule have been due since the last
-    // run.
-    const missedTime = Math.max(storedNextTime ?? -Infinity, nextTimeAfter(lastRun.began));
-    if (missedTime <= now) return missedTime;
-    const dueAt = nextTimeAfter(Math.max(lastRun.began, deployed));
-    if (dueAt !== storedNextTime) {
-      await this.#runs.write(name, { ...lastRun, next: dueAt }, { revision });
-    }
+  async #dueAfter(baseline: Baseline, deployed: number): Promise<number> {
+    const openTime = await this.#openTimeAfter(baseline);
+    if (openTime <= this.#context.system.clock.wall()) return openTime;
+    const dueAt = (await this.#parseScheduleOnce())(Math.max(baseline.time, deployed));
+    if (dueAt !== (baseline.next === null ? Infinity : baseline.next)) await baseline.storeNext(dueAt);
     return dueAt;
+  }
+
+  /**
+   * Returns the first time that counts as missed once it has passed. Both the stored schedule and the current schedule
+   * must have been due by then.
+   */
+  async #openTimeAfter({ time, next = -Infinity }: Baseline): Promise<number> {
+    return Math.max(next ?? Infinity, (await this.#parseScheduleOnce())(time));
   }
 
   /**
@@ -278,7 +332,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
    * `undefined` if no run has begun yet.
    */
   async #tryRun(job: Job, time: number): Promise<number | undefined> {
-    const { log, system: { clock, platform } } = this.#context;
+    const { log, system: { clock } } = this.#context;
     const lastRun = await untilAborted(this.#runs.get(job.name), job.stopping);
     if (lastRun !== undefined && lastRun.value.began >= time) {
       const { began: beganAt, node } = lastRun.value;
@@ -294,6 +348,19 @@ export class Schedule implements Scheduler, RunsOnDemand {
     if (this.#staysAwake?.() === false || await job.isLeftToOthers?.()) return undefined;
     await using lease = await this.#lock.for(job.name).try();
     if (lease === undefined || job.stopping.aborted) return undefined;
+    return await this.#runRecorded(job, { time, lease }, { lastRun });
+  }
+
+  /** Records a run, and performs it. Returns when it began, or `undefined` if `lastRun` has been replaced meanwhile. */
+  async #runRecorded(
+    job: Job,
+    { time, lease }: Tick,
+    { lastRun, ended }: {
+      readonly lastRun: Stored<JobRunRecord> | undefined;
+      readonly ended?: (result: JobResult) => void;
+    },
+  ): Promise<number | undefined> {
+    const { clock, platform } = this.#context.system;
     const nextTimeAfter = await this.#parseScheduleOnce();
     const beganAt = Math.max(time, Math.floor(clock.wall()));
     const run = {
@@ -307,8 +374,8 @@ export class Schedule implements Scheduler, RunsOnDemand {
       kv.commit([step], options)
     );
     if (revision === undefined) return undefined;
-    const status = await this.#run(job, { time, lease });
-    let storedRun: StoredJobRun | undefined = { value: run, revision };
+    const status = await this.#run(job, { time, lease }, ended);
+    let storedRun: Stored<JobRunRecord> | undefined = { value: run, revision };
     // Retry after a conflict, because a node with a changed schedule may have stored its next time meanwhile.
     while (storedRun?.value.began === beganAt) {
       if (

@@ -14,7 +14,8 @@ export default defineCommand({
   usage: "SERVICE JOB",
   words: ["service", "any"],
   examples: ["job shop.reports nightly"],
-  details: "JOB is a method with @Every. A run in progress ends first, and the schedule stays as it is.\n" +
+  details:
+    "JOB is a method with @Every. A run in progress ends first. The run counts for a missed time, if there is one.\n" +
     "Here, --timeout has no default. A run that has begun goes on if the command ends.",
   needs: "mesh",
   async run(io, commandLine) {
