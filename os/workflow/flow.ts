@@ -17,7 +17,7 @@ export type Signals = Readonly<Record<string, AnySchema>>;
 
 /**
  * The type of a value after it was stored in a run's journal and read back: what its `toJSON` returns, or else its
- * fields without its methods.
+ * fields without its methods. An array keeps only its items.
  */
 export type Recorded<T> = Arrived<T>;
 

@@ -175,3 +175,27 @@ test("a parent names its child by the method, also one of its base class", async
   await fulfil(child.id).send("delivered", { by: "post" });
   assert.equal(await count("1").result(), "post");
 });
+
+type Row = { id: number };
+/** As the result of a database driver. */
+type Rows<T> = T[] & { count: number };
+type Json = string | null | Json[] | { [key: string]: Json };
+
+export async function arraysKeepOnlyTheirItems(flow: Flow, rows: Rows<Row>, json: Json) {
+  const plain = await flow.step("plain", () => rows);
+  plain satisfies Row[];
+  // @ts-expect-error Only the items are recorded.
+  plain.count;
+  const nested = await flow.step("nested", () => ({ all: [rows], pair: [1, rows] as const }));
+  nested.pair[0] satisfies 1;
+  // @ts-expect-error The same holds inside plain data.
+  nested.all[0]!.count;
+  // @ts-expect-error And inside a tuple.
+  nested.pair[1].count;
+  const maps = await flow.step("maps", () => [] as unknown as Rows<Map<string, number>>);
+  maps satisfies Map<string, number>[];
+  // @ts-expect-error And for items that are not plain data.
+  maps.count;
+  (await flow.step("recursive", () => json)) satisfies Json;
+  (await flow.step("not empty", () => [1] as [number, ...string[]])) satisfies [number, ...string[]];
+}
