@@ -66,7 +66,7 @@ async function performRequest(
 ): Promise<unknown> {
   const { method, url } = request;
   const { searchParams, search } = new URL(url);
-  const { service, workflow, limit, noEffect, latest, olderThan, ...query } = Object.fromEntries(
+  const { service, workflow, limit, noEffect, force, latest, olderThan, ...query } = Object.fromEntries(
     searchParams,
   );
   const { action = query.id === undefined ? "list" : "show" } = query;
@@ -105,6 +105,7 @@ async function performRequest(
     action,
     limit: limit && Number(limit),
     noEffect: noEffect === "true" || noEffect,
+    force: force === "true" || force,
     latest: latest === "true" || latest,
     olderThan: olderThan && Number(olderThan),
   } as OperatorRequest;

@@ -92,7 +92,8 @@ test("an operator with the token sees, exports, cancels and deletes the runs of 
   await ask(`${trial}&id=ada&action=cancel`, "POST");
   assert.match(await call(worker, "GET /trials/ada"), /was canceled/);
   assert.equal((await ask(`${trial}&id=ada`)).tasks.at(-1).type, "undo");
-  await ask(`${trial}&id=ada&action=delete`, "POST");
+  assert.equal((await ask(`${trial}&id=ada&action=delete`, "POST")).code, "failed_precondition");
+  await ask(`${trial}&id=ada&action=delete&force=true`, "POST");
   assert.equal((await ask(`${trial}&id=ada`)).code, "not_found");
 });
 

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { endedContext } from "../../runtime/model/ended_context.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -49,6 +50,7 @@ export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Pr
   return store.use(
     async (kv, options) => {
       checkStoreSupportsWrite(kv, write);
+      checkCallMayWrite(call, write);
       const steps = [step, ...fences.map(fenceConditionOf)];
       if (publish !== undefined) steps.push(store.publication(publish, call as Parent | undefined));
       const revision = await kv.commit(steps, options);
@@ -62,6 +64,16 @@ export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Pr
     call,
     `${step.value === null ? "delete" : "set"} ${name}`,
   );
+}
+
+/**
+ * Refuses the write of a step that was canceled or has lost its run, because it could replace a newer value. A write with
+ * a revision or a lease cannot, so it is allowed.
+ */
+export function checkCallMayWrite(call: StoreCall | undefined, { step, lease }: BucketWrite): void {
+  if (call?.revocation !== undefined && (step.revision ?? lease) === undefined) {
+    throw endedContext(call.revocation, "muon.kv");
+  }
 }
 
 /**

@@ -14,6 +14,7 @@ import { bucketOf, type Kv, type KvEntry, type KvOptions, type KvStep, markExpir
 import {
   type BucketOptions,
   type BucketWrite,
+  checkCallMayWrite,
   checkLocksAreHeld,
   checkStoreSupportsWrite,
   revisionConflictError,
@@ -137,6 +138,8 @@ export class Draft {
       this.#checkSupported(kv, this.#writtenByKey.size);
       for (const write of this.#writes) {
         checkStoreSupportsWrite(kv, write);
+        // A transaction that has read an entry is conditional as a whole.
+        if (this.#readRevisions.size === 0) checkCallMayWrite(this.call, write);
         for (const fence of write.fences) {
           writesByFence.set(`${fence.token} ${fence.lock}`, { ...write, fences: [fence] });
         }

@@ -12,6 +12,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
+import { MAX_TTL } from "../store/kv.ts";
 import { decodeStoredValue, encodeStoredValue, type StoredResponse } from "./response.ts";
 
 /** The `id` of the errors that `once` throws, and the name of its bucket in the store. */
@@ -54,6 +55,10 @@ export interface KeyClaimRequest {
   readonly mayRerun: boolean;
   /** How long the entry stays in the store after the last call, in ms. */
   readonly ttl: number;
+  /** How long the caller may repeat its call, in ms. It applies if it is longer than `ttl`. @default {unknown} */
+  readonly lifetime?: number | undefined;
+  /** Whether the caller has first sent the key so long ago that its entry may have expired. @default {false} */
+  readonly mayBeForgotten?: boolean;
   /** The maximum size of the entry, in bytes. */
   readonly maxBytes: number;
 }
@@ -88,6 +93,8 @@ interface KeyEntry {
   readonly until?: number;
   readonly response?: StoredResponse;
   readonly failure?: Status;
+  /** The `lifetime` of the first call, so that the repeat of another caller does not shorten it. */
+  readonly lifetime?: number | undefined;
 }
 
 /** Claims idempotency keys and stores their outcomes, for all methods of a process. */
@@ -111,11 +118,21 @@ export class IdempotencyKeyStore {
     claimRequest: KeyClaimRequest,
   ): Promise<IdempotencyKeyClaim | { readonly response: StoredResponse }> {
     const { clock, entropy } = this.#system;
-    const attempt = { ...claimRequest, key: `${ONCE_ID}/${claimRequest.key}`, context, id: uuid(entropy) };
+    const ttl = Math.max(claimRequest.ttl, claimRequest.lifetime ?? 0);
+    const attempt = {
+      ...claimRequest,
+      ttl,
+      key: `${ONCE_ID}/${claimRequest.key}`,
+      context,
+      id: uuid(entropy),
+    };
     for (let delay: number = POLL_DELAY.first;; delay = Math.min(2 * delay, POLL_DELAY.longest)) {
       const { entry, revision } = await this.#readEntry(attempt, context);
       if (entry?.claim === attempt.id) return await this.#confirmClaim(attempt, revision, entry.until!);
       if (entry !== undefined) checkRepeat(entry, claimRequest);
+      else if (claimRequest.mayBeForgotten && !claimRequest.mayRerun) {
+        throw refusedRepeatError("aborted", FORGOTTEN_KEY_DETAIL);
+      }
       if (entry !== undefined && entry.claim === undefined && !isSameCaller(entry, claimRequest)) {
         this.#renewTtl(attempt, entry, revision);
         throw refusedRepeatError("aborted", UNKNOWN_CALLER_DETAIL);
@@ -177,8 +194,9 @@ export class IdempotencyKeyStore {
    */
   #renewTtl(attempt: KeyClaimAttempt, entry: KeyEntry, revision: number): void {
     const { context } = attempt;
+    const ttl = Math.max(attempt.ttl, entry.lifetime ?? 0);
     context.waitUntil(
-      this.#writeEntry(attempt, encodeStoredValue(entry), revision).catch((error) => {
+      this.#writeEntry({ ...attempt, ttl }, encodeStoredValue(entry), revision).catch((error) => {
         context.log.warn("an idempotency key is not renewed, so it expires at its earlier time", { error });
       }),
     );
@@ -220,10 +238,15 @@ export class IdempotencyKeyStore {
 
   /** Returns the encoded entry that replaces a claim, or `null` if the claim is to be deleted. */
   async #encodeOutcome(attempt: KeyClaimAttempt, outcome: HandlerOutcome): Promise<Uint8Array | null> {
-    const { input, compared, mayRerun, maxBytes, context } = attempt;
+    const { input, compared, lifetime, mayRerun, maxBytes, context } = attempt;
     const entryWith = (outcomeFields: Pick<KeyEntry, "response" | "failure">): Uint8Array =>
       encodeStoredValue(
-        { input, ...compared !== undefined && { compared }, ...outcomeFields } satisfies KeyEntry,
+        {
+          input,
+          ...compared !== undefined && { compared },
+          ...lifetime !== undefined && { lifetime },
+          ...outcomeFields,
+        } satisfies KeyEntry,
       );
     if (outcome === "no effect" || (mayRerun && "failure" in outcome)) return null;
     if ("failure" in outcome) return entryWith(outcome);
@@ -249,7 +272,9 @@ export class IdempotencyKeyStore {
     value: Uint8Array | null,
     revision: number,
   ): Promise<number | undefined> {
-    const step = value === null ? { key, value, revision } : { key, value, revision, ttl };
+    const step = value === null
+      ? { key, value, revision }
+      : { key, value, revision, ttl: Math.min(ttl, MAX_TTL) };
     const { service, span } = context as StoreCall;
     const call = { service, span, remaining: () => Infinity };
     return this.store.use((kv, options) => kv.commit([step], options), call, `set ${ONCE_ID}`);
@@ -294,6 +319,10 @@ const RESPONSE_NOT_STORED_ERROR = {
 const UNKNOWN_CALLER_DETAIL =
   "The first call with this Idempotency-Key may have taken effect, and the service cannot tell whether it came from " +
   "this caller. Find out whether it has. The option by or compare of once() must return a text for both calls";
+
+const FORGOTTEN_KEY_DETAIL =
+  "The first call with this Idempotency-Key was so long ago that the key has expired, and it may have taken effect. " +
+  "Find out whether it has";
 
 /** @throws {MuonError} `invalid_argument` if a call differs from the first call that used its idempotency key. */
 function checkRepeat(entry: KeyEntry, { input, compared }: KeyClaimRequest): void {

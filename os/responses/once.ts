@@ -13,6 +13,8 @@ import {
   IDEMPOTENCY_KEY,
   IDEMPOTENCY_KEY_RULE,
   isIdempotencyKey,
+  KEY_LIFETIME,
+  KEY_MAY_BE_FORGOTTEN,
   KEY_REQUIRED,
 } from "../../runtime/model/idempotency.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
@@ -36,7 +38,10 @@ import { isUnexpectedFailure } from "./failures.ts";
 
 /** Options of {@link once}. */
 export interface OnceOptions {
-  /** How long a key and its response are stored after the last call with that key, in ms. @default {24 hours} */
+  /**
+   * How long a key and its response are stored after the last call with that key, in ms. The key of a workflow's step is
+   * stored for as long as that step can be retried, if that is longer. @default {24 hours}
+   */
   readonly ttl?: number;
   /** The maximum size of a stored response, in bytes. The store may have a lower limit. @default {256 KiB} */
   readonly maxBytes?: number;
@@ -132,6 +137,8 @@ export function once(options: OnceOptions = {}): Interceptor {
         timeout: Math.min(handlerTimeout, ONCE_DEFAULTS.longest),
         mayRerun: idempotent,
         ttl,
+        lifetime: lifetimeOf(context),
+        mayBeForgotten: context.metadata.get(KEY_MAY_BE_FORGOTTEN) === "true",
         maxBytes,
       });
       if ("response" in claimOrResponse) {
@@ -170,6 +177,12 @@ function idempotencyKeyOf({ metadata }: Context): string | undefined {
   if (isIdempotencyKey(key)) return key;
   const detail = `The Idempotency-Key must be ${IDEMPOTENCY_KEY_RULE}, such as a UUID`;
   throw new MuonError("invalid_argument", detail, { id: ONCE_ID });
+}
+
+/** Returns for how long the caller may repeat its call, in ms, if it has said so. Callers from outside cannot. */
+function lifetimeOf({ metadata }: Context): number | undefined {
+  const lifetime = Number(metadata.get(KEY_LIFETIME));
+  return lifetime > 0 ? Math.ceil(lifetime) : undefined;
 }
 
 function missingKeyError(endpoint: string): MuonError {

@@ -37,12 +37,12 @@ export interface WorkflowRun<I, R, S> {
   /** Id of the run. */
   readonly id: string;
   /**
-   * Starts the run, and resolves once it is stored. A second start does nothing. Each start has a cause, which
+   * Starts the run, and resolves once it is stored. A repeated start does nothing. Each start has a cause, which
    * identifies what triggered it: the option `idempotencyKey`, or else the event, the step or the idempotency key of
    * the context that was passed to `workflows`.
    *
-   * @throws {MuonError} `already_exists`, if the run was started with another input. `failed_precondition`, if the run
-   *   is canceled or has failed, and this start has another cause, unless the workflow has `reuseId`.
+   * @throws {MuonError} `already_exists`, if the run was started with another input. `failed_precondition`, if this
+   *   start has another cause, and the run is done. Without `reuseId`, also if the run is canceled or has failed.
    */
   start(...input: WithOptions<I>): Promise<void>;
   /**

@@ -9,7 +9,6 @@ import { race } from "../mod.ts";
 import { joinResponseMessages } from "./inspect/messages.ts";
 
 const signals = { stop: z.number(), go: z.number() };
-const dropsIn = (world) => world.logged(/may drop a signal/).map((line) => JSON.parse(line));
 
 /** Each round waits a minute for `stop`, and then works for ten seconds. */
 const subscription = (world, first) => async (round, flow) => {
@@ -27,7 +26,7 @@ describe("race", () => {
       await run().start(1);
       await world.clock.advance(at);
       await run().send("stop", 0);
-      assert.deepEqual([await world.until(run().result()), dropsIn(world)], [round, []]);
+      assert.equal(await world.until(run().result()), round);
     }
   });
 
@@ -148,21 +147,68 @@ describe("race", () => {
   });
 });
 
-describe("a restart", () => {
-  test("logs each signal that a wait has taken after Promise.race, and the open wait only once", async () => {
+describe("a wait that Promise.race has left open", () => {
+  const plainRace = (_, tasks) => Promise.race(tasks);
+  const monthly = (charges, first) => async (_, flow) => {
+    for (let month = 1; month <= 3; month++) {
+      if (await first(flow, [flow.wait(`stop ${month}`, "stop"), flow.sleep(`month ${month}`, MINUTE)])) {
+        return month;
+      }
+      await flow.step(`charge ${month}`, () => void charges.push(month));
+    }
+  };
+
+  test("blocks the run before a further wait for its signal, and race continues that run", async () => {
     await using world = new WorkflowWorld();
-    const { run } = await world.node(subscription(world, (_, tasks) => Promise.race(tasks)), { signals });
-    await run().start(1);
-    await world.clock.advance(2 * (MINUTE + 10_000) + MINUTE + 5_000);
-    await run().send("stop", 0);
-    await world.clock.advance(3 * MINUTE);
-    assert.deepEqual(dropsIn(world).map(({ run, wait, signal }) => [run, wait, signal]), [
-      ["1", "stop", undefined],
-      ["1", "stop", "stop"],
-    ]);
+    const charges = [];
+    const node = await world.node(monthly(charges, plainRace), { signals });
+    await node.run().start();
+    const { state, reason } = await world.status(node.run(), 1.5 * MINUTE);
+    assert.equal(state, "blocked");
+    assert.match(reason, /^Cannot begin the wait "stop 2": the wait "stop 1" is still open.* race\(flow/);
+    const journal = await joinResponseMessages(
+      await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action: "export", id: "1" }),
+    );
+    await assert.rejects(replay(node.Shop, journal), { detail: /is still open/ });
+    await node.run().send("stop", 0);
+    assert.equal(await world.state(node.run(), 10 * MINUTE), "blocked");
+    await node.stop();
+    const { run } = await world.node(monthly(charges, race), { signals });
+    assert.deepEqual([await world.until(run().result()), charges], [2, [1]]);
   });
 
-  test("logs nothing for waits that the method has awaited, or that can take no signal before it", async () => {
+  test("blocks a restart, also in a later round, and the run can be canceled", async () => {
+    for (const signalTime of [undefined, 2 * MINUTE + 15_000]) {
+      await using world = new WorkflowWorld();
+      const method = (round, flow) => subscription(world, round === 1 ? race : plainRace)(round, flow);
+      const { run } = await world.node(method, { signals });
+      await run().start(1);
+      if (signalTime !== undefined) await world.clock.advance(signalTime).then(() => run().send("stop", 0));
+      const { state, reason, restarts } = await world.status(run(), 10 * MINUTE);
+      assert.deepEqual([state, restarts], ["blocked", 1]);
+      assert.match(reason, /^Cannot restart: the wait "stop" was left open.* race\(flow/);
+      await run().cancel();
+      assert.equal(await world.state(run(), MINUTE), "canceled");
+    }
+  });
+
+  test("does not block a run that 0.1.0 has begun, or a wait that 0.1.0 has recorded", async () => {
+    await using world = new WorkflowWorld();
+    const charges = [];
+    const method = (round, flow) =>
+      (round ? subscription(world, plainRace) : monthly(charges, plainRace))(round, flow);
+    const { run } = await world.node(method, { signals });
+    for (const [id, round] of [["loop", 0], ["restarts", 1]]) await run(id).start(round);
+    await world.clock.advance(0);
+    const { key, value } = world.memory.list("muon.flow/log/shop/order/loop/")[0];
+    for (const id of ["loop", "restarts"]) world.markAsOld(id);
+    await world.clock.advance(2.5 * MINUTE);
+    world.memory.commit([{ key, value }]);
+    assert.deepEqual([await world.state(run("loop"), 5 * MINUTE), charges], ["done", [1, 2, 3]]);
+    assert.equal((await run("restarts").status()).restarts, 6);
+  });
+
+  test("does not include waits that the method has awaited, or that can take no signal before a restart", async () => {
     await using world = new WorkflowWorld();
     const { run } = await world.node(async (_, flow) => {
       await Promise.all([flow.wait("a", "go"), flow.wait("b", "go"), flow.step("work", () => {})]);
@@ -171,6 +217,6 @@ describe("a restart", () => {
     }, { signals });
     await run().start();
     for (const data of [1, 2]) await world.clock.advance(1_000).then(() => run().send("go", data));
-    assert.deepEqual([(await world.status(run(), MINUTE)).restarts, dropsIn(world)], [1, []]);
+    assert.equal((await world.status(run(), MINUTE)).restarts, 1);
   });
 });

@@ -154,22 +154,6 @@ describe("the error of a step", () => {
   });
 });
 
-test("a wait that an earlier wait would rob of its signal is logged once, and waits side by side are not", async () => {
-  await using world = new WorkflowWorld();
-  const { run } = await world.node(async (_, flow) => {
-    await Promise.all([flow.wait("a", "go"), flow.wait("b", "go")]);
-    await Promise.race([flow.wait("other", "stop"), flow.wait("loser", "go"), flow.step("quick", () => {})]);
-    await flow.wait("next", "go");
-  }, { signals });
-  await run().start();
-  for (const data of [1, 2, 3, 4]) await world.clock.advance(0).then(() => run().send("go", data));
-  assert.equal(await world.state(run()), "done");
-  assert.deepEqual(fieldsOf(world, /earlier wait/).map(({ earlier, wait }) => [earlier, wait]), [[
-    "loser",
-    "next",
-  ]]);
-});
-
 test("a run with 1,000 unread signals still takes the signal that it waits for", async () => {
   await using world = new WorkflowWorld();
   const { run } = await world.node((_, flow) => flow.wait("end", "stop"), { signals });

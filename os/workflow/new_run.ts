@@ -23,7 +23,9 @@ export interface CheckedInput {
 
 /** A run that is not stored yet. */
 export interface NewRun
-  extends Omit<CheckedInput, "value">, Pick<RunRecord, "account" | "causes" | "parent"> {
+  extends
+    Omit<CheckedInput, "value">,
+    Pick<RunRecord, "account" | "causes" | "hasNoCause" | "replacesUndone" | "parent"> {
   /** The id under which the run will be stored. */
   readonly id: string;
   /** The run's first journal entry. */
@@ -61,7 +63,7 @@ export async function checkRunInput(
  */
 export async function prepareNewRun(
   dependencies: EngineDependencies,
-  { id, gate, account, causes, parent, ...run }: NewRun,
+  { id, gate, account, causes, hasNoCause, replacesUndone, parent, ...run }: NewRun,
 ): Promise<NewRunCommit> {
   const { workflow: { settings: { version } }, limiters, runs, system: { clock } } = dependencies;
   const limiterEntry = gate === undefined ? undefined : await limiters.prepareEntry(gate, id);
@@ -75,10 +77,12 @@ export async function prepareNewRun(
     unclaimed: true,
     account,
     causes,
+    hasNoCause,
+    replacesUndone,
     parent,
     format: 3,
   };
-  const journalEntries = [{ ...run.startEntry, time }];
+  const journalEntries = [{ ...run.startEntry, time, isStrict: true } as const];
   const entry = runs.appending(id, 0, journalEntries);
   return {
     head: runRecord,

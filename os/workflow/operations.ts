@@ -38,6 +38,7 @@ import {
 } from "./store/run_record.ts";
 import { parentNotificationSteps } from "./store/notices.ts";
 import { publicId } from "./store/run_id.ts";
+import { checkMayBeDeleted } from "./store/undone_runs.ts";
 import type { WorkflowStoreCall } from "./store/run_store.ts";
 
 /** A request that identifies a run. */
@@ -233,8 +234,14 @@ export class WorkflowOperations {
     }, ctx);
   }
 
-  /** For operators: deletes a run that has ended, or a blocked run without undoing its steps. */
-  async delete({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
+  /**
+   * For operators: deletes a run that has ended, or a blocked run without undoing its steps. A run that has undone a step
+   * needs `force`.
+   */
+  async delete(
+    { id, force }: RunRequest & { readonly force?: boolean | undefined },
+    call: WorkflowStoreCall,
+  ): Promise<void> {
     const { runs, limiters } = this.#dependencies;
     const markedRun = await this.#updateRunRecord(id, call, async (runRecord, now) => {
       if (runRecord.ended === undefined && (runRecord.state !== "blocked" || runRecord.owner !== undefined)) {
@@ -243,6 +250,7 @@ export class WorkflowOperations {
           `The run "${publicId(id)}" has not ended and is not blocked: cancel it first`,
         );
       }
+      if (!force) await checkMayBeDeleted(runs, { id, head: runRecord }, now);
       const endedRecord = endedRunRecord(runRecord, {
         state: "canceled",
         ended: now,

@@ -9,7 +9,7 @@ import { ACCOUNT, encodeAccount, isCredential } from "../../runtime/events/event
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
-import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
+import { hasChosenKey, IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
@@ -25,6 +25,7 @@ import { waitForRunResult } from "./result.ts";
 import type { ClaimedRun } from "./run/execution.ts";
 import type { WorkflowWorker } from "./run/worker.ts";
 import { deleteRun } from "./store/deletion.ts";
+import { undoneWorkOf } from "./store/undone_runs.ts";
 import type { StoredRunRecord } from "./store/run_record.ts";
 import { isAccountScopedId } from "./store/run_id.ts";
 import type { RunStore } from "./store/run_store.ts";
@@ -45,6 +46,7 @@ interface PreparedStart {
   readonly fact: NewRun["startEntry"];
   /** A digest of what triggered the start. It is the same for all repeats of this start. */
   readonly cause: string;
+  readonly hasNoCause: NewRun["hasNoCause"];
 }
 
 /**
@@ -52,8 +54,8 @@ interface PreparedStart {
  * later run.
  */
 const MAX_STORED_CAUSES = 16;
-const ALREADY_DONE_WARNING =
-  "a start has done nothing, because a run with its id is done: for a new run, put the month, the day or the event into the id";
+const ALREADY_DONE_REASON = "is done, and another event, step or key has started it. " +
+  "For a new run, put the month or the event into the id. If both starts mean one run, give them the same idempotencyKey";
 
 /** Starts the runs of one workflow. */
 export class RunStarter {
@@ -101,7 +103,8 @@ export class RunStarter {
       seed: digest(cause, input.digest),
       isCaused: true,
     };
-    return { givenId, located: locatedRun, input, fact: startEntry, cause };
+    const hasNoCause = ctx.metadata.has(START_CAUSE_HEADER) || hasChosenKey(ctx.metadata) ? undefined : true;
+    return { givenId, located: locatedRun, input, fact: startEntry, cause, hasNoCause };
   }
 
   /**
@@ -109,16 +112,18 @@ export class RunStarter {
    * that is still undoing, if the start must wait for it.
    */
   #tryStart(
-    { givenId, located, input, fact: startEntry, cause }: PreparedStart,
+    { givenId, located, input, fact: startEntry, cause, hasNoCause }: PreparedStart,
     ctx: Context,
   ): Promise<string | undefined> {
-    const { workflow: { settings: { perAccount, reuseId } }, limiters, runs, log } = this.#dependencies;
+    const { workflow: { settings: { perAccount, reuseId } }, limiters, runs } = this.#dependencies;
     let causes = [cause];
+    let replacesUndone: NewRun["replacesUndone"];
     const attemptStart = async (): Promise<string | undefined | typeof CONFLICT> => {
       const { id } = located;
       const predatesPerAccount = perAccount && !isAccountScopedId(id);
       if (
-        !predatesPerAccount && await this.#createRun({ ...input, ...located, startEntry, causes }, ctx)
+        !predatesPerAccount &&
+        await this.#createRun({ ...input, ...located, startEntry, causes, hasNoCause, replacesUndone }, ctx)
       ) return;
       const storedRun = await runs.head(id, ctx);
       if (storedRun !== undefined && !storedRun.head.deleting) {
@@ -130,8 +135,10 @@ export class RunStarter {
             const text = `The run "${givenId}" was started with another input`;
             throw new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID });
           }
-          const hasOtherCause = earlierCauses.length > 0 && cause !== earlierCauses[0];
-          if (hasOtherCause && runRecord.state === "done") log.warn(ALREADY_DONE_WARNING, { run: givenId });
+          const hasOtherCause = !hasNoCause && !runRecord.hasNoCause && cause !== (earlierCauses[0] ?? cause);
+          if (hasOtherCause && runRecord.state === "done") {
+            throw cannotStartError(givenId, ALREADY_DONE_REASON);
+          }
           return;
         }
         const stateText = runRecord.canceled ? "is canceled" : "has failed";
@@ -152,6 +159,7 @@ export class RunStarter {
         }
         if (runRecord.ended === undefined) return id;
         causes = [cause, ...earlierCauses].slice(0, MAX_STORED_CAUSES);
+        replacesUndone = await undoneWorkOf(runs, storedRun) === undefined ? undefined : true;
       }
       if (storedRun !== undefined) await deleteRun(runs, storedRun);
       if (predatesPerAccount) located = await locateRun(this.#dependencies, givenId, ctx);

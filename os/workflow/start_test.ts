@@ -1,10 +1,12 @@
 /** What a start does, by its cause and by the run that it finds. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { Method, MuonError, Service, Subscribe } from "../../mod.ts";
+import { createService, fetchHandler, Method, MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { statusOf } from "../../tests/support/worlds/auth_world.ts";
-import { DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { once, workflows } from "../mod.ts";
+import { DAY, MINUTE, shopWith, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
+import { once, Workflow, workflows } from "../mod.ts";
 
 const because = (idempotencyKey) => ({ idempotencyKey });
 
@@ -165,16 +167,95 @@ describe("a start with another cause", () => {
     }
   });
 
-  test("does nothing if the run goes on, is blocked or is done, also with reuseId", async () => {
-    for (const ends of [undefined, "blocked", "done"]) {
+  test("does nothing if the run goes on or is blocked, also with reuseId", async () => {
+    for (const ends of [undefined, "blocked"]) {
       await using world = await endingShop({ reuseId: true });
       const statuses = [
-        await world.start({ ends }),
-        await world.start({ ends }),
+        await world.start({ ends }, because("a")),
+        await world.start({ ends }, because("b")),
         await world.start({ other: 1 }),
       ];
       assert.deepEqual([statuses, world.charges.length], [["ok", "ok", "already_exists"], 1]);
     }
+  });
+});
+
+describe("a start under the id of a run that is done", () => {
+  const done = { ends: "done" };
+  const UUID = "0b7c1f52-93de-4c1a-8e55-2f6d0a9b7c31";
+
+  async function doneShop(firstStart, options = {}) {
+    const world = await endingShop(options);
+    await world.start(done, firstStart);
+    assert.equal(await world.state(world.run, MINUTE), "done");
+    return world;
+  }
+
+  test("fails for another key, event or step, also with reuseId", async () => {
+    for (const options of [{}, { reuseId: true }]) {
+      await using world = await doneShop(because("a"), options);
+      const outcomes = [];
+      const start = (ctx) =>
+        statusOf(workflows(ctx, "shop").order("1").start(done)).then((one) => outcomes.push(one));
+      @Service("front")
+      class Front {
+        @Subscribe("paid", { queue: "front" })
+        paid(_, ctx) {
+          return start(ctx);
+        }
+
+        @Workflow()
+        async topUp(_, flow) {
+          await flow.step("start", start);
+        }
+      }
+      const front = await world.serve((one) => one.handle(Front));
+      await front.publish("paid", null);
+      await workflows(front, "front").topUp("1").start();
+      await world.clock.advance(MINUTE);
+      outcomes.push(await world.start(done, because("b")), await world.start(done, because(UUID)));
+      assert.deepEqual(outcomes, Array(4).fill("failed_precondition"));
+      await assert.rejects(world.run.start(done, because("b")), {
+        detail: /is done, .* the same idempotencyKey/,
+      });
+      assert.deepEqual([await world.start(done, because("a")), world.charges.length], ["ok", 1]);
+    }
+  });
+
+  test("is a repeat if it has no cause, or the run has none", async () => {
+    await using world = await doneShop(because("a"));
+    assert.equal(await world.start(done), "ok");
+    // A client of 0.1.0 generates a plain UUID, and does not mark it.
+    const asOldClient = (next) => (call) => {
+      call.metadata = call.metadata.without("muon-key-chosen").with({ "idempotency-key": UUID });
+      return next(call);
+    };
+    await workflows(await world.mesh({ attemptInterceptors: [asOldClient] }), "shop").order("1").start(done);
+    world.changeHead({ causes: undefined });
+    assert.equal(await world.start(done, because("b")), "ok");
+    await using other = await doneShop();
+    assert.deepEqual([await other.start(done, because("b")), other.charges.length], ["ok", 1]);
+  });
+
+  test("fails for another Idempotency-Key at a site", async () => {
+    const Shop = shopWith(() => {}, { http: "POST /orders/:id", perAccount: false });
+    await using service = createService({
+      ...inMemory(),
+      log: SILENT,
+      web: defineWeb({ hosts: ["shop.example"] }),
+    });
+    const handle = fetchHandler(service.handle(Shop));
+    await service.start();
+    const post = async (key) => {
+      const headers = { "content-type": "application/json", ...key && { "idempotency-key": key } };
+      return (await handle(
+        new Request("http://shop.example/orders/1", { method: "POST", headers, body: "{}" }),
+      )).ok;
+    };
+    const key = crypto.randomUUID();
+    assert.ok(await post(key));
+    await workflows(service, "shop").order("1").result();
+    assert.deepEqual([await post(key), await post(), await post(UUID)], [true, true, false]);
   });
 });
 

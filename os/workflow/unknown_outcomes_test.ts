@@ -275,34 +275,121 @@ test("an undo waits for resume after its own attempts, a permanent error, a wrap
   }
 });
 
-test("the deletion of a run that has undone a step warns, if a start could repeat its keys", async () => {
+test("a run that has undone a step is deleted only by force", async () => {
   const failing = () => Promise.reject(new MuonError("not_found", "Gone"));
-  const options = { pack: { method: (_, flow) => chargeAndFail(flow) } };
+  const withChild = (method) => ({ options: { pack: { method: (_, flow) => method(flow) } } });
+  const callChild = (flow) => flow.call("parcel", "pack");
   for (
     const [method, how, expected] of [
-      [chargeAndFail, {}, /has run the undo of "charge"\. .* a new event id or idempotencyKey/],
-      [(flow) => flow.call("parcel", "pack"), { options }, /has a child that may have undone its steps/],
-      [(flow) => flow.step("check", failing), {}, /^none$/],
-      [charge, {}, /^none$/],
+      [chargeAndFail, {}, /has run the undo of "charge"\. .* reuseId\. .* --force$/],
+      [chargeAndFail, { failing: ["refund"] }, /has run the undo of "charge"/],
+      [callChild, withChild(chargeAndFail), /has a child that may have undone its steps/],
+      [
+        (flow) => callChild(flow).catch(() => {}),
+        withChild(chargeAndFail),
+        /has a child that may have undone/,
+      ],
+      [callChild, withChild((flow) => flow.step("check", failing))],
+      [(flow) => flow.step("check", failing), {}],
+      [charge, {}],
     ]
   ) {
     await using world = await bank(method, how);
     await world.clock.advance(HOUR);
-    const { warning } = await world.ask({ action: "delete", id: "1" });
-    assert.match(warning ?? "none", expected);
-    assert.deepEqual([world.head(), world.logged(/a deleted run/).length], [undefined, warning ? 1 : 0]);
+    if (expected !== undefined) {
+      await assert.rejects(world.ask({ action: "delete", id: "1" }), {
+        status: "failed_precondition",
+        detail: expected,
+      });
+      assert.equal(world.head().deleting, undefined);
+    }
+    await world.ask({ action: "delete", id: "1", force: expected !== undefined });
+    assert.equal(world.head(), undefined);
   }
 });
 
-test("a start warns if it finds a run that is done and had another cause", async () => {
-  await using world = await bank((flow) => flow.sleep("a while", MINUTE));
-  const start = async (idempotencyKey) => {
-    await world.first.run("2").start(undefined, { idempotencyKey });
-    return world.logged(/a start has done nothing/).length;
-  };
-  assert.deepEqual([await start("january"), await start("again")], [0, 0]);
-  await world.clock.advance(DAY);
-  assert.deepEqual([await start("january"), await start("february")], [0, 1]);
+test("so is a run that has replaced such a run, and an old run with a failed child", async () => {
+  let inStock = false;
+  await using world = await bank((flow) => inStock ? charge(flow) : chargeAndFail(flow), {
+    options: { reuseId: true },
+  });
+  await world.clock.advance(HOUR);
+  inStock = true;
+  await world.run.start();
+  assert.equal(await world.state(world.run, HOUR), "done");
+  await assert.rejects(world.first.remove("1"), { detail: /has replaced a run that has undone a step/ });
+  await assert.rejects(world.ask({ action: "cancel", id: "1", force: true }), {
+    detail: "Only delete takes force",
+  });
+
+  const pack = { method: () => Promise.reject(new MuonError("not_found", "Gone")) };
+  await using old = await bank((flow) => flow.call("parcel", "pack"), { options: { pack } });
+  await old.clock.advance(HOUR);
+  old.changeHead({ format: 2 });
+  await assert.rejects(old.first.remove("1"), { detail: /has a child that may have undone/ });
+});
+
+/** Books, and fails afterwards in its first attempts. */
+const bookAndFail = (failures) => async (ctx, attempt) => {
+  await book("charge")(attempt.attempt === 1 ? ctx.detach() : ctx, attempt);
+  if (attempt.attempt <= failures) throw new Error("The receipt cannot be sent");
+};
+
+test("once remembers the call of a step whose attempts are days or months apart", async () => {
+  for (
+    const options of [
+      { retry: { attempts: 3, backoff: 3 * DAY, maxBackoff: 3 * DAY } },
+      { retry: { attempts: 3, backoff: 90 * DAY, maxBackoff: 90 * DAY } },
+      { retryAfter: () => 20 * DAY },
+    ]
+  ) {
+    await using world = await bank((flow) => flow.step("charge", bookAndFail(2), options), {
+      options: { retention: 5_000 },
+    });
+    await world.clock.advance(200 * DAY);
+    assert.deepEqual([world.head(), world.booked()], [undefined, ["charge"]]);
+    await world.clock.advance(100 * DAY);
+    assert.deepEqual(world.memory.list("muon.once/"), []);
+  }
+});
+
+test("once remembers the call of a failed run for its retention, whoever else repeats it", async () => {
+  let isFixed = false;
+  await using world = await bank((flow) =>
+    flow.step("charge", async (ctx, attempt) => {
+      await book("charge")(ctx, attempt);
+      if (!isFixed) throw new MuonError("not_found", "No such address");
+    }), { options: { retention: 90 * DAY } });
+  await world.clock.advance(HOUR);
+  await book("charge")(world.first.mesh, { key: world.calls[0][1] });
+  await world.clock.advance(89 * DAY);
+  isFixed = true;
+  await world.first.retry("1");
+  assert.deepEqual([await world.state(world.run, HOUR), world.booked()], ["done", ["charge"]]);
+});
+
+test("an attempt that comes after once has forgotten its call waits for an operator", async () => {
+  await using world = await bank((flow) =>
+    flow.step("charge", bookAndFail(1), { retryAfter: () => 40 * DAY })
+  );
+  const { state, reason } = await world.status(world.run, 41 * DAY);
+  assert.deepEqual([state, world.booked()], ["blocked", ["charge"]]);
+  assert.match(reason, /^Only resume repeats .* the key has expired.* --no_effect$/);
+  await world.declareNoEffect();
+  assert.deepEqual([await world.state(world.run, HOUR), world.booked()], ["done", ["charge", "charge"]]);
+});
+
+test("so does an undo, but not a late attempt that makes the first call of its step", async () => {
+  const retryAfter = () => 40 * DAY;
+  const late = (ctx, attempt) =>
+    attempt.attempt === 1 ? Promise.reject(new Error("Not yet")) : book("late")(ctx, attempt);
+  await using world = await bank(async (flow) => {
+    await flow.step("late", late, { retryAfter, undo: (ctx, _, attempt) => bookAndFail(1)(ctx, attempt) });
+    throw new MuonError("failed_precondition", "Sold out");
+  });
+  const { reason } = await world.status(world.run, 81 * DAY);
+  assert.deepEqual(world.booked(), ["late", "charge"]);
+  assert.match(reason, /the undo of "late" .* the key has expired/);
 });
 
 test("a group of failed runs says whether all have undone a step, and a declared error is no fault", async () => {

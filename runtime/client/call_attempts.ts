@@ -7,7 +7,7 @@
 import { DEFAULT_VERSION } from "../model/definition.ts";
 import { isEndlessStreamStop } from "../model/endless.ts";
 import { errorReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
-import { IDEMPOTENCY_KEY } from "../model/idempotency.ts";
+import { generatedKeyOf, hasChosenKey, IDEMPOTENCY_KEY, withKeyMarked } from "../model/idempotency.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import type { Metadata } from "../model/metadata.ts";
 import { backoff } from "../model/policy.ts";
@@ -283,13 +283,23 @@ export class CallAttempts implements AttemptedCall {
     if (attempt.route.endless && !this.passed.isStream) this.#lifetime.endAtStop();
     if (attempt.route.keyed) {
       if (!attempt.route.requiresKey && !this.metadata.has(IDEMPOTENCY_KEY)) {
-        this.setKey(uuid(this.#plan.client.system.entropy));
+        this.setKey(generatedKeyOf(uuid(this.#plan.client.system.entropy)));
       }
     } else if (this.#failedAttempts?.doubt !== undefined) {
       // Fail with the earlier error, because that attempt may have run. This version of the service would ignore the
       // idempotency key and run the call a second time.
       attempt.end(canceled());
       throw this.#failedAttempts.doubt;
+    }
+    if (attempt.route.keyed || !attempt.route.listed) this.#describeKey();
+  }
+
+  /** Tells the server that the caller has chosen the idempotency key, and how long it may repeat the call. */
+  #describeKey(): void {
+    this.metadata = withKeyMarked(this.metadata);
+    const repeater = this.#plan.parent?.repeater;
+    if (repeater !== undefined && hasChosenKey(this.metadata)) {
+      this.metadata = this.metadata.with(repeater.metadataForKey());
     }
   }
 

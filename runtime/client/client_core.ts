@@ -108,6 +108,16 @@ export interface CallParent {
   readonly span?: OpenSpan | undefined;
   /** The call as the interceptors of its service see it. */
   readonly invocation?: Invocation;
+  /** Set if the handler's calls may be repeated much later, as those of a workflow's step. */
+  readonly repeater?: CallRepeater | undefined;
+  /** Why the handler has lost its right to write, as a canceled step has. A method never loses it. */
+  readonly revocation?: MuonError | undefined;
+}
+
+/** What repeats a handler, and with it the handler's calls. */
+export interface CallRepeater {
+  /** Returns further metadata for a call that is being sent with an idempotency key of the handler's choice. */
+  metadataForKey(): Readonly<Record<string, string>>;
 }
 
 /** What a call needs to start. */

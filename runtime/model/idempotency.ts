@@ -5,6 +5,8 @@
  * @module
  */
 
+import type { Metadata } from "./metadata.ts";
+
 /**
  * The metadata key that holds a call's idempotency key. It is also a key in an endpoint's metadata: there, the value
  * `true` means that the endpoint honours idempotency keys, and {@link KEY_REQUIRED} means that it rejects calls without
@@ -34,3 +36,40 @@ export const IDEMPOTENCY_KEY_RULE = "1 to 255 printable ASCII characters";
 export function isIdempotencyKey(key: unknown): key is string {
   return typeof key === "string" && /^(?! )[ -~]{1,255}(?<! )$/.test(key);
 }
+
+/** The first digits of each key that muon's client generates. They spell "muon", and the key remains a UUID. */
+const GENERATED_KEY_PREFIX = "6d756f6e";
+/**
+ * The metadata key that marks a UUID as a key that the caller has chosen. Without it, the UUID may be one that a client of
+ * 0.1.0 has generated.
+ */
+const KEY_IS_CHOSEN = "muon-key-chosen";
+const RANDOM_UUID = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
+
+/** Turns a UUID into the key of a call whose caller has chosen none. Such a key only identifies the client's retries. */
+export function generatedKeyOf(uuid: string): string {
+  return GENERATED_KEY_PREFIX + uuid.slice(GENERATED_KEY_PREFIX.length);
+}
+
+/** Whether a call has an idempotency key that its caller has chosen. */
+export function hasChosenKey(metadata: Metadata): boolean {
+  const key = metadata.get(IDEMPOTENCY_KEY);
+  return !!key &&
+    (!RANDOM_UUID.test(key) || (metadata.has(KEY_IS_CHOSEN) && !key.startsWith(GENERATED_KEY_PREFIX)));
+}
+
+/** Prepares the metadata of a call that enters the mesh for {@link hasChosenKey}. */
+export function withKeyMarked(metadata: Metadata): Metadata {
+  const key = metadata.get(IDEMPOTENCY_KEY);
+  const needsMark = key !== undefined && RANDOM_UUID.test(key) && !key.startsWith(GENERATED_KEY_PREFIX);
+  return needsMark ? metadata.with({ [KEY_IS_CHOSEN]: "true" }) : metadata;
+}
+
+/** The metadata key with the time for which a caller may repeat its call, in ms. The server stores the key that long. */
+export const KEY_LIFETIME = "muon-key-lifetime";
+
+/**
+ * The metadata key by which a caller says that it has first sent the key longer ago than {@link KEY_LIFETIME}. A server
+ * that does not know the key may then have forgotten it.
+ */
+export const KEY_MAY_BE_FORGOTTEN = "muon-key-old";

@@ -10,6 +10,7 @@ import { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
 import { Shape } from "../model/schema/json_shape.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
+import { withKeyMarked } from "../model/idempotency.ts";
 import { type Limits, limitsOf } from "../model/policy.ts";
 import type { Clock } from "../system/clock.ts";
 import type { BareAnswer, BareRequest, Peer } from "../system/host.ts";
@@ -235,7 +236,7 @@ export class RestServer<T extends RestTarget> {
     const requestHeader = {
       service: target.service,
       endpoint: target.endpoint,
-      metadata: metadata.with(addedMetadata),
+      metadata: withKeyMarked(metadata.with(addedMetadata)),
       contentType: JSON_TYPE,
       timeout: timeout ?? 0,
       idempotent: false,

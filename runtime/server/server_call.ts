@@ -113,7 +113,7 @@ export interface EventIdentity {
 }
 
 /** What the transport or broker knows about a call or event. */
-export interface Carrier {
+export interface Carrier extends Pick<Parent, "repeater" | "revocation"> {
   /** Who sent it. */
   readonly peer: Peer;
   /** Its deadline, in ms on the steady clock; `undefined`: none. */
@@ -269,6 +269,14 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     return this.#carrier.signal;
   }
 
+  get repeater(): Parent["repeater"] {
+    return this.#carrier.repeater;
+  }
+
+  get revocation(): MuonError | undefined {
+    return this.#carrier.revocation;
+  }
+
   get stopping(): AbortSignal {
     STOP_WATCHERS.add(this);
     return this.#host.stopping;
@@ -346,7 +354,8 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   #detached(timeout: number | undefined): Context {
     const { peer, definition, subscription, endpoint, kind, input, metadata } = this;
     const life = this.#host.outgoing.detachment({ timeout, waitUntil: (work) => this.waitUntil(work) }, this);
-    const carrier = { peer, event: this.#carrier.event, deadline: life.deadline, signal: life.signal };
+    const { event, repeater } = this.#carrier;
+    const carrier = { peer, event, repeater, deadline: life.deadline, signal: life.signal };
     const what = {
       service: this.#service,
       definition,

@@ -71,9 +71,6 @@ export async function changeManyRuns(
     }
   } finally {
     io.out(io.json ? `${jsonLine(summary)}\n` : summaryText(summary));
-    for (const { reason, count: runCount, ids: runIds } of io.json ? [] : summary.warned ?? []) {
-      writeNote(io, `Warning for ${runCountText(runCount)} (${runIdListText(runIds, runCount)}): ${reason}`);
-    }
   }
   return summary.refused.length === 0 ? 0 : 1;
 }

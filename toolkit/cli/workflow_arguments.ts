@@ -50,6 +50,7 @@ export const WORKFLOW_FLAGS = {
     type: "boolean",
     help: "With resume: the blocked step has not taken effect, so it gets a new key",
   },
+  force: { type: "boolean", help: "With delete: also a run that has undone a step" },
   values: { type: "boolean", help: "Also show the input, outputs, signals, errors and result of a run" },
   ...OUT_FLAG,
 } as const;
@@ -104,6 +105,7 @@ export function checkFlags(
   }
   if (flags.out !== undefined && action !== "export") throw wrongUse("Only export has --out", HELP_COMMAND);
   if (flags.no_effect && action !== "resume") throw wrongUse("Only resume has --no_effect", HELP_COMMAND);
+  if (flags.force && action !== "delete") throw wrongUse("Only delete has --force", HELP_COMMAND);
   if (flags.values && (action !== undefined || runId === undefined)) {
     throw wrongUse("--values is for showing one run: write SERVICE WORKFLOW ID", HELP_COMMAND);
   }
@@ -143,13 +145,14 @@ export function checkFlags(
  */
 export function checkRemoteUserAction(
   { action, id: runId }: WorkflowArguments,
-  { values: showsValues, no_effect: stepHadNoEffect }: WorkflowFlags,
+  { values: showsValues, no_effect: stepHadNoEffect, force }: WorkflowFlags,
 ): void {
   const advice = "run muon itself, as the user who runs the service";
   if (action === "export" || showsValues) {
     throw wrongUse("A journal has all values of its run, so it cannot be exported here", advice);
   }
   if (stepHadNoEffect) throw wrongUse("A step cannot get a new key here", advice);
+  if (force) throw wrongUse("A deletion cannot be forced here", advice);
   if (action === "retry" || (action !== undefined && runId === undefined)) {
     throw wrongUse("Runs cannot be retried here, or changed by a filter", advice);
   }

@@ -30,6 +30,8 @@ export interface BulkChangeOptions {
   readonly criteria: RunCriteria;
   /** With `resume`: declares that the step which waits for an operator has not taken effect. Sent in each request. */
   readonly noEffect?: true | undefined;
+  /** With `delete`: also deletes the runs that have undone a step. */
+  readonly force?: true | undefined;
   readonly signal: AbortSignal;
 }
 
@@ -37,6 +39,7 @@ export interface BulkChangeOptions {
 export class BulkChange {
   readonly action: BulkAction;
   readonly noEffect: true | undefined;
+  readonly #force: true | undefined;
   readonly #line: CommandLine;
   readonly #nodes: WorkflowOperatorClient;
   readonly #criteria: RunCriteria;
@@ -45,10 +48,11 @@ export class BulkChange {
 
   constructor(
     line: CommandLine,
-    { deployedWorkflow, action, criteria, noEffect, signal }: BulkChangeOptions,
+    { deployedWorkflow, action, criteria, noEffect, force, signal }: BulkChangeOptions,
   ) {
     this.action = action;
     this.noEffect = noEffect;
+    this.#force = force;
     this.#line = line;
     this.#nodes = new WorkflowOperatorClient(line, signal);
     // Always send `olderThan` with `delete`. A node that cannot delete in bulk does not know this field and refuses the
@@ -91,6 +95,7 @@ export class BulkChange {
         ...this.#criteria,
         action: this.action,
         noEffect: this.noEffect,
+        force: this.#force,
         runs,
       }) as unknown as BulkOutcome;
       outcome = sumOfOutcomes([outcome, batchOutcome]);

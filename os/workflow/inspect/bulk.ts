@@ -18,8 +18,8 @@ import type { RunIndexGroup } from "../store/keys.ts";
 import { isResultAwaitedByParent } from "../store/notices.ts";
 import { publicId } from "../store/run_id.ts";
 import { RunStore, type WorkflowStoreCall } from "../store/run_store.ts";
+import { checkMayBeDeleted } from "../store/undone_runs.ts";
 import { maskRunId } from "./causes.ts";
-import { DELETED_RUN_WARNING, warningOfDeletion } from "./deletion_warning.ts";
 import { findRunsInIdOrder, indexGroupsFor } from "./indexed_search.ts";
 import type {
   BulkAction,
@@ -101,7 +101,7 @@ export async function selectRuns(
 export async function changeRuns(
   engine: Engine,
   action: BulkAction,
-  { runs, noEffect, ...criteria }: RunCriteria & Pick<OperatorRequest, "noEffect"> & {
+  { runs, noEffect, force, ...criteria }: RunCriteria & Pick<OperatorRequest, "noEffect" | "force"> & {
     readonly runs: readonly SelectedRun[];
   },
 ): Promise<BulkOutcome> {
@@ -110,7 +110,7 @@ export async function changeRuns(
     const batch = runs.slice(position, position + CHANGE_CONCURRENCY);
     outcomes.push(
       ...await Promise.all(
-        batch.map((run) => changeSelectedRun(engine, action, { ...run, criteria, noEffect })),
+        batch.map((run) => changeSelectedRun(engine, action, { ...run, criteria, noEffect, force })),
       ),
     );
   }
@@ -120,7 +120,7 @@ export async function changeRuns(
 async function changeSelectedRun(
   { parts: dependencies, worker }: Engine,
   action: BulkAction,
-  { id, mark, criteria, noEffect }: SelectedRun & Pick<OperatorRequest, "noEffect"> & {
+  { id, mark, criteria, noEffect, force }: SelectedRun & Pick<OperatorRequest, "noEffect" | "force"> & {
     readonly criteria: RunCriteria;
   },
 ): Promise<BulkOutcome> {
@@ -132,7 +132,7 @@ async function changeSelectedRun(
       matchesCriteria(storedRun, criteria, dependencies.system.clock.wall()),
   );
   try {
-    if (action === "delete") return await deleteSelectedRun({ ...dependencies, runs }, id);
+    if (action === "delete") return await deleteSelectedRun({ ...dependencies, runs }, id, force);
     const call = { service: dependencies.workflow.service, remaining: () => Infinity };
     const operation = noEffect ? "resumeWithNewKey" : action;
     await new WorkflowOperations({ ...dependencies, runs }, worker)[operation]({ id }, call);
@@ -153,10 +153,11 @@ async function changeSelectedRun(
 async function deleteSelectedRun(
   { runs, log, system: { clock } }: EngineDependencies,
   id: string,
+  force: boolean | undefined,
 ): Promise<BulkOutcome> {
   const storedRun = await runs.getExisting(id);
   if (await isResultAwaitedByParent(runs, storedRun.head)) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
-  const warning = await warningOfDeletion(runs, storedRun);
+  if (!force) await checkMayBeDeleted(runs, storedRun, clock.wall());
   // Mark the run as due now, so that another node finishes the deletion if this node dies.
   const markedRun = await runs.replace(storedRun, {
     ...storedRun.head,
@@ -165,11 +166,8 @@ async function deleteSelectedRun(
   });
   if (markedRun === undefined) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
   log.info("an operator has changed a run", { run: id, action: "delete" });
-  if (warning !== undefined) log.warn(DELETED_RUN_WARNING, { run: id, reason: warning });
   await deleteRun(runs, markedRun);
-  if (warning === undefined) return { ...EMPTY_BULK_OUTCOME, done: 1 };
-  const warningGroup = { reason: maskRunId(warning, publicId(id)), count: 1, ids: [publicId(id)] };
-  return { ...EMPTY_BULK_OUTCOME, done: 1, warned: [warningGroup] };
+  return { ...EMPTY_BULK_OUTCOME, done: 1 };
 }
 
 /** Returns the value of {@link SelectedRun.mark} for a run. */

@@ -58,7 +58,7 @@ test("neither a filter nor the retention deletes a child whose parent has still 
   assert.equal((await ask(world, { workflow: "pack", action: "delete", runs })).done, 1);
 });
 
-test("the deletion of many runs warns of those that have undone a step", async () => {
+test("the deletion of many runs needs force for those that have undone a step", async () => {
   await using world = new WorkflowWorld();
   const node = await world.node(async (undoes, flow) => {
     await flow.step("charge", () => {}, undoes ? { undo() {} } : {});
@@ -66,12 +66,12 @@ test("the deletion of many runs warns of those that have undone a step", async (
   }, { reuseId: true });
   for (const id of ["u1", "u2", "plain"]) await node.run(id).start(id !== "plain");
   await world.clock.advance(0);
-  const { done, warned } = await ask(world, {
-    action: "delete",
-    runs: await select(world, { state: "failed" }),
-  });
-  assert.deepEqual([done, warned.length, warned[0].ids], [3, 1, ["u1", "u2"]]);
-  assert.match(warned[0].reason, /has run the undo of "charge".*under another id$/);
+  const remove = async (force?) =>
+    ask(world, { action: "delete", force, runs: await select(world, { state: "failed" }) });
+  const { done, refused } = await remove();
+  assert.deepEqual([done, refused.length, refused[0].ids], [1, 1, ["u1", "u2"]]);
+  assert.match(refused[0].reason, /has run the undo of "charge".*--force$/);
+  assert.deepEqual([(await remove(true)).done, world.keys("run")], [2, []]);
 });
 
 const manySteps = async (_, flow) => {

@@ -28,8 +28,6 @@ export type BulkAction = typeof BULK_ACTIONS[number];
 export interface RunChangeResponse {
   /** Id of the run. */
   readonly id: string;
-  /** A warning for the operator about the consequences of the change. */
-  readonly warning?: string;
 }
 
 /** The response to each action. A change of several `runs` responds with a {@link BulkOutcome} instead. */
@@ -99,6 +97,8 @@ export interface OperatorRequest<A extends OperatorAction = OperatorAction> exte
   readonly exact?: boolean | undefined;
   /** With `resume`: declares that the step which waits for an operator has not taken effect. The step gets a new key. */
   readonly noEffect?: boolean | undefined;
+  /** With `delete`: also deletes a run that has undone a step. */
+  readonly force?: boolean | undefined;
   /** With `select`: the action for which the runs are chosen. */
   readonly for?: BulkAction | undefined;
   /** Instead of `id`: runs that `select` has returned. Runs that no longer match the filter are skipped. */
@@ -144,8 +144,6 @@ export interface BulkOutcome {
   readonly skipped: number;
   /** The runs for which the action was refused, grouped by reason, the most frequent reason first. */
   readonly refused: readonly RefusedRuns[];
-  /** The deleted runs that must not be started again with the same cause, and why. @default {none} */
-  readonly warned?: readonly RefusedRuns[];
 }
 
 /** Failed runs whose steps and errors differ at most in ids, numbers and quoted texts. */

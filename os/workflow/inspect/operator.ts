@@ -17,10 +17,15 @@ import { statusOf } from "../store/run_record.ts";
 import { isAccountScopedId, publicId } from "../store/run_id.ts";
 import { accountFieldsOf, resolveStoredRunId } from "./addressing.ts";
 import { changeRuns, selectRuns } from "./bulk.ts";
-import { DELETED_RUN_WARNING, warningOfDeletion } from "./deletion_warning.ts";
 import { FailedRunIndex } from "./failed_index.ts";
 import { backlogOf, listRetryingRuns, listRuns, workflowSummaryOf } from "./listing.ts";
-import { BULK_ACTIONS, type BulkAction, type RunChangeResponse, type RunDetails } from "./messages.ts";
+import {
+  BULK_ACTIONS,
+  type BulkAction,
+  type OperatorRequest,
+  type RunChangeResponse,
+  type RunDetails,
+} from "./messages.ts";
 import { findOrphanedWorkflows } from "./orphans.ts";
 import { invalidRequestError, parseOperatorRequest } from "./request.ts";
 import { timeLineOf, withClosedPauses } from "./time_line.ts";
@@ -64,18 +69,19 @@ async function* respond(
   if (Object(request).action === REREAD) {
     return void engine.worker.slots?.notifyRecordChanged(Object(request).id);
   }
-  const { action, id, exact, runs, noEffect, for: selectedFor, served = [], protocol: _, ...filter } =
+  const { action, id, exact, runs, noEffect, force, for: selectedFor, served = [], protocol: _, ...filter } =
     parseOperatorRequest(
       request,
     );
   if (noEffect && action !== "resume") throw invalidRequestError("Only resume takes noEffect");
+  if (force && action !== "delete") throw invalidRequestError("Only delete takes force");
   if (filter.latest && action !== "list") throw invalidRequestError("Only list takes latest");
   if (runs !== undefined) {
     const bulkAction = BULK_ACTIONS.find((name) => name === action);
     if (bulkAction === undefined || id !== undefined) {
       throw invalidRequestError(`Only ${BULK_ACTIONS.join(", ")} take runs, and then no id`);
     }
-    yield await changeRuns(engine, bulkAction, { ...filter, runs, noEffect });
+    yield await changeRuns(engine, bulkAction, { ...filter, runs, noEffect, force });
   } else if (action === "summary") yield await workflowSummaryOf(engine, filter.limit);
   else if (action === "list") yield await listRuns(engine, filter, failedIndex);
   else if (action === "index") yield { isComplete: await failedIndex.search() };
@@ -94,15 +100,16 @@ async function* respond(
       : await resolveStoredRunId(dependencies.runs, id, filter.account);
     if (action === "show") yield await detailsOf(engine, runId);
     else if (action === "export") yield* exportJournalInChunks(engine, runId);
-    else yield await changeRun(engine, noEffect ? "resumeWithNewKey" : action, runId);
+    else yield await changeRun(engine, noEffect ? "resumeWithNewKey" : action, { id: runId, force });
   }
 }
 
 async function changeRun(
   { parts: { runs, log, workflow: { service } }, operations }: Engine,
   action: BulkAction | "resumeWithNewKey",
-  id: string,
+  run: Pick<OperatorRequest, "force"> & { readonly id: string },
 ): Promise<RunChangeResponse> {
+  const { id } = run;
   if (action === "resume") {
     // Refuse to resume a run that is not blocked. The operation would do nothing, and the operator might think that it
     // has ended a wait.
@@ -117,12 +124,9 @@ async function changeRun(
       );
     }
   }
-  const warning = action === "delete" ? await warningOfDeletion(runs, await runs.getExisting(id)) : undefined;
-  await operations[action]({ id }, { service, remaining: () => Infinity });
+  await operations[action](run, { service, remaining: () => Infinity });
   log.info("an operator has changed a run", { run: id, action });
-  if (warning === undefined) return { id: publicId(id) };
-  log.warn(DELETED_RUN_WARNING, { run: id, reason: warning });
-  return { id: publicId(id), warning };
+  return { id: publicId(id) };
 }
 
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {

@@ -18,14 +18,10 @@ const OTHER_REASONS_LABEL = "Other reasons";
 
 /** Merges several outcomes into one. */
 export function sumOfOutcomes(outcomes: readonly BulkOutcome[]): BulkOutcome {
-  const warnedRuns = mergeByReason(
-    outcomes.flatMap(({ warned: warnedRuns = [] }): readonly RefusedRuns[] => warnedRuns),
-  );
   return {
     done: outcomes.reduce((sum, { done }) => sum + done, 0),
     skipped: outcomes.reduce((sum, { skipped }) => sum + skipped, 0),
     refused: mergeByReason(outcomes.flatMap(({ refused }) => refused)),
-    ...warnedRuns.length > 0 && { warned: warnedRuns },
   };
 }
 

@@ -76,6 +76,7 @@ const REQUEST_SCHEMA = fields<OperatorRequest>({
   limit: optional(integer(1, PAGE_SIZE.most)),
   exact: optional(BOOLEAN),
   noEffect: optional(BOOLEAN),
+  force: optional(BOOLEAN),
   for: optional(oneOf(BULK_ACTIONS)),
   runs: optional(listOf(SELECTED_RUN, MAX_CHANGED_RUNS)),
   served: optional(listOf(TEXT, 100_000)),

@@ -21,7 +21,9 @@ export function exportJournal(
     format: 1,
     ...run,
     facts: facts.map(withoutReasonFields).map((journalEntry) => ({
-      ...journalEntry.kind === "start" ? { kind: journalEntry.kind, time: journalEntry.time } : journalEntry,
+      ...journalEntry.kind === "start"
+        ? { kind: journalEntry.kind, time: journalEntry.time, ...journalEntry.isStrict && { isStrict: true } }
+        : journalEntry,
       ..."child" in journalEntry &&
         { child: { workflow: journalEntry.child!.workflow, id: journalEntry.child!.id } },
       value: journalEntry.value && toBase64(journalEntry.value),
@@ -81,5 +83,9 @@ export async function replayExportedJournal(
     throw cannotContinueError(replay.outcome.reason);
   }
   const hasEnded = replay.undoStartEntry === undefined && replay.outcome !== undefined;
+  const { problem } = replay;
+  if ((replay.undoStartEntry ?? replay.outcome) === undefined && problem !== undefined) {
+    throw cannotContinueError(problem);
+  }
   return hasEnded ? [] : replay.tasks().map(({ name }) => name);
 }

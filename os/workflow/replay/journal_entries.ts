@@ -43,6 +43,11 @@ export interface JournalStartEntry {
    */
   readonly isCaused?: true | undefined;
   /**
+   * Set if the run has begun on 0.2.0 or later. A wait that is left open blocks such a run, and so does a called service's
+   * undeclared `permission_denied`.
+   */
+  readonly isStrict?: true | undefined;
+  /**
    * After a restart, a copy of these fields of the run record. A restore from a backup may need them to repair the
    * record.
    */
@@ -80,8 +85,18 @@ export interface JournalTaskEntry {
   readonly hasUndone?: true;
   /** Whether this failed attempt blocked the run until an operator resumes it, because a call may have taken effect. */
   readonly neededOperator?: true;
+  /** Set if this failed attempt has sent a call with an idempotency key. */
+  readonly sentKeys?: SentKeys;
   /** Why the attempt has failed, for people. */
   readonly reason?: string;
+}
+
+/** How long the called services remember the idempotency keys that an attempt has sent. */
+export interface SentKeys {
+  /** The time from which a key may be forgotten. */
+  readonly expires: number;
+  /** How often an operator had given the task a new key. */
+  readonly newKeyCount: number;
 }
 
 /** A journal entry about the whole run. */
@@ -153,8 +168,13 @@ type StoredError =
     readonly reason?: ErrorReason;
   };
 
-/** Encodes an error. Details that cannot be recorded are left out, and the error's message mentions that. */
-export function encodeError(error: MuonError): Uint8Array {
+/**
+ * Encodes an error. Details that cannot be recorded are left out, and the error's message mentions that.
+ *
+ * @param fallbackReason The reason to record if the error has none.
+ */
+export function encodeError(error: MuonError, fallbackReason?: ErrorReason): Uint8Array {
+  const reason = errorReason(error) ?? fallbackReason;
   const { status, id, code, details, answered, notProcessed } = error;
   const detail = truncateReason(redactForCaller(error.detail));
   const storedError: StoredError = {
@@ -166,7 +186,7 @@ export function encodeError(error: MuonError): Uint8Array {
     answered,
     notProcessed,
     inner: isOfCall(error),
-    ...errorReason(error) && { reason: errorReason(error)! },
+    ...reason && { reason },
   };
   try {
     return encodeValue(storedError, "error");

@@ -1,75 +1,64 @@
 /**
- * Warns of waits that a method has left open, usually as the losers of a `Promise.race`. They are not closed
- * automatically, because that would change the replays of existing runs.
+ * Finds the waits that a method has left open, usually as the losers of a `Promise.race`. Such a wait takes a signal that
+ * the method never sees. It cannot be closed automatically, because the method may still await it.
  *
  * @module
  */
 
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { JournalTaskEntry } from "./journal_entries.ts";
-import type { SleepOrWait, Task } from "./tasks.ts";
+import { type SleepOrWait, type Task, taskLabelOf } from "./tasks.ts";
 
-/** The workflows for which this node has already warned of a restart with an open wait that had not received a signal. */
-const warnedWorkflows = new WeakSet<object>();
+const CURE =
+  "Replace Promise.race with race(flow, […]), which closes it, or await the wait before any further task";
 
-/** Tracks the waits of one replay, to warn of those that the method leaves open. */
+/** Tracks the waits of one replay. */
 export class OpenWaits {
-  readonly #log: Logger;
-  /** The waits that began in earlier ticks of the event loop, and have not ended. */
-  readonly #earlierWaits = new Set<SleepOrWait>();
-  /** The waits that were still open when the method went on to further tasks. */
+  /** The waits whose beginning is recorded, and that have not ended. */
+  readonly #begunWaits = new Set<SleepOrWait>();
+  /** The waits that were open when the method went on to further tasks, unless they have ended without a signal. */
   readonly #waitsLeftOpen = new Set<SleepOrWait>();
-  /** The signals that were received by waits which the method had left open. */
-  readonly #signalsAtRisk: { readonly wait: string; readonly signal: string }[] = [];
+  /** Maps each wait that is not recorded yet to the earlier waits for one of its signals. */
+  readonly #rivalsByWait = new Map<SleepOrWait, readonly SleepOrWait[]>();
 
-  constructor(log: Logger) {
-    this.#log = log;
+  /** Call this when the method requests a task. */
+  onTaskRequested(task: Task): void {
+    for (const wait of this.#begunWaits) this.#waitsLeftOpen.add(wait);
+    if (task.type !== "wait") return;
+    const rivals = [...this.#begunWaits].filter(({ signals }) =>
+      signals.some((signal) => task.signals.includes(signal))
+    );
+    if (rivals.length > 0) this.#rivalsByWait.set(task, rivals);
   }
 
   /** Call this when the journal records the beginning of a wait. */
   onWaitBegun(wait: SleepOrWait): void {
-    this.#earlierWaits.add(wait);
+    this.#begunWaits.add(wait);
+    this.#rivalsByWait.delete(wait);
   }
 
   /** Call this when a sleep or wait has ended, or a race has closed it. */
-  onWaitEnded(pause: SleepOrWait, { signal }: Pick<JournalTaskEntry, "signal"> = {}): void {
-    this.#earlierWaits.delete(pause);
-    if (this.#waitsLeftOpen.delete(pause) && signal !== undefined) {
-      this.#signalsAtRisk.push({ wait: pause.name, signal });
+  onWaitEnded(pause: SleepOrWait, signal?: string): void {
+    this.#begunWaits.delete(pause);
+    this.#rivalsByWait.delete(pause);
+    if (signal === undefined) this.#waitsLeftOpen.delete(pause);
+  }
+
+  /**
+   * Says why the next wait must not begin. A wait that is recorded already does not count: a node of 0.1.0 may have begun
+   * it, and the journal must still replay.
+   */
+  problemOfNextWait(): string | undefined {
+    for (const [wait, rivals] of this.#rivalsByWait) {
+      const rival = rivals.find((rival) => this.#begunWaits.has(rival));
+      if (rival === undefined) continue;
+      return `Cannot begin ${taskLabelOf(wait)}: ${
+        taskLabelOf(rival)
+      } is still open, and would take its signal. ${CURE}`;
     }
   }
 
-  /**
-   * Call this when the method begins a task. Warns if an earlier open wait would receive a signal that the new task
-   * waits for.
-   */
-  onTaskRequested(task: Task): void {
-    for (const earlierWait of this.#earlierWaits) this.#waitsLeftOpen.add(earlierWait);
-    if (task.type !== "wait") return;
-    const earlierWait = [...this.#earlierWaits].find(({ signals }) =>
-      signals.some((signal) => task.signals.includes(signal))
-    );
-    if (earlierWait === undefined) return;
-    this.#log.warn(
-      "an earlier wait is still open, and takes the next signal; replace Promise.race with race(flow, […]), which closes it",
-      { earlier: earlierWait.name, wait: task.name },
-    );
-  }
-
-  /**
-   * Warns of each signal that a restart may drop. An open wait that has received no signal is reported only once per
-   * workflow and node.
-   */
-  warnOfRestart(workflow: object): void {
-    const warn = (fields: { readonly wait: string }): void =>
-      this.#log.warn(
-        "a restart may drop a signal, because a wait was left open; replace Promise.race with race(flow, […]), which closes it",
-        fields,
-      );
-    this.#signalsAtRisk.forEach(warn);
-    const [openWait] = this.#waitsLeftOpen;
-    if (openWait === undefined || warnedWorkflows.has(workflow)) return;
-    warnedWorkflows.add(workflow);
-    warn({ wait: openWait.name });
+  /** Says why the run must not restart. */
+  problemOfRestart(): string | undefined {
+    const [wait] = this.#waitsLeftOpen;
+    return wait && `Cannot restart: ${taskLabelOf(wait)} was left open, so a signal may be dropped. ${CURE}`;
   }
 }

@@ -31,6 +31,7 @@ import {
   type JournalStartEntry,
   type JournalTaskEntry,
   reasonTextOf,
+  type SentKeys,
 } from "./journal_entries.ts";
 import { conditionalLogger } from "./first_time_log.ts";
 import { OpenWaits } from "./open_waits.ts";
@@ -142,7 +143,7 @@ export class Replay {
   readonly #log: Logger;
   /** Maps each result of `flow.restart` to its encoded input. */
   readonly #restartInputsByResult = new Map<unknown, Uint8Array>();
-  readonly #waits: OpenWaits;
+  readonly #waits = new OpenWaits();
   #now: number;
   #isInMethodTick = false;
   #isNewEntry = false;
@@ -151,7 +152,11 @@ export class Replay {
     this.#options = options;
     this.#now = options.firstClaimedAt ?? 0;
     this.#log = conditionalLogger(() => this.#isNewEntry && this.#isInMethodTick, options.log ?? SILENT);
-    this.#waits = new OpenWaits(this.#log);
+  }
+
+  /** Why the run must not go on, although its method has not ended. */
+  get problem(): string | undefined {
+    return this.start?.isStrict ? this.#waits.problemOfNextWait() : undefined;
   }
 
   /**
@@ -196,7 +201,7 @@ export class Replay {
    * Applies a journal entry of an undo. The undo is matched by its name alone, because the fix for a failed undo may
    * remove that undo, or add others.
    */
-  #applyToUndo({ kind, name, until }: JournalTaskEntry): undefined {
+  #applyToUndo({ kind, name, until, sentKeys }: JournalTaskEntry): undefined {
     this.hasUndone = true;
     const index = this.#pendingUndos.findLastIndex((undo) => undo.name === name);
     const undo = this.#pendingUndos[index];
@@ -205,6 +210,7 @@ export class Replay {
     // Reset the count after the last attempt has failed, so that the undo starts again when the run is resumed.
     undo.failedAttemptCount = kind === "retry" ? undo.failedAttemptCount + 1 : 0;
     undo.until = until;
+    applySentKeys(undo, sentKeys);
   }
 
   #applyToTask(journalEntry: JournalTaskEntry): Promise<void> | undefined {
@@ -227,6 +233,7 @@ export class Replay {
       if (isStep(task)) {
         task.failedAttemptCount++;
         task.neededOperator ||= journalEntry.neededOperator;
+        applySentKeys(task, journalEntry.sentKeys);
       } else if (task.type === "wait") this.#waits.onWaitBegun(task);
     }
     return undefined;
@@ -235,7 +242,7 @@ export class Replay {
   #endTask(task: Task, journalEntry: JournalTaskEntry): Promise<void> | undefined {
     const { resolve, reject, racingTasks } = this.#openTasks.get(task.name)!;
     this.#openTasks.delete(task.name);
-    if (isSleepOrWait(task)) this.#waits.onWaitEnded(task, journalEntry);
+    if (isSleepOrWait(task)) this.#waits.onWaitEnded(task, journalEntry.signal);
     else if (task.undo !== undefined && journalEntry.kind === "ok") {
       this.#pendingUndos.findLast(({ name }) => name === task.name)!.output = journalEntry.value;
     }
@@ -296,8 +303,8 @@ export class Replay {
   #outcomeOf(output: unknown): MethodOutcome {
     const input = this.#restartInputsByResult.get(output);
     if (input !== undefined) {
-      if (this.#isNewEntry) this.#waits.warnOfRestart(this.#options.workflow);
-      return { as: "restarted", input };
+      const reason = this.start!.isStrict && this.#waits.problemOfRestart();
+      return reason ? { as: "bug", reason } : { as: "restarted", input };
     }
     if (this.#restartInputsByResult.size === 0) return { as: "returned", output };
     return {
@@ -454,6 +461,11 @@ export class Replay {
 function applyToCall(call: ChildCall, { kind, child, time }: JournalTaskEntry): void {
   if (kind === "cancel") call.isCanceled = true;
   else Object.assign(call, { child: kind === "open" ? child : undefined, began: time });
+}
+
+/** Keeps the earliest expiry of a step's keys, because a later call may not have reached its service to renew them. */
+function applySentKeys(step: Step, sentKeys: SentKeys | undefined): void {
+  if (sentKeys !== undefined && sentKeys.newKeyCount !== step.sentKeys?.newKeyCount) step.sentKeys = sentKeys;
 }
 
 function acceptsSignal(task: Task, signal: string | undefined): boolean {

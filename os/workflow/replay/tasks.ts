@@ -13,7 +13,7 @@ import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/mo
 import { MAX_DELAY } from "../../../runtime/system/clock.ts";
 import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
 import { RUN_ID } from "../schemas.ts";
-import { encodeValue } from "./journal_entries.ts";
+import { encodeValue, type SentKeys } from "./journal_entries.ts";
 
 /** A step, or the undo of a step. */
 export interface Step {
@@ -37,6 +37,8 @@ export interface Step {
   failedAttemptCount: number;
   /** Whether a failed attempt has blocked the run until an operator resumes it. @default {false} */
   neededOperator?: boolean | undefined;
+  /** From the first failed attempt that has sent an idempotency key, since the step got its current key. */
+  sentKeys?: SentKeys | undefined;
   /** The time of the next attempt. @default {now} */
   until?: number | undefined;
   /** The recorded output of the step. */
@@ -154,6 +156,7 @@ export function createUndoTask(task: Step | ChildCall): Step {
     ...hasFewAttempts && { retry: STORED_RETRY, hasExplicitAttemptLimit: false },
     type: "undo",
     failedAttemptCount: 0,
+    sentKeys: undefined,
     until: undefined,
   };
 }

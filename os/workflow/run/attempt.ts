@@ -6,10 +6,12 @@
  */
 
 import { retryDelay } from "../../../runtime/broker/delivery_policy.ts";
+import type { CallRepeater } from "../../../runtime/client/client_core.ts";
 import { ACCOUNT, CARRIED_ACCOUNT, decodeAccount } from "../../../runtime/events/event_credentials.ts";
 import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { declaredOf } from "../../../runtime/model/declared_detail.ts";
-import { MuonError, type Status, valueText } from "../../../runtime/model/errors.ts";
+import { isOfCall, MuonError, type Status, valueText } from "../../../runtime/model/errors.ts";
+import { KEY_LIFETIME, KEY_MAY_BE_FORGOTTEN } from "../../../runtime/model/idempotency.ts";
 import { hasUnknownOutcome } from "../../../runtime/model/own_errors.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import type { SpanEnd } from "../../../runtime/model/span.ts";
@@ -20,6 +22,7 @@ import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts
 import type { Logger } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
+import { MAX_TTL } from "../../store/kv.ts";
 import { type HasStepKey, STEP_KEY_PROPERTY } from "../client.ts";
 import type { EngineDependencies } from "../dependencies.ts";
 import {
@@ -63,6 +66,8 @@ export interface AttemptScope {
 const SETUP_FAULT_STATUSES: readonly Status[] = ["unimplemented", "unauthenticated"];
 /** The maximum length of an error message in a span. */
 const MAX_SPAN_DETAIL_LENGTH = 10_000;
+/** The shortest time that a step's idempotency keys outlast its planned retries, in ms, for an outage or an operator. */
+const MIN_KEY_RESERVE = 30 * 86_400_000;
 
 /**
  * The context of a step. Its logger adds the run and the step to each line, instead of the topic that an event's logger
@@ -99,7 +104,7 @@ class StepContext extends ServerCall implements HasStepKey {
 }
 
 /** An attempt that has not ended. */
-export class RunningAttempt implements Carrier {
+export class RunningAttempt implements Carrier, CallRepeater {
   readonly peer = { address: "workflow" };
   readonly deadline: number | undefined;
   /** Whether the attempt has ended with a fault that blocks its run. */
@@ -108,6 +113,10 @@ export class RunningAttempt implements Carrier {
   needsOperator = false;
   /** Whether `once` has refused a call of the step, because an earlier call may have taken effect. */
   hasUnknownOutcome = false;
+  /** Why the attempt was aborted. From then on, only its conditional writes succeed. */
+  revocation: MuonError | undefined;
+  readonly repeater: CallRepeater = this;
+  #hasSentKeys = false;
   readonly #scope: AttemptScope;
   readonly #step: Step;
   readonly #result = Promise.withResolvers<unknown>();
@@ -140,6 +149,7 @@ export class RunningAttempt implements Carrier {
 
   /** Aborts the signal of the step's work. The attempt still waits for the work to end. */
   abort(reason: MuonError): void {
+    this.revocation ??= reason;
     (this.#controller ??= new AbortController()).abort(reason);
   }
 
@@ -147,6 +157,31 @@ export class RunningAttempt implements Carrier {
   abandon(reason: MuonError): void {
     this.#result.reject(reason);
     this.abort(reason);
+  }
+
+  /**
+   * Asks the called service to remember a key for as long as the step can be retried. No time covers an operator or each
+   * `retryAfter`, so a later attempt says that it is late, and `once` then refuses a key that it does not know.
+   */
+  metadataForKey(): Record<string, string> {
+    this.#hasSentKeys = true;
+    const { sentKeys } = this.#step;
+    const isLate = sentKeys?.newKeyCount === this.#newKeyCount &&
+      this.#scope.parts.system.clock.wall() >= sentKeys.expires;
+    return { [KEY_LIFETIME]: String(this.#keyLifetime), ...isLate && { [KEY_MAY_BE_FORGOTTEN]: "true" } };
+  }
+
+  /** The pauses between all attempts, and then the time in which a failed run can be retried, in ms. */
+  get #keyLifetime(): number {
+    const { attempts, maxBackoff } = this.#step.retry;
+    // Count one pause for a step with endless attempts, because each repeat renews its keys.
+    const pauses = maxBackoff * (attempts === Infinity ? 1 : attempts - 1);
+    const reserve = Math.max(MIN_KEY_RESERVE, this.#scope.parts.workflow.settings.retention);
+    return Math.min(Math.ceil(pauses + reserve), MAX_TTL);
+  }
+
+  get #newKeyCount(): number {
+    return this.#scope.newKeys?.[`${this.#step.type} ${this.#step.name}`] ?? 0;
   }
 
   /** Runs the step's work, and returns the journal entry to record. Never rejects. */
@@ -203,6 +238,8 @@ export class RunningAttempt implements Carrier {
         began: beganAt,
         reason: reasonTextOf(thrown),
         ...this.needsOperator && { neededOperator: true },
+        ...this.#hasSentKeys &&
+          { sentKeys: { expires: beganAt + this.#keyLifetime, newKeyCount: this.#newKeyCount } },
       };
     } finally {
       timer?.cancel();
@@ -262,7 +299,18 @@ export class RunningAttempt implements Carrier {
     // blocked run is tried again.
     if (this.blocksRun) return { kind: "retry", type, name, time, until: time };
     if (!isUnexpectedFailure(error) || failedAttemptCount + 1 >= retry.attempts) {
-      return { kind: "error", type, name, time, value: encodeError(error) };
+      // Record a service's refusal of this caller as muon's own, so that it is not deliberate in any replay. It usually
+      // comes from a guard, and says nothing about the run.
+      const { start, failsOnlyOnDeliberateErrors } = this.#scope;
+      const isRefusedCaller = start.isStrict && failsOnlyOnDeliberateErrors && isOfCall(error) &&
+        error.status === "permission_denied" && declaredOf(error) === undefined;
+      return {
+        kind: "error",
+        type,
+        name,
+        time,
+        value: encodeError(error, isRefusedCaller ? "refused" : undefined),
+      };
     }
     // Cap the attempt number, because the backoff factor overflows beyond 2 ** 1023, and a backoff of 0 would then give
     // NaN.

@@ -110,7 +110,8 @@ export function journalUsageOf({ facts, bytes }: RunSituation["size"]): number {
 export function decide(situation: RunSituation): Decision {
   const {
     replay,
-    conclusion,
+    replay: { problem },
+    conclusion = problem === undefined ? undefined : { as: "bug", reason: problem },
     runRecord,
     activeAttemptsByStep: activeAttempts,
     finishedAttemptEntries: finishedEntries,
@@ -383,7 +384,7 @@ function restart(
   { replay, runRecord, size, version, now }: RunSituation,
   value: Uint8Array,
 ): Decision {
-  const { seed, isCaused, time, metadata, account } = replay.start!;
+  const { seed, isCaused, isStrict, time, metadata, account } = replay.start!;
   const restart = { restarts: (runRecord.restarts ?? 0) + 1, started: runRecord.started, version };
   const unreadDigests = runRecord.inbox.map((signal) => signal.digest);
   return {
@@ -395,6 +396,7 @@ function restart(
       account,
       seed: digest(seed ?? time),
       ...isCaused && { isCaused },
+      ...isStrict && { isStrict },
       restart,
       unread: unreadDigests,
     }],

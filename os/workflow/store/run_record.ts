@@ -81,6 +81,10 @@ export interface RunRecord extends RunExplanation {
   readonly account?: string | undefined;
   /** Digests of the causes of this run's start, and of the starts of the runs that it has replaced, newest first. */
   readonly causes?: readonly string[] | undefined;
+  /** Set if no event, step or chosen key has started the run. Its cause then identifies only a client's own retries. */
+  readonly hasNoCause?: true | undefined;
+  /** Whether one of the runs that this run has replaced has undone a step. */
+  readonly replacesUndone?: true | undefined;
   /**
    * How often errors in the journal were rewritten as failed attempts. A cached replay from before a rewrite is stale.
    * @default {0}

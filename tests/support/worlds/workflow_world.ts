@@ -16,7 +16,12 @@ import {
   workflows,
 } from "../../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
-import { decode, type JournalEntry } from "../../../os/workflow/replay/journal_entries.ts";
+import {
+  decode,
+  encode,
+  type JournalEntry,
+  type JournalStartEntry,
+} from "../../../os/workflow/replay/journal_entries.ts";
 import { decodeRunRecord, encodeRunRecord, type RunRecord } from "../../../os/workflow/store/run_record.ts";
 import type { WorkflowScheduler } from "../../../os/workflow/workflow.ts";
 import { definePlugin, type PluginContext } from "../../../plugin.ts";
@@ -230,6 +235,13 @@ export class WorkflowWorld extends AuthWorld {
       key: `muon.flow/run/shop/order/${id}`,
       value: encodeRunRecord({ ...this.head(id), ...fields }),
     }]);
+  }
+
+  /** Rewrites the first fact of a run as 0.1.0 has stored it. */
+  markAsOld(id = "1") {
+    const { key, value } = this.memory.list(`muon.flow/log/shop/order/${id}/`)[0]!;
+    const [{ isStrict: _, ...start }] = decode<[JournalStartEntry]>(value);
+    this.memory.commit([{ key, value: encode([start]) }]);
   }
 
   /** Returns the stored head of a run. */

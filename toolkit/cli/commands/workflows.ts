@@ -11,7 +11,6 @@ import { type DeployedWorkflow, WorkflowOperatorClient } from "../../inspect/wor
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { ACTION_PAST_TENSE, changeManyRuns } from "../change_runs.ts";
 import { CommandError, defineCommand, type Io } from "../command.ts";
-import { writeNote } from "../errors.ts";
 import { writeOutput } from "../output_file.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
@@ -103,6 +102,7 @@ export default defineCommand({
           action,
           criteria: criteriaOf(flags),
           noEffect: flags.no_effect || undefined,
+          force: flags.force || undefined,
           signal: io.signal,
         });
         return await changeManyRuns(io, bulkChange, {
@@ -165,7 +165,7 @@ async function fetchFullRunPage(
 async function actOnRun(
   io: Io,
   { operatorClient, deployedWorkflow }: WorkflowTarget,
-  { action, id: runId, account, values: showsValues, no_effect: stepHadNoEffect, out: outputPath }:
+  { action, id: runId, account, values: showsValues, no_effect: stepHadNoEffect, force, out: outputPath }:
     & WorkflowFlags
     & Pick<WorkflowArguments, "action">
     & {
@@ -192,19 +192,17 @@ async function actOnRun(
       outputPath,
     );
   } else {
-    const { warning } = await operatorClient.sendRequest(deployedWorkflow, {
+    await operatorClient.sendRequest(deployedWorkflow, {
       action,
       id: runId,
       account,
       noEffect: stepHadNoEffect || undefined,
+      force: force || undefined,
     });
     io.out(
       `${
-        io.json
-          ? jsonLine({ action, id: runId, warning })
-          : `${ACTION_PAST_TENSE[action]} the run ${sanitize(runId)}`
+        io.json ? jsonLine({ action, id: runId }) : `${ACTION_PAST_TENSE[action]} the run ${sanitize(runId)}`
       }\n`,
     );
-    if (warning !== undefined && !io.json) writeNote(io, `Warning: ${warning}`);
   }
 }

@@ -47,11 +47,11 @@ test("a run is exported, canceled and deleted, past a node that is dead, and not
   assert.match((await cluster.muon("workflows delete shop order 1")).err, /cancel it first/);
   assert.equal((await cluster.muon("workflows cancel shop order 1")).out, "Canceled the run 1\n");
   await assert.rejects(run("1").result(), { status: "canceled" });
-  await cluster.muon("workflows delete shop order 1");
+  await cluster.muon("workflows delete shop order 1 --force");
   assert.deepEqual(await json(cluster, "workflows shop order"), { runs: [] });
 });
 
-test("an operator gets runs past once, with the command, a filter or the client, and is warned of a deletion", async () => {
+test("an operator gets runs past once, with the command, a filter or the client, and must force a deletion", async () => {
   await using cluster = new VirtualCluster();
   const booked = [];
   @Service("shipping")
@@ -107,8 +107,12 @@ test("an operator gets runs past once, with the command, a filter or the client,
     (await cluster.muon("workflows")).out,
     /→ muon workflows shop order --group \w+ +# they have undone/,
   );
-  assert.match((await cluster.muon("workflows delete shop order 1")).err, /^Warning: .* For new keys, /);
-  assert.match((await json(cluster, "workflows delete shop order 2")).warning, /the undo of "book"/);
+  assert.match((await cluster.muon("workflows delete shop order 1")).err, /the undo of "book".* --force/s);
+  assert.equal((await cluster.muon("workflows delete shop order 1 --force")).out, "Deleted the run 1\n");
+  assert.match(
+    (await cluster.muon("workflows delete shop order --state failed --yes --force")).out,
+    /Deleted 2 of 2/,
+  );
 });
 
 test("a list goes on over several requests, and quotes the id with which it continues", async () => {
