@@ -120,7 +120,7 @@ test("the fake context of an event has a unique id for its topic and id", () => 
 
 test("first of a fake outbox refuses a missing key, as a real outbox does", () => {
   for (const id of [undefined, "", { key: "" }, { key: fakeContext().uniqueEventId! }]) {
-    assert.throws(() => fakeOutbox().first(tx, id), /key must be a text/);
+    assert.throws(() => fakeOutbox().first(tx, id as never), /key must be a text/);
   }
 });
 

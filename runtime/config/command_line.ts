@@ -104,7 +104,9 @@ export function findFlag(args: readonly string[], name: string): Written | undef
 
 /** Like {@link findFlag}, for a flag that may be repeated. */
 export function findFlags(args: readonly string[], name: string): Given | undefined {
-  const values = tokensOf(args, () => true).flatMap((token) => token.name === name ? token.value ?? [] : []);
+  const values = tokensOf(args, () => true).flatMap((token): string | string[] =>
+    token.name === name ? token.value ?? [] : []
+  );
   return values.length === 0 ? undefined : { values, from: `--${name}` };
 }
 

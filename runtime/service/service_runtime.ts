@@ -30,6 +30,7 @@ import { renewTls } from "./tls_renewal.ts";
 import { closeAll, type Deadline, deadlineIn, Phases, until } from "../mesh/phases.ts";
 import { debugInfoOf, readinessOf, wasReady } from "./node_report.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
+import { checkLocalStore } from "./local_store.ts";
 import { addressCheck, OwnRecords } from "./own_records.ts";
 import type { ServiceParts } from "./service_parts.ts";
 import { serviceMetrics } from "./service_metrics.ts";
@@ -219,6 +220,7 @@ export class ServiceRuntime implements ServiceParts {
     const names = this.uses.map(({ name }) => name).join(", ");
     const phases = new Phases({ clock: this.how.system.clock, log: this.components.log });
     await phases.do("opened", () => this.mesh.resources.start(this.uses, signal), `resources: ${names}`);
+    await checkLocalStore({ how: this.how, opened: this.mesh.resources.opened });
   }
 
   /**

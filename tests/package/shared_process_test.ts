@@ -142,7 +142,7 @@ for (const broker of ${JSON.stringify(Object.keys(clients))}) {
   await using unused = createService(options);
   await unused.start();
   // A start that reached this address would fail for that.
-  const service = createService({ ...options, address: unused.address }).subscribe("a", () => {}, { queue: "q" });
+  const service = createService({ ...options, address: unused.address }).subscribe("a", () => {}, { everyNode: true });
   console.log(await service.start().catch(({ message }) => /needs the package (\\S+)\\./.exec(message)?.[1] ?? message));
 }`,
   );

@@ -65,7 +65,7 @@ test("a subscription that the broker cannot serve ends the process with 1 and on
     "--log_level=error",
   );
   assert.equal(code, 1);
-  assert.match(message, /read-only registry dns: set --broker/);
+  assert.match(message, /needs a broker.* MUON_BROKER/);
 });
 
 test("a forbidden port ends the process with 1 and one line", { skip: without("namespaces") }, async () => {

@@ -125,15 +125,17 @@ test("a target that cannot keep workflows is refused before any write, and --buc
   assert.equal(await shop.order("a").result(), "moved");
 });
 
-test("nodes whose workflow is all that uses their separate default stores are warned of", async () => {
+test("a node fails if its workflow would use another default store than that of a running node", async () => {
   const real = await system();
   const shared = { registry: "file", registryAddress: join(folder, "nodes"), broker: "memory" };
   await using nodes = new AsyncDisposableStack();
-  for (const host of ["a", "b"]) {
+  const start = (host) => {
     const platform = { ...real.platform, stateDirectory: join(folder, host) };
-    await nodes.use(createService({ ...shared, log: SILENT, system: { ...real, platform } })).handle(
+    return nodes.use(createService({ ...shared, log: SILENT, system: { ...real, platform } })).handle(
       shopWith(() => {}),
     ).start();
-  }
-  assert.match(await runMuon("doctor", { code: shared }), /shop: .* separate files.* its own workflow runs/);
+  };
+  await start("a");
+  await start("a");
+  await assert.rejects(start("b"), /node of shop at .* another host or user.* MUON_KV/);
 });

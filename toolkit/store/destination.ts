@@ -41,7 +41,8 @@ export function adaptedTo(
   const ownBroker = encodeURIComponent(destination.broker);
   const isForeignLogin = (key: string): boolean =>
     isLoginKey(key) && (source.origin?.().namespace ?? destination.namespace) !== destination.namespace;
-  const oldBrokers = new Set<string>();
+  const otherBrokers = new Set<string>();
+  let hasOwnEvents = false;
   let omitsLogins = false;
   return {
     ...source,
@@ -49,13 +50,16 @@ export function adaptedTo(
     covers: (key) => !isForeignLogin(key) && (source.covers?.(key) ?? true),
     async *entries() {
       for await (const entry of source.entries()) {
-        const [before, broker = ownBroker, after] = splitAtBroker(entry.key);
+        const [before, broker, after] = splitAtBroker(entry.key);
+        hasOwnEvents ||= broker === ownBroker;
         if (isForeignLogin(entry.key)) omitsLogins = true;
-        else if (broker === ownBroker) yield entry;
+        else if (broker === undefined || broker === ownBroker) yield entry;
         else {
           if (!destination.isBrokerNamed) throw unnamedBrokerError(broker);
-          oldBrokers.add(broker);
-          yield { ...entry, key: `${before}${ownBroker}${after}` };
+          otherBrokers.add(broker);
+          // If the source already has events for the named broker, this is no move: its services use several brokers.
+          // That is known before the writes, because a transfer reads its source once to check it.
+          yield hasOwnEvents ? entry : { ...entry, key: `${before}${ownBroker}${after}` };
         }
       }
     },
@@ -63,9 +67,10 @@ export function adaptedTo(
       ...omitsLogins
         ? ["The signing keys and sessions of the other namespace are left out: users log in again"]
         : [],
-      ...Array.from(
-        oldBrokers,
-        (broker) => `The events that waited for ${nameOf(broker)} now wait for ${destination.broker}`,
+      ...Array.from(otherBrokers, nameOf).map((broker) =>
+        hasOwnEvents
+          ? `The source has events for several brokers, so those for ${broker} stay with it`
+          : `The events that waited for ${broker} now wait for ${destination.broker}`
       ),
     ],
   };

@@ -89,6 +89,14 @@ test("events for the default broker, or for any, need no name, and those left to
   );
 });
 
+test("a store with events for the named broker and for others is no move, so each event keeps its broker", async () => {
+  const { optionsOf, muon, put, keysOf } = inNewFolder();
+  const keys = ["muon.outbox.for/kafka/now/a/1", "muon.outbox.for/memory/now/a/2"];
+  await put(optionsOf("sqlite:~/old.db"), keys);
+  assert.match(await muon("copy sqlite:~/old.db sqlite:~/new.db --broker memory"), /for kafka stay with it/);
+  assert.deepEqual(await keysOf(optionsOf("sqlite:~/new.db")), keys);
+});
+
 test("signing keys and sessions stay in their namespace, and those of the target stay, too", async () => {
   const { optionsOf, muon, put, keysOf } = inNewFolder();
   const inAuth = (keys) => keys.map((key) => `muon.auth/${key}`);

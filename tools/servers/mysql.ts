@@ -27,7 +27,6 @@ function kindOf(scheme: string, args: readonly string[]): Omit<ServerKind, "prog
       return [
         ...[program, ...ownFiles(setup), "--bind-address=127.0.0.1", `--port=${port}`],
         ...[`--socket=${join(folder, "socket")}`, `--init-file=${join(folder, "init.sql")}`],
-        // A commit is in the file before the client has its response, but nobody waits for the disk.
         ...args,
       ];
     },

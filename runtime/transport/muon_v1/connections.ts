@@ -61,7 +61,7 @@ export class ConnectionFactory {
     const given = {
       ...from.limits,
       // The limit of that name is for the public port. Only the option `wire` sets this one.
-      maxConnections: undefined,
+      maxConnections: undefined as number | undefined,
       ...keepaliveTime !== undefined && { ping: Math.ceil(keepaliveTime), pingTimeout: WIRE.pingTimeout },
       ...keepaliveTimeout !== undefined && { pingTimeout: Math.ceil(keepaliveTimeout) },
       ...Object.fromEntries(wire),

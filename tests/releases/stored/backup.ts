@@ -18,7 +18,11 @@ function backupBeside(url: string): string {
 async function runStore(checkout: string, args: readonly string[], cwd = checkout): Promise<void> {
   await using command = spawnOn(currentRuntime(), join(checkout, "toolkit/cli/muon.ts"), {
     args: ["store", ...args],
-    env: { MUON_REGISTRY: "memory" },
+    // Some of the recorded events wait for this broker, so none is moved. The command does not connect to it.
+    env: {
+      MUON_REGISTRY: "memory",
+      ...args[0] === "restore" && { MUON_BROKER: "redis://events.invalid:6379/2" },
+    },
     cwd,
   });
   assert.equal(await command.exited, 0, command.stderr);
