@@ -357,7 +357,7 @@ const stores: Section = {
     {
       text:
         `Reads and writes of small values in a bucket, compared with the bare client. The figures include the server's CPU time. A bucket also
-validates each value, and keeps revisions for watches and conditional writes.`,
+validates each value, and keeps revisions for watches and conditional writes. SQLite does not wait for the disk here.`,
       head: "CPU for an operation, µs",
       rows: [
         ...rows("buckets_sqlite", "cpu", {

@@ -1,13 +1,13 @@
 /**
  * Reads or writes 1,000 entries in turn, in its own process.
  *
- *   load.ts limit|muon get|set|burst
+ *   load.ts limit|muon|synced get|set|burst
  */
 import { join } from "node:path";
 import process from "node:process";
 import { DatabaseSync } from "node:sqlite";
 import { measure, settings } from "../load.ts";
-import { bucket, type Store } from "./store.ts";
+import { meshOn, orders, type Store } from "./store.ts";
 
 const ENTRIES = 1_000;
 const BURST = 64;
@@ -18,7 +18,9 @@ const { calls, directory } = settings();
 const valueOf = (n: number) => ({ id: "42", cents: n });
 let written = 0;
 
-const store = how === "muon" ? await bucket(`sqlite:${join(directory, "kv.db")}`) : bare();
+const store = how === "limit"
+  ? bare()
+  : (await meshOn(`sqlite:${join(directory, "kv.db")}`, { syncs: how === "synced" })).use(orders);
 for (let n = 0; n < ENTRIES; n++) await store.set(String(n), valueOf(n));
 await run(Math.ceil(calls / 4));
 await measure(async () => {

@@ -51,7 +51,26 @@ const sqlite: Question = {
   goals: [goal("get", 1.5), goal("set", 3), goal("burst", 1.2)],
 };
 
-export default [sqlite, ...ENGINES.map(compareWithLibrary), ...caches, ...tables];
+const sync: Question = {
+  name: "buckets_sync",
+  asks: "What does it cost that a write to SQLite waits for the disk?",
+  calls: 30_000,
+  quickCalls: 640,
+  variants: (["set", "burst"] as const).flatMap((work) =>
+    ["synced", "muon"].map((how): Variant => ({
+      name: `muon: ${WORK[work]}, ${how === "synced" ? "with" : "without"} sync`,
+      kind: "muon",
+      load: { script: "buckets/load.ts", args: [how, work] },
+      share: work === "set" ? 0.1 : 1,
+    }))
+  ),
+  measures: [{ key: "time", title: "time a write", unit: "µs", digits: 1 }],
+  baseline: `muon: ${WORK.set}, without sync`,
+  figures: ({ load: { elapsed, calls } }) => ({ time: 1_000 * elapsed! / calls! }),
+  goals: [],
+};
+
+export default [sqlite, sync, ...ENGINES.map(compareWithLibrary), ...caches, ...tables];
 
 function compareWithLibrary({ engine, title, library, bare }: typeof ENGINES[number]): Question {
   const nameOf = (kind: string, work: string) => `${kind}: ${kind === "muon" ? "bucket" : library}, ${work}`;

@@ -32,9 +32,9 @@ export interface Store {
   set(key: string, value: Order): unknown;
 }
 
-/** Connects a mesh to a store. */
-export function meshOn(url: string): Promise<Mesh> {
-  return connect({ ...inMemory(), log: SILENT, settings: { kv: url } });
+/** Connects a mesh to a store. By default, SQLite does not wait for the disk, as the bare client does not. */
+export function meshOn(url: string, { syncs = false }: { readonly syncs?: boolean } = {}): Promise<Mesh> {
+  return connect({ ...inMemory(), log: SILENT, acceptDataLoss: !syncs, settings: { kv: url } });
 }
 
 /** Opens the bucket. */

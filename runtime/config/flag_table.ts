@@ -377,7 +377,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     yields: true,
     kind: "boolean",
     mesh: true,
-    help: "Use a server whose settings can lose confirmed data",
+    help: "Use a server that can lose confirmed data, and do not sync the SQLite store",
     initial: "false",
   },
   auth: {

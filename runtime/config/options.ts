@@ -138,7 +138,7 @@ export interface MeshOptions {
   readonly subset?: number | false;
   /**
    * Whether to use a store or a broker whose server's settings can lose confirmed data, such as a Redis without
-   * `appendonly`. @default {false}
+   * `appendonly`. The store `sqlite` then does not wait for the disk. @default {false}
    */
   readonly acceptDataLoss?: boolean;
   /** Timeouts and retries. @default {CALL_POLICY} */

@@ -11,6 +11,7 @@ import {
   replacedError,
   SqliteWriter,
 } from "../../../../runtime/broker/sqlite/writer.ts";
+import type { DataLossOptions } from "../../../../runtime/engine_support/data_loss.ts";
 import { MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
@@ -117,6 +118,7 @@ export class SqliteKv implements Db, WithOrigin {
   readonly hasCompoundIndexes = true;
   readonly #uniqueFields: SqlUniqueFields;
   readonly #path: string;
+  readonly #waitsForDisk: boolean;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
   readonly #budget: TimeBudget;
@@ -134,8 +136,16 @@ export class SqliteKv implements Db, WithOrigin {
   /** When it was last checked whether the file was replaced, in ms on the monotonic clock. */
   #fileCheckedAt = -Infinity;
 
-  /** @param path Path of the file, which is opened when it is first needed. */
-  constructor(path: string, system: Pick<System, "clock" | "random" | "platform">) {
+  /**
+   * @param path Path of the file, which is opened when it is first needed.
+   * @param options With `acceptDataLoss`, a write does not wait for the disk.
+   */
+  constructor(
+    path: string,
+    system: Pick<System, "clock" | "random" | "platform">,
+    { acceptDataLoss = false }: DataLossOptions = {},
+  ) {
+    this.#waitsForDisk = !acceptDataLoss;
     this.#path = path;
     this.#system = system;
     this.#watchRunner = new WatchRunner(system.clock);
@@ -149,7 +159,7 @@ export class SqliteKv implements Db, WithOrigin {
       },
       write: async (work) => {
         const { database, writer } = this.#currentFile() ?? await this.#open();
-        return await writer.write(() => work(database));
+        return await writer.write(() => work(database), { durable: this.#waitsForDisk });
       },
       index: (table, field) => this.index(table, field),
       now: () => system.clock.wall(),
@@ -178,6 +188,7 @@ export class SqliteKv implements Db, WithOrigin {
     const result = await file.writer.write(() => tryCommit(file, steps, this.#system.clock.wall()), {
       signal,
       notify: true,
+      durable: this.#waitsForDisk && steps.some(({ value, ttl }) => value !== undefined || ttl !== undefined),
     });
     if (typeof result === "object") throw result.violation;
     return result;
@@ -507,7 +518,7 @@ export default definePlugin({
   kind: "kv",
   name: "sqlite",
   namespaces: true,
-  create({ address, namespace, system }) {
+  create({ address, namespace, system, acceptDataLoss }) {
     const { platform } = system;
     if (platform.runtime === "workers") throw new TypeError(NO_STORE_ON_EDGE_MESSAGE);
     if (platform.openDatabase === undefined || platform.files === undefined) {
@@ -516,6 +527,7 @@ export default definePlugin({
     return new SqliteKv(
       fileInNamespace(namespace, address ?? `${platform.stateDirectory}/muon/kv.db`),
       system,
+      { acceptDataLoss },
     );
   },
 });

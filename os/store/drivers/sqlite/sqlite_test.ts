@@ -8,7 +8,7 @@ import { openSqlite } from "../../../../adapters/machine/sqlite.ts";
 import { VirtualClock } from "../../../../testing.ts";
 import { manualWall } from "../../../../tests/support/stores.ts";
 import { compileQuery } from "../../query.ts";
-import { SqliteKv } from "./sqlite.ts";
+import sqlite, { SqliteKv } from "./sqlite.ts";
 import { NEEDS_POSIX } from "../../../../tests/support/systems.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-kv-"));
@@ -132,4 +132,33 @@ test("a write creates no signal, and is left out if it is aborted before its tra
 test("a condition never holds with NaN, which SQLite binds as NULL", async () => {
   await using store = new SqliteKv(join(folder, "nan.db"), manualWall().system);
   assert.equal(await store.commit([{ key: "a", value: new Uint8Array(1), revision: NaN }]), undefined);
+});
+
+test("a write is confirmed only after a sync, which concurrent writes share, unless data loss is accepted", async () => {
+  const { system } = manualWall();
+  const [hasBegun, mayEnd] = [Promise.withResolvers(), Promise.withResolvers()];
+  let [syncs, confirmed] = [0, 0];
+  const openDatabase = async (path) => ({
+    ...await system.platform.openDatabase(path),
+    sync: () => (syncs++, hasBegun.resolve(), mayEnd.promise),
+  });
+  const open = (name, acceptDataLoss) =>
+    sqlite.create({
+      address: join(folder, name),
+      system: { ...system, platform: { ...system.platform, openDatabase } },
+      acceptDataLoss,
+    });
+  const write = (store, n) => store.commit([{ key: `${n}`, value: new Uint8Array(1) }]);
+  await using unsynced = await open("unsynced.db", true);
+  await write(unsynced, 0);
+  await using store = await open("synced.db", undefined);
+  await store.commit([{ key: "0", revision: 0 }]);
+  assert.equal(syncs, 0);
+  const writes = Array.from({ length: 50 }, (_, n) => write(store, n).then(() => confirmed++));
+  await Promise.race([hasBegun.promise, ...writes]);
+  await new Promise(system.platform.endOfTurn);
+  const confirmedEarly = confirmed;
+  mayEnd.resolve();
+  await Promise.all(writes);
+  assert.deepEqual([confirmedEarly, syncs], [0, 1]);
 });
