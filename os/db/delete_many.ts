@@ -6,8 +6,8 @@
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
-import { BucketCore, bucketCoreOf } from "../kv/bucket.ts";
+import { openTransaction } from "../../runtime/model/open_transaction.ts";
+import { type BucketCore, bucketCoreOf } from "../kv/bucket.ts";
 import type { Bucket } from "../kv/bucket_types.ts";
 import {
   type BucketOptions,
@@ -67,7 +67,7 @@ export async function deleteMany(
   bucket: unknown,
   which: { readonly where?: object; readonly prefix?: string },
 ): Promise<number> {
-  if (!(bucket instanceof BucketCore) && openTransaction()?.hasEnded === false) {
+  if (openTransaction()?.hasEnded === false) {
     throw new TypeError(
       "deleteMany cannot be a part of a transaction, because it commits in batches. " +
         "Call deleteMany(ctx.use(bucket), …) after the transaction, or delete each key with tx.use(bucket).delete(key)",
@@ -111,14 +111,6 @@ class Deleter {
   constructor(bucket: BucketCore) {
     ({ options: this.#bucket, call: this.call } = bucket.binding());
     this.#fences = fencesFor(this.#bucket, this.call);
-    const transaction = openTransaction();
-    if (transaction === undefined) return;
-    const effect = `a deleteMany in ${this.#bucket.name}`;
-    warnOfEscape(
-      transaction,
-      { effect, cure: "Call it after the transaction", context: this.call },
-      this.#bucket.store.log,
-    );
   }
 
   async byPrefix(prefix: string): Promise<number> {

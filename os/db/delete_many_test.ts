@@ -142,18 +142,14 @@ test("deleteMany reports a failed commit, and can run again", async () => {
   }
 });
 
-test("deleteMany in a transaction warns that it is no part of it", async () => {
+test("deleteMany is refused in a transaction, and says when to call it", async () => {
   await using world = await open({ rows: 2 });
-  await transaction(world.mesh, () => deleteMany(world.table, { prefix: "1/" }));
-  assert.match(world.lines.join(), /deleteMany in orders/);
-});
-
-test("deleteMany refuses a table of a transaction, and says when to call it", async () => {
-  await using world = await open({ rows: 2 });
-  await assert.rejects(transaction(world.mesh, (tx) => deleteMany(tx.use(orders), { prefix: "1/" })), {
-    name: "TypeError",
-    message: /^deleteMany cannot be a part of a transaction.* after the transaction/,
-  });
+  for (const tableOf of [(tx) => tx.use(orders), () => world.table]) {
+    await assert.rejects(transaction(world.mesh, (tx) => deleteMany(tableOf(tx), { prefix: "1/" })), {
+      name: "TypeError",
+      message: /^deleteMany cannot be a part of a transaction.* after the transaction/,
+    });
+  }
   assert.equal(await world.table.count(), 2);
 });
 

@@ -6,6 +6,7 @@
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { refuseInTransaction } from "../../runtime/model/open_transaction.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { type BucketCore, bucketCoreOf, parseEntryValue } from "../kv/bucket.ts";
@@ -100,6 +101,7 @@ export async function rewrite<Stored = Record<string, unknown>>(
       "The second argument of rewrite must be a function. Without one, write rewrite(bucket, undefined, options)",
     );
   }
+  refuseInTransaction("call rewrite", "Call it after the transaction");
   const rewriter = new Rewriter(
     bucketCoreOf(bucket, "rewrite(mesh.use(bucket))"),
     convert,

@@ -11,7 +11,7 @@ import type { Topic } from "../../runtime/model/context.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
-import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
+import { refuseInTransaction } from "../../runtime/model/open_transaction.ts";
 import { REJECTED_VALUE_ERRORS } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { AnyResource, BuiltInResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
@@ -200,16 +200,13 @@ export class BucketCore implements Bucket<unknown> {
    * afterwards.
    */
   #startWrite<T>(options: WriteOptions, start: (write: CapturedWriteOptions) => Promise<T>): Promise<T> {
-    const transaction = this.#draft === undefined ? openTransaction() : undefined;
-    if (transaction !== undefined) {
-      const { name, store } = this.#options;
-      warnOfEscape(
-        transaction,
-        { effect: `a write to ${name}`, cure: "Write through tx.use(bucket)", context: this.#call },
-        store.log,
-      );
-    }
     try {
+      if (this.#draft === undefined) {
+        refuseInTransaction(
+          `write to ${this.#options.name}`,
+          "Write through tx.use(bucket), or after the transaction",
+        );
+      }
       if (options.publish === undefined) return start(takeOptions(options) as CapturedWriteOptions);
       const { ttl, keepTtl, revision, lease } = options;
       const capturedEvent = this.#options.store.take(options.publish);
@@ -382,6 +379,7 @@ export class BucketCore implements Bucket<unknown> {
     const topic = topicOf(given);
     checkTopicName(topic?.name);
     checkEventId(id, "The id of an event");
+    refuseInTransaction(`cancel an event on ${topic.name}`, "Cancel it after the transaction");
     return await this.#options.store.cancelEvent({ topic: topic.name, id }, this.#call);
   }
 

@@ -11,7 +11,7 @@ import {
   ignoreAfterFailure,
   type OpenTransaction,
   openTransaction,
-  warnOfEscape,
+  refuseInTransaction,
   withinTransaction,
 } from "../../runtime/model/open_transaction.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
@@ -66,6 +66,7 @@ const lastWarnings = new WeakMap<Store, Map<string, number>>();
  * that transaction.
  * @param work Runs again if an entry that it has read has changed, until the deadline of the call. If it throws, or one of
  * its operations fails, nothing is written.
+ * @throws {TypeError} If `work` writes to a bucket, or publishes an event, without `tx`.
  * @throws {MuonError} `failed_precondition` for buckets of two stores; `unimplemented`, if the store has no
  *   transactions; `resource_exhausted` for too many keys and events. After `unavailable`, the commit may still have
  *   happened.
@@ -202,11 +203,25 @@ class TransactionAttempt implements OpenTransaction {
     return {
       get: (key) => this.#performOperation(resource, (bucket) => bucket.get(key)),
       set: (key, value, options) =>
-        this.#performOperation(resource, async (bucket) => void await bucket.set(key, value, options)),
+        this.#performWrite(resource, async (bucket) => void await bucket.set(key, value, options)),
       update: (key, change, options) =>
-        this.#performOperation(resource, (bucket) => bucket.update(key, change, options)),
-      delete: (key, options) => this.#performOperation(resource, (bucket) => bucket.delete(key, options)),
+        this.#performWrite(resource, (bucket) => bucket.update(key, change, options)),
+      delete: (key, options) => this.#performWrite(resource, (bucket) => bucket.delete(key, options)),
     };
+  }
+
+  #performWrite<T>(resource: Resource<unknown>, write: (bucket: BucketCore) => Promise<T>): Promise<T> {
+    const { outer } = this.#sharedByAttempts;
+    return this.#performOperation(resource, (bucket) => {
+      if (outer !== undefined) {
+        refuseInTransaction(
+          "write in a further transaction",
+          "Join the outer one with transaction(tx, …)",
+          outer,
+        );
+      }
+      return write(bucket);
+    });
   }
 
   #performOperation<T>(
@@ -250,15 +265,6 @@ class TransactionAttempt implements OpenTransaction {
       "transaction(ctx, (tx) => tx.use(bucket)…)",
     );
     const { options, call } = plainBucket.binding();
-    const { outer } = this.#sharedByAttempts;
-    if (outer !== undefined && this.draft === undefined) {
-      const advice = "Join the outer transaction with transaction(tx, …)";
-      warnOfEscape(
-        outer,
-        { effect: "a further transaction", cure: advice, context: call },
-        options.store.log,
-      );
-    }
     (this.draft ??= new Draft(options.store, call)).add(options);
     const bucket = plainBucket.within(call, this.draft);
     this.#buckets.set(resource, bucket);

@@ -1,14 +1,16 @@
-/** What a transaction says about effects that escape it and about conflicts, and how another transaction joins it. */
+/** What a transaction does about effects without `tx`, what it says about conflicts, and how another transaction joins it. */
 // test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, jsonLogger } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
+import { outsideOfTransaction } from "../../runtime/model/open_transaction.ts";
+import { captureContext } from "../../runtime/system/async_context.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn } from "../../tests/support/processes.ts";
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
-import { event, kv, transaction } from "../mod.ts";
+import { event, kv, rewrite, transaction } from "../mod.ts";
 
 const cents = kv("cents", z.int());
 const quiet = kv("quiet", z.int());
@@ -31,35 +33,35 @@ async function serve(run) {
 }
 
 const ESCAPES = {
-  set: [async (ctx) => void await ctx.use(cents).set("b", 1), /a write to cents escapes.*tx\.use/, 1],
-  update: [async (ctx) => void await ctx.use(cents).update("b", (n = 0) => n + 1), /a write to cents/, 2],
-  delete: [async (ctx) => void await ctx.use(cents).delete("b"), /a write to cents/],
-  publish: [async (ctx) => void await ctx.publish("sold", 1), /an event on sold escapes.*publish: event/],
+  set: [(ctx) => ctx.use(cents).set("b", 1), /write to cents without tx.*tx\.use/],
+  update: [(ctx) => ctx.use(cents).update("b", (n = 0) => n + 1), /write to cents/],
+  delete: [(ctx) => ctx.use(cents).delete("c"), /write to cents/],
+  rewrite: [(ctx) => rewrite(ctx.use(cents), () => 9), /call rewrite/],
+  publish: [(ctx) => ctx.publish("sold", 1), /publish on sold.*publish: event/],
+  cancelEvent: [(ctx) => ctx.cancelEvent("sold", "1"), /cancel an event on sold/],
+  "cancelEvent of a bucket": [(ctx) => ctx.use(cents).cancelEvent("sold", "1"), /cancel an event on sold/],
   transaction: [
-    (ctx) => transaction(ctx, async (inner) => void await inner.use(cents).set("b", 1)),
-    /a further transaction escapes.*transaction\(tx/,
-    1,
+    (ctx) => transaction(ctx, (inner) => inner.use(cents).set("b", 1)),
+    /further transaction.*transaction\(tx/,
   ],
 };
-for (const [name, [escape, warning, stored]] of Object.entries(ESCAPES)) {
-  test(`${name} through ctx still works, and warns at its first run, with its stack`, async () => {
-    await using service = await serve((ctx) =>
-      transaction(ctx, async (tx) => {
-        await tx.use(cents).set("a", 1);
-        await escape(ctx);
-      })
-    );
-    for (const _ of [1, 2]) {
-      await service.once();
-      assert.equal(service.warnings.length, 1, service.warnings.join());
-    }
-    assert.match(service.warnings[0], warning);
-    assert.match(service.warnings[0], /"method":"Shop.Run".*transaction_effects_test/);
-    assert.equal(await service.use(cents).get("b"), stored);
+for (const [name, [escape, message]] of Object.entries(ESCAPES)) {
+  test(`${name} without tx throws, and has no effect`, async () => {
+    await using mesh = await connect(inMemory({ isolated: true }));
+    await mesh.use(cents).set("c", 1);
+    const result = transaction(mesh, async (tx) => {
+      await tx.use(cents).set("a", 1);
+      await escape(mesh);
+    });
+    await assert.rejects(result, { name: "TypeError", message });
+    assert.deepEqual(await Array.fromAsync(mesh.use(cents).list(), ({ key, value }) => [key, value]), [[
+      "c",
+      1,
+    ]]);
   });
 }
 
-test("parallel and later work of the handler, reads, tx and a called method get no warning", async () => {
+test("parallel and later work of the handler, reads, tx and a called method are not refused", async () => {
   await using service = await serve(async (ctx, input) => {
     const effects = () => Promise.all(Object.values(ESCAPES).map(([escape]) => escape(ctx)));
     if (input === 2) return void await effects();
@@ -67,6 +69,7 @@ test("parallel and later work of the handler, reads, tx and a called method get 
     let later;
     const running = transaction(ctx, async (tx) => {
       await tx.use(cents).set("a", await ctx.use(cents).get("x") ?? 1, { publish: event("sold", 1) });
+      await transaction(ctx, (inner) => inner.use(cents).get("x"));
       await ctx.call("shop", "Shop.Run", 2);
       later = ended.promise.then(effects);
       begun.resolve();
@@ -78,6 +81,13 @@ test("parallel and later work of the handler, reads, tx and a called method get 
   });
   await service.once();
   assert.deepEqual(service.warnings.filter((line) => /transaction/.test(line)), []);
+});
+
+test("a handler is no part of its caller's transaction on a platform that captures no context", async () => {
+  await using mesh = await connect(inMemory({ isolated: true }));
+  const runAsHandler = captureContext({ endsContexts: true });
+  await transaction(mesh, () => runAsHandler(() => mesh.use(cents).set("a", 1)));
+  assert.equal(await mesh.use(cents).get("a"), 1);
 });
 
 test("transaction(tx, …) is a part of the outer transaction, and fails with it", async () => {
@@ -104,7 +114,9 @@ function losing(caller, outside, losses, afterLosses = () => {}) {
   return transaction(caller, async (tx) => {
     await tx.use(quiet).get("a");
     await tx.use(cents).get("secret");
-    await (losses-- > 0 ? outside.use(cents).set("secret", losses) : afterLosses());
+    await (losses-- > 0
+      ? outsideOfTransaction(() => outside.use(cents).set("secret", losses))
+      : afterLosses());
     await tx.use(quiet).set("a", 1);
   });
 }
@@ -143,17 +155,6 @@ test("the leftovers of a failed transaction do not end the process, and those of
   assert.equal(program.stdout, "Error\nTypeError\nTypeError\nMuonError\nMuonError\nRangeError\nalive\n");
   assert.equal(program.stderr.match(/operation\. This operation has no effect/g).length, 1, program.stderr);
   assert.doesNotMatch(program.stderr, /does not fit/);
-});
-
-test("each place of one function gets its warning", async () => {
-  await using service = await serve((ctx) =>
-    transaction(ctx, async () => {
-      await ctx.use(cents).set("a", 1);
-      await ctx.use(cents).set("b", 1);
-    })
-  );
-  await service.once();
-  assert.equal(service.warnings.length, 2);
 });
 
 test("the failure of a transaction that nobody awaits is not swallowed", async () => {

@@ -7,6 +7,7 @@ import { createVirtualSystem, fakeContext, inMemory, simulate, VirtualClock } fr
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { duplicateField, event, kv, kvDefinition, kvService, lock, table, transaction } from "../mod.ts";
 import { stores } from "./stores.ts";
+import { outsideOfTransaction } from "../../runtime/model/open_transaction.ts";
 import { DELETE_ENTRY } from "./bucket_types.ts";
 
 const cents = kv("cents", z.int());
@@ -58,7 +59,7 @@ test("only a change of what was read repeats the function, also of a missing key
     await w.run(async (own) => {
       const before = [await own.get("read"), await own.get("missing")];
       await own.set("written", 7);
-      if (++runs < 3) await w.outside.set(changed, runs);
+      if (++runs < 3) await outsideOfTransaction(() => w.outside.set(changed, runs));
       await own.set("same", Number(`${before}` === `${[await own.get("read"), await own.get("missing")]}`));
     });
     assert.deepEqual([runs, await w.outside.get("written"), await w.outside.get("same")], [expected, 7, 1]);
@@ -77,7 +78,7 @@ for (const [what, goOn] of Object.entries(AFTER_MIXED_READS)) {
     let runs = 0;
     const result = await w.run(async (own) => {
       const a = await own.get("a");
-      if (++runs < 3) { for (const key of "ab") await w.outside.set(key, runs); }
+      if (++runs < 3) { for (const key of "ab") await outsideOfTransaction(() => w.outside.set(key, runs)); }
       return a === await own.get("b") ? a : await goOn(own);
     });
     assert.equal(result, 2);
@@ -244,7 +245,7 @@ test("only the events of the committed attempt are published, in their order and
     let runs = 0;
     await transaction(service, async (tx) => {
       await tx.use(cents).get("a");
-      if (++runs === 1) await service.use(cents).set("a", 1);
+      if (++runs === 1) await outsideOfTransaction(() => service.use(cents).set("a", 1));
       for (const one = { n: 0 }; one.n < 12; one.n++) {
         await tx.use(cents).update("a", () => one.n % 2 ? DELETE_ENTRY : 1, {
           publish: event(paid, one, { key: "a" }),
@@ -306,7 +307,10 @@ test("a transaction that always has a conflict ends with its call", async () => 
             (tx) =>
               tx.use(cents).update(
                 "a",
-                async () => (await (isWithin ? tx : service).use(cents).set("a", 1), 2),
+                async () => (await outsideOfTransaction(() =>
+                  (isWithin ? tx : service).use(cents).set("a", 1)
+                ),
+                  2),
               ),
           ).catch(ended.resolve),
       },

@@ -6,6 +6,7 @@
  * @module
  */
 
+import { refuseInTransaction } from "../../runtime/model/open_transaction.ts";
 import { noBrokerError } from "../../runtime/broker/no_broker.ts";
 import { NO_BROKER } from "../../runtime/model/event.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
@@ -361,6 +362,10 @@ class DatabaseOutboxImpl {
   }
 
   publishAll(transaction: unknown, events: readonly EventToPublish[]): string[] | Promise<string[]> {
+    refuseInTransaction(
+      "publish through an outbox",
+      "Pass { publish: event(topic, value) } to a write through tx",
+    );
     // This call only validates the transaction. The transaction is validated again below, because it may end while an
     // asynchronous schema is awaited.
     this.#writerIn(transaction);

@@ -22,7 +22,7 @@ import { endedContext } from "../model/ended_context.ts";
 import { MuonError, ofCall, valueText } from "../model/errors.ts";
 import { untilAborted } from "../util/async.ts";
 import type { Handler, Interceptor, Invocation } from "../model/interceptor.ts";
-import { openTransaction, warnOfEscape } from "../model/open_transaction.ts";
+import { refuseInTransaction } from "../model/open_transaction.ts";
 import { takeOptions } from "../model/passed_value.ts";
 import { FENCE, Metadata } from "../model/metadata.ts";
 import type { Logger } from "../system/log.ts";
@@ -211,14 +211,12 @@ export class Publisher {
       use: this.#options.use,
     });
     const id = options.id ?? uuid(system.entropy);
-    const transaction = openTransaction();
-    // On workerd, an outbox relays in the async context that has opened its store.
-    if (transaction !== undefined && !vouched?.relayed) {
-      const cure = "Pass { publish: event(topic, value) } to a write through tx";
-      warnOfEscape(
-        transaction,
-        { effect: `an event on ${name}`, cure, context: parent?.invocation?.context },
-        this.#options.log,
+    // Let muon's own events through. They report a write that has happened, and on workerd an outbox relays in the async
+    // context that has opened its store.
+    if (!vouched?.relayed && !name.startsWith("muon.")) {
+      refuseInTransaction(
+        `publish on ${name}`,
+        "Pass { publish: event(topic, value) } to a write through tx",
       );
     }
     const occurrence = at === undefined ? vouched?.occurrence : occurrenceOf(at, uuid(system.entropy));
@@ -275,6 +273,7 @@ export class Publisher {
     const name = typeof topic === "string" ? topic : topic?.name;
     checkTopicName(name);
     checkEventId(id, "The id of an event");
+    refuseInTransaction(`cancel an event on ${name}`, "Cancel it after the transaction");
     const broker = brokerOf(this.#options.broker, name);
     const inOutboxes = outboxes().cancel(name, id);
     const inBroker = broker.cancel?.(name, id) ?? Promise.reject(this.#noSchedule(name));

@@ -1,18 +1,16 @@
 /**
- * Detects side effects that the function of a transaction causes outside the transaction. The async context
+ * Refuses side effects that the function of a transaction causes outside the transaction. The async context
  * distinguishes the function's code from other work that the same handler does concurrently.
  *
  * @module
  */
-
-import type { Logger } from "../system/log.ts";
 
 /** The part of an `AsyncLocalStorage` that is used here. */
 export interface AsyncVariable {
   /** Returns the value of the current async context. */
   getStore(): OpenTransaction | undefined;
   /** Runs a function in an async context that has the given value. */
-  run<R>(value: OpenTransaction, work: () => R): R;
+  run<R>(value: OpenTransaction | undefined, work: () => R): R;
 }
 
 /** What transactions need of the runtime. */
@@ -36,29 +34,12 @@ export interface OpenTransaction {
   readonly hasEnded: boolean;
 }
 
-/** A side effect that the function of a transaction causes outside the transaction. */
-export interface EscapedEffect {
-  /** Describes the effect for the warning, such as `a write to orders`. */
-  readonly effect: string;
-  /** Advice on how to make the effect part of the transaction. */
-  readonly cure: string;
-  /** The context of the handler, whose log names the method and the trace. */
-  readonly context: { readonly log: Logger } | undefined;
-}
-
-/**
- * The maximum number of stacks that are remembered for each logger. After that many, the same warning may be logged
- * again.
- */
-const MAX_STACKS = 1_000;
-
 /**
  * The async context variable that holds the open transaction. The first transaction creates it, because Bun and Node 22
  * run every promise more slowly once it exists.
  */
 let transactionVariable: AsyncVariable | undefined;
 let transactionSupport: TransactionSupport | undefined;
-const loggedCallSitesByLogger = /* @__PURE__ */ new WeakMap<Logger, Set<unknown>>();
 
 /**
  * Registers what transactions need of the runtime. Each platform adapter calls this in advance, because a transaction
@@ -93,28 +74,25 @@ export function openTransaction(): OpenTransaction | undefined {
   return transactionVariable?.getStore();
 }
 
+/** Runs a function that is no part of the current transaction's function, such as the handler of a call. */
+export function outsideOfTransaction<R>(work: () => R): R {
+  return openTransaction() === undefined ? work() : transactionVariable!.run(undefined, work);
+}
+
 /**
- * Warns that a side effect happens outside its transaction, once for each location in the program. Call this function
- * before any `await`, so that the stack shows that location.
+ * Refuses a side effect that the function of a transaction causes without `tx`. Call this before any `await`.
+ *
+ * @param effect Describes the effect, such as `write to orders`.
+ * @param cure Says what to do instead.
+ * @throws {TypeError} If the function of `transaction` is running.
  */
-export function warnOfEscape(
-  transaction: OpenTransaction,
-  { effect, cure, context }: EscapedEffect,
-  log: Logger,
+export function refuseInTransaction(
+  effect: string,
+  cure: string,
+  transaction: OpenTransaction | undefined = openTransaction(),
 ): void {
-  if (transaction.hasEnded) return;
-  const error = new Error(`The function of a transaction has begun ${effect} without tx`);
-  const loggedCallSites = loggedCallSitesByLogger.get(log) ?? new Set();
-  // Remove the runtime's own frames before comparing stacks, because the frames of the event loop differ from run to
-  // run. Remove the awaiting frames, too: a stack has a limited length, so their number depends on the runtime's frames.
-  const callSite = error.stack?.replaceAll(/\n.*(?:\b(?:node|native|ext):| at async ).*/g, "");
-  if (loggedCallSites.has(callSite)) return;
-  if (loggedCallSites.size === MAX_STACKS) loggedCallSites.clear();
-  loggedCallSitesByLogger.set(log, loggedCallSites.add(callSite));
-  (context?.log ?? log).warn(
-    `${effect} escapes its transaction: a conflict repeats it, and a failure does not undo it. ${cure}`,
-    {
-      error,
-    },
+  if (transaction === undefined || transaction.hasEnded) return;
+  throw new TypeError(
+    `The function of a transaction cannot ${effect} without tx, because each conflict would repeat that. ${cure}`,
   );
 }
