@@ -41,7 +41,7 @@ describe("a registry whose watch hangs and ignores its signal", () => {
     const made = world();
     const registry = registryThat(made.registry, { watch: () => deaf() });
     const { system, log } = made.options;
-    const mesh = await connect({ system: system!, log: log!, registry });
+    const mesh = await connect({ system: system!, log: log!, registry, broker: "http" });
     const published = assert.rejects(mesh.publish("user.created", {}), /was closed/);
     const called = assert.rejects(Promise.resolve(mesh.call("other", "Other.Do")), MuonError);
     await within(made.clock, Promise.resolve(mesh[Symbol.asyncDispose]()), 1_000);
@@ -232,7 +232,12 @@ describe("a registry that returns invalid records", () => {
     const registry = registryThat(made.registry, {
       watch: () => deaf({ type: "sync", services: [record, 7] }),
     });
-    await using mesh = await connect({ system: made.system, log: made.options.log!, registry });
+    await using mesh = await connect({
+      system: made.system,
+      log: made.options.log!,
+      registry,
+      broker: "http",
+    });
     assert.equal((await within(made.clock, mesh.publish("t", {}))).accepted, 0);
     assert.equal(made.lines.filter(({ level }) => level === "warn").length, 3);
   });

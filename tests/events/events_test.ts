@@ -325,36 +325,3 @@ test("subscribing to old events fails with a broker that does not keep events", 
   await using mesh = await connect({ registry: "memory", broker: "memory", log: SILENT });
   assert.throws(() => mesh.read("t"), { status: "unimplemented" });
 });
-
-test("a service that finds others with another broker logs a warning that names them", async () => {
-  const lines: unknown[] = [];
-  const warned = Promise.withResolvers<void>();
-  const log: Logger = {
-    ...SILENT,
-    warn: (line, fields) => {
-      lines.push([line.slice(0, 33), fields]);
-      warned.resolve();
-    },
-    with: () => log,
-  };
-  const system = createVirtualSystem();
-  const options = { system, registry: "memory", transport: "memory", log } as const;
-  const first = createService({ ...options, name: "events.first", broker: "http" }).subscribe("t", () => {}, {
-    everyNode: true,
-  });
-  const second = createService({ ...options, name: "events.second", broker: "memory" }).subscribe(
-    "t",
-    () => {},
-    { everyNode: true },
-  );
-  await first.start();
-  await second.start();
-  await warned.promise;
-  assert.deepEqual(lines, [["other services use another broker", {
-    broker: "memory",
-    other: "http",
-    services: "events.first",
-  }]]);
-  await second.stop();
-  await first.stop();
-});

@@ -171,7 +171,7 @@ test("onError gets an outage, a failed run, and a rare bug within a flood", asyn
         : new Error(kind);
     }
 
-    @Workflow({ input: z.string() })
+    @Workflow({ input: z.string(), onFault: "fail" })
     order(status) {
       return Promise.reject(new MuonError(status, `run with ${status}`));
     }

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../../mod.ts";
 import { debugAsOwner } from "../../../tests/support/owner_debug.ts";
-import { away, MINUTE, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
+import { away, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 import { encode } from "../replay/journal_entries.ts";
 import { countFailures } from "./failure_groups.ts";
 import { joinResponseMessages } from "./messages.ts";
