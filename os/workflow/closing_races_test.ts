@@ -177,6 +177,18 @@ describe("a wait that Promise.race has left open", () => {
     assert.deepEqual([await world.until(run().result()), charges], [2, [1]]);
   });
 
+  test("blocks only a wait that shares one of its signals", async () => {
+    for (const [wanted, expected] of [["stop", "waiting"], [["stop", "go"], "blocked"]]) {
+      await using world = new WorkflowWorld();
+      const { run } = await world.node(async (_, flow) => {
+        await Promise.race([flow.wait("loser", wanted), flow.sleep("pause", 1_000)]);
+        await flow.wait("next", "go");
+      }, { signals });
+      await run().start();
+      assert.equal(await world.state(run(), 5_000), expected);
+    }
+  });
+
   test("blocks a restart, also in a later round, and the run can be canceled", async () => {
     for (const signalTime of [undefined, 2 * MINUTE + 15_000]) {
       await using world = new WorkflowWorld();
