@@ -29,14 +29,24 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     );
     const event = { at: new Date(5), cents: 250 };
     assert.equal(
-      (await part.create({ topic, event, id: "e1", key: "ann", metadata: { tenant: "beta" } })).id,
+      (await part.create({ topic, event, id: "e1", metadata: { tenant: "beta" } })).id,
       "e1",
     );
     assert.deepEqual(await whenReceived.promise, [event, "e1"]);
     const record = (await part.read({ topic, id: "e1" }))!;
-    assert.deepEqual([record.event, record.key, record.metadata.tenant], [event, "ann", "beta"]);
+    assert.deepEqual([record.event, record.metadata.tenant], [event, "beta"]);
     assert.deepEqual(await part.read({ topic, id: record.uniqueId ?? record.id }), record);
     assert.equal(await part.read({ topic, id: "e2" }), undefined);
+  });
+
+  run("an event keeps its key, or is refused if the broker keeps no order", async ({ part }) => {
+    const topic = newTopic();
+    const refusal = await part.create({ topic, event: 1, id: "e1", key: "ann" }).then(
+      () => {},
+      (error) => error,
+    );
+    if (refusal !== undefined) assert.equal(refusal.status, "unimplemented");
+    assert.equal((await part.read({ topic, id: "e1" }))?.key, refusal === undefined ? "ann" : undefined);
   });
 
   run("search finds events by position, time and root", async ({ part, advance }) => {

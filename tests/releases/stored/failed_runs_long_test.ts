@@ -1,7 +1,7 @@
 /** An operator finds and retries the failed runs that eefecb9 has stored, which are in no index. */
 // test: once
 import assert from "node:assert/strict";
-import { cpSync, mkdtempSync } from "node:fs";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -20,7 +20,11 @@ const postgres = await serverOrSkip("postgres");
 
 /** Returns functions that start a node, and run a command, with the code in a folder. */
 function cluster(store) {
-  cpSync(join(ROOT, ORDERS), join(old.folder, ORDERS));
+  // In that release, a fault fails a run without the option.
+  writeFileSync(
+    join(old.folder, ORDERS),
+    readFileSync(join(ROOT, ORDERS), "utf8").replace(', onFault: "fail"', ""),
+  );
   const home = mkdtempSync(join(old.folder, "home-"));
   const registryAddress = join(home, "registry");
   const kv = store ?? `sqlite://${join(home, "kv.db")}`;
