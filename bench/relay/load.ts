@@ -6,8 +6,9 @@
 import process from "node:process";
 import { setTimeout } from "node:timers/promises";
 import postgres from "postgres";
-import { createService, type Interceptor, SILENT } from "../../mod.ts";
+import { createService, SILENT } from "../../mod.ts";
 import { event, outbox } from "../../os/mod.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { loop, measure, settings } from "../load.ts";
 
 const { address, calls, inflight } = settings();
@@ -16,11 +17,6 @@ const [database, broker] = address.split(" ") as [string, string];
 const sql = postgres(database, { onnotice() {} });
 const events = outbox({ name: "sql", open: () => sql }, { lane: "service" });
 const counts = { stored: 0, handled: 0 };
-const countStored: Interceptor = (next) => async (invocation) => {
-  const receipt = await next(invocation);
-  if (invocation.kind === "event") counts.stored++;
-  return receipt;
-};
 const service = createService({
   name: "shop",
   registry: "memory",
@@ -28,12 +24,24 @@ const service = createService({
   broker,
   log: SILENT,
   uses: [events],
-  callInterceptors: [countStored],
 });
 for (const topic of ["handled.0", "handled.1"]) {
   service.subscribe(topic, () => void counts.handled++, { queue: "q", durable: false });
 }
 await service.start();
+// Count at the broker, because the interceptors of an outbox's event run at its write.
+service.use({
+  name: "counter",
+  open(context) {
+    const counted = meshInternalsOf(context).broker!;
+    const publish = counted.publish.bind(counted);
+    counted.publish = async (...args) => {
+      const receipt = await publish(...args);
+      counts.stored++;
+      return receipt;
+    };
+  },
+});
 
 function orderOf(n: number): object {
   const items = [1, 2, 3].map((item) => ({

@@ -55,6 +55,11 @@ export function shopOptions(externalTopics: Record<string, string>) {
   };
 }
 
+/** Returns a key for the broker at a URL, if it keeps the order of keys. */
+function keyFor(url: string): { readonly key?: string } {
+  return url.startsWith("kafka") ? { key: "k" } : {};
+}
+
 /** A topic that the company has created, with a queue of its own program. */
 export interface CompanyTopic {
   /** Its name. */
@@ -98,6 +103,7 @@ export function testExternalTopics(
 
   test("Python reads JSON of any size, bytes and exact headers, also from an outbox, and gets no account", async () => {
     const { topic, receive, service } = await setUp();
+    const key = keyFor(service.externalTopics[topic]!);
     const rows = kv("rows", z.number());
     await using shop = createService({ ...service, uses: [rows] });
     await shop.start();
@@ -108,9 +114,9 @@ export function testExternalTopics(
       "content-type": "application/cloudevents+json",
       "X-Api-Key": "secret",
     };
-    await shop.publish(topic, order, { key: "k", metadata });
-    await shop.publish(topic, { at: new Date(0) }, { key: "k", headers });
-    const xml = { key: "k", raw: true, headers: { "Content-Type": "text/xml", Team: "Größe" } };
+    await shop.publish(topic, order, { ...key, metadata });
+    await shop.publish(topic, { at: new Date(0) }, { ...key, headers });
+    const xml = { ...key, raw: true, headers: { "Content-Type": "text/xml", Team: "Größe" } };
     await shop.use(rows).set("a", 1, { publish: event(topic, utf8("<a/>"), xml) });
     const [large, typed, raw] = await receive(3);
     assert.equal(large.body, JSON.stringify(order));
@@ -202,18 +208,22 @@ export function testExternalTopics(
     assert.equal(await muon(`--queue ${queue}`), "Deleted 1 dead letter\n");
   });
 
-  test("muon reads its own tombstone, id and key", async () => {
+  test("muon reads its own tombstone, id and key, if the broker takes a key", async () => {
     const { topic, queue, service } = await setUp();
     const got: unknown[] = [];
     await using shop = createService(service).subscribe(topic, (body, { eventId, eventKey }) => {
       got.push([body && text(body), eventId, eventKey]);
     }, { queue, raw: true, tombstones: true, concurrency: 1 });
     await shop.start();
-    await shop.publish(topic, null, { key: "k", id: "text" });
+    await assert.rejects(shop.publish(topic, 1, { delay: 5 }), /keeps no events for later. Use an outbox/);
+    const published = shop.publish(topic, null, { key: "k", id: "text" });
+    if (keyFor(service.externalTopics[topic]!).key === undefined) {
+      return await assert.rejects(published, /keeps no order/);
+    }
+    await published;
     await shop.publish(topic, null, { key: "k", id: "deletion", tombstone: true });
     await until(() => got.length === 2);
     assert.deepEqual(got, [["null", "text", "k"], [null, "deletion", "k"]]);
-    await assert.rejects(shop.publish(topic, 1, { delay: 5 }), /keeps no events for later. Use an outbox/);
   });
 
   test("a missing topic is not created, and its error says who must act", async () => {

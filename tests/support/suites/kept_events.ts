@@ -94,8 +94,8 @@ export function testKeptEvents(broker: KeptEvents): void {
       await until(() => said(publisher, "published").size > 200, { what: "some events" });
       await publisher.stop("SIGKILL");
       const kept = new Set<number>();
-      for await (const { event, key } of mesh.read("work")) {
-        if (key !== undefined) kept.add((event as { n: number }).n);
+      for await (const { event, metadata } of mesh.read("work")) {
+        if (metadata.has("lane")) kept.add((event as { n: number }).n);
       }
       const lost = [...said(publisher, "published")].filter((n) => !kept.has(n));
       assert.deepEqual(lost, []);
