@@ -372,7 +372,7 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
   /**
    * Deletes a queue with the messages that it has not handled. Returns `false` if it did not exist.
    *
-   * @throws {MuonError} `failed_precondition`, if it has members.
+   * @throws {MuonError} `failed_precondition`, if it has members, or its topic is external.
    */
   deleteQueue?(topic: string, queue: string): Promise<boolean>;
   /**

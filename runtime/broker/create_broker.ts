@@ -264,6 +264,7 @@ class DriverBroker implements Broker {
       from,
       concurrency,
       ...options.from === "new" && { asksForNew: true },
+      ...options.durable && { isDurable: true },
     };
     const request = { topic, handle, subscribe: options, join: joinOptions };
     const driver = this.#driver;

@@ -24,6 +24,8 @@ export interface JoinOptions {
 export interface InternalJoinOptions extends JoinOptions {
   /** Whether the subscriber has passed `from: "new"` explicitly. @default {`"new"` is only the default} */
   readonly asksForNew?: boolean;
+  /** Whether the subscriber relies on the queue to keep its events. @default {false} */
+  readonly isDurable?: boolean;
 }
 
 /** A subscription on a server without acknowledgements. */

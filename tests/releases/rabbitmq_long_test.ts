@@ -19,7 +19,7 @@ for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrS
     async createTopic() {
       await using client = await foreignClient(url);
       await client.assertExchange("company", "topic");
-      return `${url}?exchange=company`;
+      return `${url}?exchange=company&bind=true`;
     },
   });
   const rabbitmq = `rabbitmq://${address}`;

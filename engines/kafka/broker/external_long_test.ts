@@ -60,21 +60,18 @@ describe("external topics on Kafka", { skip: skip || without("python") }, () => 
   });
 
   for (
-    const [name, { hasCommit, from, expected, named }] of Object.entries({
+    const [name, { hasCommit, from, expected }] of Object.entries({
       "in a group with a commit, a partition without a commit begins at its first record": {
         hasCommit: true,
         expected: ["later 0", "later 1", "later 2", "waiting 0", "waiting 1", "waiting 2"],
-        named: ["1, 2"],
       },
       'with from: "new", a partition without a commit begins at its end': {
         hasCommit: true,
         from: "new",
         expected: ["later 0", "later 1", "later 2", "waiting 0"],
-        named: [],
       },
-      "a group without any commit begins at the end": {
+      "a new group begins at the end": {
         expected: ["later 0", "later 1", "later 2"],
-        named: [],
       },
     })
   ) {
@@ -88,7 +85,7 @@ describe("external topics on Kafka", { skip: skip || without("python") }, () => 
       await send("handled", [0]);
       if (hasCommit) await python({ ...order, topic, queue, receive: 1 });
       await send("waiting", [0, 1, 2]);
-      const { service, lines } = shopOptions({ [topic]: url });
+      const { service } = shopOptions({ [topic]: url });
       const got = [];
       await using shop = createService(service)
         .subscribe(topic, (event) => void got.push(event), { queue, from, concurrency: 1 });
@@ -96,10 +93,41 @@ describe("external topics on Kafka", { skip: skip || without("python") }, () => 
       await send("later", [0, 1, 2]);
       await until(() => got.filter((event) => event.startsWith("later")).length === 3);
       assert.deepEqual(got.sort(), expected);
-      const warnings = lines.filter((line) => line.includes("begin at their first record"));
-      assert.deepEqual(warnings.map((line) => /partitions="(.*?)"/.exec(line)[1]), named);
     });
   }
+
+  test("a takeover skips no record of a topic without a commit, also after muon has committed in the group", async () => {
+    const [{ topic: read, queue }, { topic: unread }] = [await create(), await create()];
+    const send = (topic, word) => python({ ...order, send: [{ topic, body: `"${word}"` }] });
+    await send(read, "handled");
+    await python({ ...order, topic: read, queue, receive: 1 });
+    for (const topic of [read, unread]) await send(topic, "waiting");
+    for (const topic of [read, unread]) {
+      const got = [];
+      await using shop = createService(shopOptions({ [topic]: url }).service)
+        .subscribe(topic, (event) => void got.push(event), { queue, concurrency: 1 });
+      await shop.start();
+      await send(topic, "later");
+      await until(() => got.includes("later"));
+      assert.deepEqual(got, ["waiting", "later"]);
+    }
+  });
+
+  test("a new queue with two topics is no takeover of its own group", async () => {
+    const [{ topic: first, queue }, { topic: second }] = [await create(), await create()];
+    const send = (word) =>
+      python({ ...order, send: [first, second].map((topic) => ({ topic, body: `"${word}"` })) });
+    await send("earlier");
+    const got = [];
+    await using shop = createService(shopOptions({ [first]: url, [second]: url }).service);
+    for (const topic of [first, second]) {
+      shop.subscribe(topic, (event) => void got.push(event), { queue, concurrency: 1 });
+    }
+    await shop.start();
+    await send("later");
+    await until(() => got.filter((event) => event === "later").length === 2);
+    assert.deepEqual(got, ["later", "later"]);
+  });
 
   test("a compressed backlog arrives whole and in order, in a subscription and in a read", async () => {
     const { topic, queue } = await create(2);

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Connection, Consumer, offsetCommitV8 } from "@platformatic/kafka";
-import { bytesOfText, createService, SILENT, system as machine } from "../../../mod.ts";
+import { bytesOfText, connect, createService, SILENT, system as machine } from "../../../mod.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
@@ -56,6 +56,21 @@ const toEach = (name: string) =>
   [0, 1].map((partition) => ({ partition, key: "k", value: name + partition }));
 
 describe("kafka broker and other clients", { skip }, () => {
+  test("a takeover skips no record of a group that has never committed", async () => {
+    await createTopic(address, "quiet", { partitions: 2 });
+    await (await consume("quiet", "idle")).stop();
+    await send("quiet", toEach("a"));
+    await using mesh = await connect({
+      registry: "memory",
+      externalTopics: { quiet: url },
+      log: logged().log,
+    });
+    const got = [];
+    await mesh.broker.subscribe("quiet", ({ message }) => void got.push(message), { queue: "idle" });
+    await until(() => got.length === 2);
+    assert.deepEqual(valuesOf(got), ["a0", "a1"]);
+  });
+
   test("muon waits beside kafkajs, takes over, and hands the group back", async () => {
     await createTopic(address, "move", { partitions: 2 });
     await using before = await consume("move", "billing");

@@ -80,6 +80,17 @@ export class QueueOrigins {
     await this.#table.put({ key, header: {}, body: undefined });
   }
 
+  /** Whether muon has taken over a group from another client. */
+  async isTakenOver(group: string): Promise<boolean> {
+    return await this.#table.get(takeoverKeyOf(group)).catch(this.#warnIfRefused) !== undefined;
+  }
+
+  /** Records that muon takes over a group from another client. */
+  recordTakeover(group: string): Promise<void> {
+    return this.#table.put({ key: takeoverKeyOf(group), header: {}, body: utf8("taken over") })
+      .catch(this.#warnIfRefused);
+  }
+
   /** Whether a topic has a queue, or had one. `true` if the account may not read the origins. */
   async hasHadQueue(topic: KafkaTopic): Promise<boolean> {
     const keys = await this.#table.keys().catch(ignoreAccessDenied);
@@ -119,6 +130,11 @@ export class QueueOrigins {
 /** Returns the key that records that a queue of a topic was deleted. It has no space, unlike the key of an origin. */
 function deletedQueueKeyOf({ name, id }: KafkaTopic): string {
   return `${name}/${id}`;
+}
+
+/** Returns the key that records a takeover. It has no space, unlike the key of an origin, and begins unlike a topic. */
+function takeoverKeyOf(group: string): string {
+  return `/${encodeURIComponent(group.toWellFormed())}`;
 }
 
 function keyOf(queue: string, { name, id }: Pick<KafkaTopic, "name" | "id">): string {

@@ -44,6 +44,7 @@ export class KafkaQueues {
    */
   async open(queueId: KafkaQueueId, topic: KafkaTopic, from: ReadFrom | undefined): Promise<OpenedQueue> {
     const cluster = this.#cluster;
+    const isForeign = this.#names.isExternal && await this.#isOfOtherClient(queueId);
     const deletedIds = await this.#queueOrigins.deletedIds(queueId.queue, topic);
     // Read the queue origin before the commits, because the first member writes them in the opposite order.
     const queueOrigin = await this.#queueOrigins.get(queueId.queue, topic);
@@ -52,19 +53,10 @@ export class KafkaQueues {
     const isNew = queueOrigin === undefined && !hasMuonCommits && commits.length < topic.leaders.length;
     // When taking over another client's group, begin partitions without a commit at their first event. Other clients
     // commit only the partitions that they have read from, so events may wait in the others.
-    const isTakeover = isNew && from === undefined && this.#names.isExternal && commits.length > 0;
+    const isTakeover = isForeign && isNew && from === undefined;
     const startOffsets =
       (await startOffsetsOf(cluster, topic, isNew && !isTakeover ? from ?? "new" : "first"))
         .map((offset, index) => Math.max(offset, queueOrigin?.offsets[index] ?? 0));
-    if (isTakeover) {
-      const partitions = [...startOffsets.keys()].filter((index) =>
-        !commits.some((commit) => commit.index === index)
-      );
-      cluster.log.warn("the group has no commit for some partitions, which begin at their first record", {
-        ...queueId,
-        partitions: partitions.join(", "),
-      });
-    }
     if (commits.length === 0 && queueOrigin?.pending === false) {
       cluster.log.error(
         "the offsets of this queue are gone, because its group was deleted or had no members for too long: it begins " +
@@ -133,6 +125,32 @@ export class KafkaQueues {
       right: "Delete",
     });
     cluster.forget(redriveTopic);
+  }
+
+  /**
+   * Whether another client has created a group, whichever topics it has commits for. The answer is stored, because muon's
+   * commits replace those of the other client, and a further topic of the group may be taken over later.
+   */
+  async #isOfOtherClient(queueId: KafkaQueueId): Promise<boolean> {
+    const cluster = this.#cluster;
+    const { kafka, sharedConnections } = cluster;
+    const group = this.#names.group(queueId);
+    const hasForeignState = await cluster.withRetries(async () => {
+      // Ask for the group before its commits. muon creates a group by committing, so a group that exists and then has no
+      // commit is another client's.
+      const { groups: [description] } = await sharedConnections.send(
+        await cluster.coordinator(group),
+        (connection) => kafka.describeGroupsV5.api.async(connection, [group], false),
+      );
+      sharedConnections.check(description!.errorCode, `describe the group "${group}"`);
+      const commits = await readCommits(cluster, group);
+      return commits.length === 0
+        ? description!.groupState !== "Dead"
+        : commits.some(({ metadata }) => !isProgressMetadata(metadata));
+    });
+    if (await this.#queueOrigins.isTakenOver(group)) return true;
+    if (hasForeignState) await this.#queueOrigins.recordTakeover(group);
+    return hasForeignState;
   }
 
   async #commitsOf(queueId: KafkaQueueId): Promise<OffsetCommit[]> {

@@ -113,10 +113,21 @@ describe("other teams on NATS", { skip }, () => {
     const add = (config) => other.manager.consumers.add(name, { ack_policy: "explicit", ...config });
     await add({ durable_name: "wide" });
     await add({ durable_name: "pushed", filter_subject: `${name}.a`, deliver_subject: "inbox" });
+    for (const ack_policy of ["all", "none"]) {
+      await add({ durable_name: ack_policy, filter_subject: `${name}.a`, ack_policy });
+    }
+    await add({ durable_name: "limited", filter_subject: `${name}.a`, max_deliver: 3 });
     await using mesh = await connect(shopOptions({ [`${name}.>`]: url }).mesh);
     const subscribe = (queue, topic = `${name}.a`) => mesh.broker.subscribe(topic, () => {}, { queue });
     await assert.rejects(subscribe("wide"), /has other subjects/);
     await assert.rejects(subscribe("pushed"), /pushes its events/);
+    for (const policy of ["all", "none"]) await assert.rejects(subscribe(policy), /has ack_policy.*are lost/);
+    await assert.rejects(subscribe("limited"), /has max_deliver 3.*set it to -1/);
+    await assert.rejects(
+      mesh.broker.deleteQueue(`${name}.a`, "limited"),
+      /deletes no queue of the external topic/,
+    );
+    assert.equal((await other.manager.consumers.info(name, "limited")).name, "limited");
     await assert.rejects(subscribe("a.b"), /a queue is the name of a consumer/);
     await subscribe("wide", `${name}.>`);
     assert.deepEqual((await mesh.broker.queues()).map(({ topic, queue }) => [topic, queue]), [[

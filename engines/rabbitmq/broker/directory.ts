@@ -110,21 +110,14 @@ export class QueueDirectory {
       (matchesQueue(entry) ? matchingNames : otherNames).add(entry.name);
       return true;
     });
-    // If an external topic also has a queue from before it became external, keep that older queue and its events.
-    const targetNames = new Set(
-      [...matchingNames].filter((name) =>
-        matchingNames.size === 1 || !names.isFormerQueue(name, { topic, queue })
-      ),
-    );
-    const isTarget = (entry: DirectoryEntry): boolean => matchesQueue(entry) && targetNames.has(entry.name);
-    for (const name of leavesBindings ? [] : targetNames.intersection(otherNames)) {
+    for (const name of leavesBindings ? [] : matchingNames.intersection(otherNames)) {
       await rabbit.use((channel) => channel.unbindQueue(name, names.exchange, bindingKey(topic)));
     }
-    const namesToDelete = [...targetNames.difference(otherNames)].flatMap((
+    const namesToDelete = [...matchingNames.difference(otherNames)].flatMap((
       name,
     ) => [...RETRY_QUEUE_DELAYS.map((step) => names.retries(name, step)), name]);
     for (const name of namesToDelete) await rabbit.use((channel) => channel.deleteQueue(name));
-    await this.#scanEntries((entry) => !isTarget(entry) && !namesToDelete.includes(entry.name));
+    await this.#scanEntries((entry) => !matchesQueue(entry) && !namesToDelete.includes(entry.name));
   }
 
   /**

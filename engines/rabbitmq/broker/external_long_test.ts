@@ -22,13 +22,13 @@ async function create(options = { durable: true }, queue = unusedName()) {
     topic,
     queue,
     exchange,
-    url: `${url}?exchange=${exchange}`,
+    url: `${url}?exchange=${exchange}&bind=true`,
     order: { broker: "rabbitmq", address, exchange },
   };
 }
 
 describe("external topics on RabbitMQ", { skip: skip || without("python") }, () => {
-  testExternalTopics({ create, missing: () => `${url}?exchange=${unusedName()}` });
+  testExternalTopics({ create, missing: () => `${url}?exchange=${unusedName()}&bind=true` });
 
   test("headers set properties, and a handler reads them under the same names", async () => {
     const { topic, queue, url, order } = await create();
@@ -118,32 +118,37 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
   });
 
   for (
-    const [options, warning] of [
+    const [options, refusal] of [
       [{ durable: true, arguments: { "x-queue-type": "stream" } }, /is a stream/],
       [{ durable: true, arguments: { "x-queue-type": "stream", "x-max-age": "7D" } }, /is a stream/],
       [{ durable: false }, /is not durable/],
       [{ durable: true, autoDelete: true }, /has auto-delete/],
-      [{ durable: true, arguments: { "x-queue-type": "quorum" } }, /^$/],
-      [{ durable: true, deadLetterExchange: "failed" }, /^$/],
+      [{ durable: true, arguments: { "x-queue-type": "quorum" } }],
+      [{ durable: true, deadLetterExchange: "failed" }],
     ]
   ) {
-    test(`the start says whether a queue with ${JSON.stringify(options)} can keep events`, async () => {
+    test(`a queue with ${JSON.stringify(options)} is ${refusal ? "refused" : "accepted"}`, async () => {
       const { topic, queue, url } = await create(options);
-      const { service, lines } = shopOptions({ [topic]: url });
-      await using shop = createService(service).subscribe(topic, () => {}, { queue });
-      await shop.start();
-      assert.match(lines.filter((line) => line.includes("use a durable classic")).join(), warning);
+      const start = async (more) => {
+        await using shop = createService(shopOptions({ [topic]: url }).service);
+        await shop.subscribe(topic, () => {}, { queue, ...more }).start();
+      };
+      await (refusal ? assert.rejects(start(), refusal) : start());
+      await using client = await foreignClient(url.split("?")[0]);
+      assert.equal((await client.checkQueue(queue)).queue, queue, "a refusal deletes no queue");
+      const isStream = options.arguments?.["x-queue-type"] === "stream";
+      await (isStream ? assert.rejects(start({ durable: false }), refusal) : start({ durable: false }));
     });
   }
 
-  test("with bind=false, a queue keeps the bindings of its operator, also when a topic is deleted", async () => {
+  test("with bind=false, a queue keeps the bindings of its operator", async () => {
     const [exchange, queue] = [unusedName(), unusedName()];
     await using client = await foreignClient(url);
     await client.assertExchange(exchange, "topic");
     await client.assertQueue(queue);
     for (const key of ["order.paid", "invoice"]) await client.bindQueue(queue, exchange, key);
     const at = `${url}?exchange=${exchange}&bind=false`;
-    const { service, mesh } = shopOptions({ "order.*": at, invoice: at });
+    const { service } = shopOptions({ "order.*": at, invoice: at });
     const send = (...keys) => {
       for (const key of keys) client.publish(exchange, key, Buffer.from(`"${key}"`));
       return client.waitForConfirms();
@@ -158,18 +163,47 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
     await until(() => ofQueue.includes("order.paid") && ofNode.length === 2);
     assert.deepEqual(ofQueue, ["order.paid"]);
     await shop.stop();
-    await using tool = await connect(mesh);
-    assert.equal(await tool.broker.deleteQueue("invoice", queue), true);
     await send("order.sent", "order.paid", "invoice");
     assert.equal((await client.checkQueue(queue)).messageCount, 2);
+  });
+
+  test("without the option bind, a queue fails the start, and the others work", async () => {
+    const { topic, queue, url } = await create();
+    const { service } = shopOptions({ [topic]: url.replace("&bind=true", "") });
+    await using refused = createService(service).subscribe(topic, () => {}, { queue });
+    await assert.rejects(refused.start(), /must say whether muon may bind.*bind=false.*bind=true/);
+    const got = [];
+    await using shop = createService(service).subscribe(topic, (n) => void got.push(n), { everyNode: true });
+    await shop.start();
+    await shop.publish(topic, 1);
+    await until(() => got.length === 1);
+  });
+
+  test("a number that the client has rounded reaches neither the handler nor a dead letter", async () => {
+    const { topic, queue, exchange, url: at } = await create();
+    const seen = [];
+    await using shop = createService({ ...shopOptions({ [topic]: at }).service, namespace: "rounded" })
+      .subscribe(topic, (_, { eventHeaders }) => (seen.push(eventHeaders), { deadLetter: "a bug" }), {
+        queue,
+      });
+    await shop.start();
+    await using client = await foreignClient(url);
+    const [safe, id] = [2n ** 53n - 1n, 590518626939830271n].map((value) => ({ "!": "long", value }));
+    client.publish(exchange, topic, Buffer.from("1"), { headers: { safe, id, nested: { ids: [id] } } });
+    await until(() => shop.deadLetters.total === 1);
+    assert.deepEqual([seen[0].safe, seen[0].id], ["9007199254740991", undefined]);
+    const { properties: { headers } } = await until(() => client.get("muon.ns.rounded.muon.dead"));
+    assert.deepEqual([headers.safe, headers.id, headers.nested], [2 ** 53 - 1, undefined, undefined]);
   });
 
   test("with bind=false, a missing queue fails the start, and is not created", async () => {
     const { topic, url } = await create();
     const queue = unusedName();
     for (const _ of [1, 2]) {
-      await using shop = createService(shopOptions({ [topic]: `${url}&bind=false` }).service);
-      await assert.rejects(shop.subscribe(topic, () => {}, { queue }).start(), /does not exist.*bind=false/);
+      await using shop = createService(
+        shopOptions({ [topic]: url.replace("bind=true", "bind=false") }).service,
+      );
+      await assert.rejects(shop.subscribe(topic, () => {}, { queue }).start(), /does not exist.*bind=true/);
     }
   });
 
@@ -202,22 +236,22 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
   });
 
   for (
-    const [options, warning] of [
+    const [options, refusal] of [
       [{}, /has no dead letter exchange that muon can see/],
       [{ deadLetterExchange: "gone" }, /exchange "gone", which does not exist/],
-      [{ deadLetterExchange: "amq.fanout" }, /^$/],
-      [{ deadLetterExchange: "", deadLetterRoutingKey: "failed" }, /^$/],
-      [undefined, /^$/],
+      [{ deadLetterExchange: "amq.fanout" }],
+      [{ deadLetterExchange: "", deadLetterRoutingKey: "failed" }],
+      [undefined],
     ]
   ) {
     const kind = options === undefined ? "that muon creates" : `with ${JSON.stringify(options)}`;
-    test(`with dead_letters=reject, the log tells what a queue ${kind} does with a letter`, async () => {
+    test(`with dead_letters=reject, a queue ${kind} ${refusal ? "is refused" : "gets its letter"}`, async () => {
       const { topic, queue, url } = await create(options);
       const { service, lines } = shopOptions({ [topic]: `${url}&dead_letters=reject` });
       await using shop = createService({ ...service, namespace: unusedName().slice(5).replace(/^/, "n") })
         .subscribe(topic, () => ({ deadLetter: "a bug" }), { queue: options ? queue : unusedName() });
+      if (refusal) return await assert.rejects(shop.start(), refusal);
       await shop.start();
-      assert.match(lines.filter((line) => line.includes("dead_letters=reject")).join("\n"), warning);
       await shop.publish(topic, 1);
       assert.match(
         await until(() => lines.find((line) => line.includes("a bug"))),
@@ -227,7 +261,7 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
     });
   }
 
-  test("on one virtual host, the queue from before a topic was external is listed once, and is not deleted", async () => {
+  test("on one virtual host, the queue from before a topic was external is listed once, and neither queue is deleted", async () => {
     const { topic, queue, url: at } = await create();
     const { service, mesh } = shopOptions({ [topic]: at });
     for (const [events, more] of [[3, { externalTopics: {} }], [1, {}]]) {
@@ -248,8 +282,11 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
     assert.deepEqual((await muon("doctor")).match(new RegExp(`${topic} has 3 events.*`, "g")), [
       `${topic} has 3 events in the queue ${queue} of muon's own broker, although the topic is external`,
     ]);
-    assert.match(await muon(`events --delete_queue ${queue} --topic ${topic}`), /^Deleted .* with 1 event\n/);
-    assert.deepEqual(await listed(), [[], [state(3)]]);
+    assert.match(
+      await muon(`events --delete_queue ${queue} --topic ${topic}`),
+      /deletes no queue of the external topic/,
+    );
+    assert.deepEqual(await listed(), [[state(1)], [state(3)]]);
   });
 
   test("a URL without an exchange is refused", async () => {

@@ -35,21 +35,22 @@ async function subscribe(broker, { delay = 10, concurrency = 64 } = {}) {
     if (id.startsWith("later") && attempt === 1) return { retry: delay };
     done.push({ id, attempt, at: Date.now() });
   }, { queue: "mail", concurrency });
-  const warns = (pattern) =>
+  const isRefused = (pattern) =>
     until(() => (assert.match(subscription.warnings.join("\n"), pattern), true), { despiteErrors: true });
   return { subscription, seen, done, warns };
 }
 
 for (const [version, server] of [[3, three], [4, four]]) {
   describe(`policies of RabbitMQ ${version}`, { skip, concurrency: true }, () => {
-    test("with dead_letters=reject, the start warns unless it can see an exchange for dead letters", async () => {
+    test("with dead_letters=reject, the start fails unless it can see an exchange for dead letters", async () => {
       const policy = { "dead-letter-exchange": "amq.fanout" };
       const [plain, ruled] = [await server.tenant(), await server.tenant({ policy })];
-      const warns = async ({ url }, queue, options = "") => {
-        const { log, lines } = recordedLog();
-        await using broker = await open(`${url}?queue={queue}&dead_letters=reject${options}`, { log });
-        await collectDeliveries(broker, "t", queue);
-        return lines.some((line) => line.includes("dead letters may be lost"));
+      const isRefused = async ({ url }, queue, options = "") => {
+        await using broker = await open(`${url}?queue={queue}&dead_letters=reject${options}`);
+        return await collectDeliveries(broker, "t", queue).then(() => false, (error) => {
+          assert.match(error.message, /dead letters would be lost/);
+          return true;
+        });
       };
       for (const { adminUrl } of [plain, ruled]) {
         await using admin = await foreignClient(adminUrl);
@@ -57,12 +58,12 @@ for (const [version, server] of [[3, three], [4, four]]) {
         await admin.assertQueue("mail.declared", { deadLetterExchange: "amq.fanout" });
       }
       const management = `&management=${server.management}`;
-      assert.equal(await warns(plain, "mail.declared"), false);
-      assert.equal(await warns(plain, "mail.declared", management), false);
-      assert.equal(await warns(plain, "mail.bare", management), true);
-      assert.equal(await warns(ruled, "mail.bare"), true);
+      assert.equal(await isRefused(plain, "mail.declared"), false);
+      assert.equal(await isRefused(plain, "mail.declared", management), false);
+      assert.equal(await isRefused(plain, "mail.bare", management), true);
+      assert.equal(await isRefused(ruled, "mail.bare"), true);
       // RabbitMQ 3.10 shows a queue's policy only after some seconds.
-      await until(async () => !await warns(ruled, "mail.bare", management));
+      await until(async () => !await isRefused(ruled, "mail.bare", management));
     });
 
     test("expires deletes no retry and no letter, also after their member has ended", async () => {
@@ -96,7 +97,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await publish(broker, ["bad", ...numbered("later", 8)]);
       await until(async () => (await lettersOf(broker)).length === 2, { despiteErrors: true });
       const letters = await lettersOf(broker);
-      await warns(/"message-ttl" deletes the dead letters/);
+      await isRefused(/"message-ttl" deletes the dead letters/);
       await until(() => done.length === 8);
       assert.ok(done.every(({ attempt, at }) => attempt === 2 && at - began >= 19_000), JSON.stringify(done));
       assert.deepEqual(await lettersOf(broker), letters);
@@ -112,7 +113,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
         await publish(broker, [id]);
         await until(() => seen.includes(id));
       }
-      await warns(/raise max-length .* "muon.dead"/);
+      await isRefused(/raise max-length .* "muon.dead"/);
       await server.api("DELETE", `policies/${name}/tidy`);
       await until(() => subscription.warnings.length === 0);
       assert.deepEqual(messageIdsOf(await lettersOf(broker)).sort(), numbered("bad", 10));
@@ -127,7 +128,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await until(() => seen.length === 2);
       await sleep(7_500);
       for (const queue of ["muon.dead", "muon.retry.1048576.mail.t"]) await admin.deleteQueue(queue);
-      await warns(/dead letters were lost.*retries were lost/s);
+      await isRefused(/dead letters were lost.*retries were lost/s);
     });
 
     test("?management= names the policies until they are gone, and reports an API that it cannot read", async () => {
@@ -143,12 +144,12 @@ for (const [version, server] of [[3, three], [4, four]]) {
       const [member, refused, lost] = await Promise.all(
         [broker, stranger, astray].map((one) => subscribe(one)),
       );
-      await member.warns(
+      await member.isRefused(
         /"muon.dead", as the policy "tidy" or the operator policy "plan" sets "expires" and "message-ttl"/,
       );
-      await refused.warns(/policies cannot be read.*the tag "management"/);
+      await refused.isRefused(/policies cannot be read.*the tag "management"/);
       assert.doesNotMatch(refused.subscription.warnings.join(), /hunter/);
-      await lost.warns(/policies cannot be read/);
+      await lost.isRefused(/policies cannot be read/);
       await server.api("DELETE", `policies/${name}/tidy`);
       await server.api("DELETE", `operator-policies/${name}/plan`);
       await until(() => member.subscription.warnings.length === 0);
@@ -194,7 +195,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       const { seen, done, warns } = await subscribe(broker, { concurrency: 8 });
       await publish(broker, [...numbered("bad", 70), "later", "good"]);
       await until(() => done.length === 2);
-      await warns(/a retry cannot be stored.*a dead letter cannot be stored.*"write" on "amq.default"/s);
+      await isRefused(/a retry cannot be stored.*a dead letter cannot be stored.*"write" on "amq.default"/s);
       await grant(DOCUMENTED);
       await until(() => broker.deadLetters.total === 70);
       assert.deepEqual([seen.length, (await lettersOf(broker)).length], [73, 70]);
@@ -207,7 +208,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await server.api("PUT", `vhost-limits/${name}/max-queues`, { value: 1 });
       await publish(broker, [...numbered("later", 10), "good"]);
       await until(() => done.length === 1);
-      await warns(/queue limit.*Raise/);
+      await isRefused(/queue limit.*Raise/);
       await subscription.drain();
       const next = await subscribe(broker);
       await until(() => next.done.length === 10);

@@ -6,7 +6,7 @@
 
 import type { Message as AmqpMessage } from "amqplib";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import type { JoinOptions } from "../../../runtime/broker/driver.ts";
+import type { InternalJoinOptions } from "../../../runtime/broker/driver.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { isPattern } from "../../../runtime/model/definition.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
@@ -34,7 +34,7 @@ const TAKE_TIMEOUT = 60_000;
 const MAX_DEAD_LETTERS_ON_CLOSE = 1_000;
 
 /** Options of {@link RabbitConsumer}. */
-export interface RabbitConsumerOptions extends JoinOptions, CommonQueues {
+export interface RabbitConsumerOptions extends InternalJoinOptions, CommonQueues {
   /** The subscription's topic or pattern. */
   readonly topic: string;
   /** How long the server waits for an unresponsive process before it redelivers its messages, in ms. */
@@ -65,7 +65,8 @@ export class RabbitConsumer implements Member, Recipient {
   #deliveryChannel: DeliveryChannel | undefined;
   #signal: AbortSignal | undefined;
   #isDraining = false;
-  #hasWarnedOfKind = false;
+  /** Whether a message has shown that the queue is a stream. */
+  #isStream = false;
   #hasHandedOver = false;
   /** When the queue is due to be bound again. */
   #nextBindAt = Infinity;
@@ -116,6 +117,8 @@ export class RabbitConsumer implements Member, Recipient {
     const previousOrigin = this.#deliveryChannel;
     try {
       await ensureExchange(this.#context);
+      if (this.#isStream) throw this.#refusal(`the queue "${name}" ${UNSAFE_QUEUE_KINDS.stream}`);
+      if (queue !== undefined && previousOrigin === undefined) await this.#checkQueue(name);
       const queueCounts = queue !== undefined && this.#context.leavesBindings
         ? await this.#findBound(name)
         : await this.#createAndBind(name);
@@ -123,9 +126,6 @@ export class RabbitConsumer implements Member, Recipient {
         await this.#registerQueue(entry);
       }
       await this.#startConsuming(this.#startMaintenance(name, entry));
-      // Check the queue only after consuming has started, because a queue with a consumer cannot disappear during the
-      // check.
-      if (previousOrigin === undefined && queueCounts !== undefined) await this.#warnOfLosses(name);
       if (previousOrigin !== undefined && queueCounts === undefined) {
         log.error("the queue was lost with its events, and is created again", { topic, queue });
         if (queue === undefined) void this.#deleteExclusiveQueues(previousOrigin);
@@ -172,34 +172,38 @@ export class RabbitConsumer implements Member, Recipient {
     const { rabbit } = this.#context;
     const queueCounts = await rabbit.find((channel) => channel.checkQueue(name));
     if (queueCounts !== undefined) return queueCounts;
-    throw rabbit.error(
-      `subscribe to "${this.topic}"`,
-      `the queue "${name}" does not exist. Ask its operator to create and bind it, or remove bind=false from the address`,
-      "refused",
+    throw this.#refusal(
+      `the queue "${name}" does not exist. Ask its operator to create and bind it, or write bind=true in the address`,
     );
   }
 
-  /** Warns if an existing queue has settings with which it can lose events or dead letters. */
-  async #warnOfLosses(name: string): Promise<void> {
-    const { names, rejects, log } = this.#context;
+  /** Refuses a named queue that muon might harm, or that can lose events. Call this before binding or consuming it. */
+  async #checkQueue(name: string): Promise<void> {
+    const { rabbit, names, rejects, leavesBindings } = this.#context;
+    if (leavesBindings === undefined) {
+      throw this.#refusal(
+        `the URL of the external topic must say whether muon may bind the queue "${name}". Add bind=false to leave the ` +
+          "queue and its bindings to their operator, or bind=true to let muon create and bind it",
+      );
+    }
     // Skip the check for muon's default queue names, because another program does not create a queue with such a name
     // by chance.
     if (!names.sharesQueues && !rejects) return;
+    if (!await rabbit.find((channel) => channel.checkQueue(name))) return;
     const queueFacts = await inspectQueue(this.#context, name);
-    this.#warnOfKind(name, queueFacts.unsafeKind);
+    const { unsafeKind } = queueFacts;
+    if (unsafeKind === UNSAFE_QUEUE_KINDS.stream || (unsafeKind !== undefined && this.#options.isDurable)) {
+      throw this.#refusal(`the queue "${name}" ${unsafeKind}`);
+    }
     const risk = rejects ? await rejectionRiskOf(this.#context, queueFacts) : undefined;
     if (risk === undefined) return;
-    log.warn(`with dead_letters=reject, dead letters may be lost, as the queue "${name}" ${risk}`, {
-      topic: this.topic,
-    });
+    throw this.#refusal(
+      `with dead_letters=reject, dead letters would be lost, as the queue "${name}" ${risk}`,
+    );
   }
 
-  #warnOfKind(name: string, kind: string | undefined): void {
-    if (kind === undefined || this.#hasWarnedOfKind) return;
-    this.#hasWarnedOfKind = true;
-    this.#context.log.warn(`the queue "${name}" ${kind}; use a durable classic or quorum queue`, {
-      topic: this.topic,
-    });
+  #refusal(reason: string): Error {
+    return this.#context.rabbit.error(`subscribe to "${this.topic}"`, reason, "refused");
   }
 
   /**
@@ -217,11 +221,7 @@ export class RabbitConsumer implements Member, Recipient {
         name,
       });
     }
-    throw rabbit.error(
-      `subscribe to "${topic}"`,
-      `${reason}. Subscribe to each topic, or use a topic exchange`,
-      "refused",
-    );
+    throw this.#refusal(`${reason}. Subscribe to each topic, or use a topic exchange`);
   }
 
   #startMaintenance(name: string, entry: QueueEntry | undefined): MaintainedQueues {
@@ -241,14 +241,15 @@ export class RabbitConsumer implements Member, Recipient {
   async #startConsuming({ name, retries }: MaintainedQueues): Promise<void> {
     const context = this.#context;
     const { queue, concurrency, deadLetters, dispatcher } = this.#options;
-    const channelConsumer = new ChannelConsumer(await context.rabbit.channel(), context, {
+    const channelConsumer: ChannelConsumer = new ChannelConsumer(await context.rabbit.channel(), context, {
       queue: name,
       prefetch: concurrency,
       receive: (message) => {
         // Detect a stream from its messages, because an account without the configure permission cannot find out the
         // queue's type earlier.
         if (message.properties.headers?.["x-stream-offset"] !== undefined) {
-          this.#warnOfKind(name, UNSAFE_QUEUE_KINDS.stream);
+          this.#isStream = true;
+          return void channelConsumer.close();
         }
         new RabbitDelivery(message, deliveryChannel).dispatchWhenDue();
       },

@@ -157,8 +157,8 @@ export function topicOf({ fields, properties: { headers } }: AmqpMessage): strin
 }
 
 /**
- * Decodes the event in a message from any publisher. Numbers and booleans in headers become text, and tables are
- * omitted.
+ * Decodes the event in a message from any publisher. Numbers and booleans in headers become text, and tables and
+ * rounded numbers are omitted.
  */
 export function decodeEvent(
   topic: string,
@@ -169,7 +169,7 @@ export function decodeEvent(
   const eventHeaders: Record<string, string> = {};
   for (const name in headers) {
     const value: unknown = headers[name];
-    if (NON_EVENT_HEADER_PATTERN.test(name)) continue;
+    if (NON_EVENT_HEADER_PATTERN.test(name) || mayBeRounded(value)) continue;
     if (typeof value !== "object") eventHeaders[name] = String(value);
     else if (ArrayBuffer.isView(value)) eventHeaders[name] = textOfBytes(value as Uint8Array);
   }
@@ -188,12 +188,26 @@ export function decodeEvent(
     header: eventHeaders,
     // AMQP timestamps are in seconds, but JavaScript and Java clients often write ms. Treat a value as ms if in seconds
     // it would be after the year 5000.
-    time: typeof timestamp !== "number" ? undefined : timestamp < 1e11 ? timestamp * 1_000 : timestamp,
+    time: typeof timestamp !== "number" || mayBeRounded(timestamp)
+      ? undefined
+      : timestamp < 1e11
+      ? timestamp * 1_000
+      : timestamp,
     body: plainBytes(content),
     id: messageId,
     occurrence: occurrenceIn(properties),
     envelope,
   });
+}
+
+/**
+ * Whether a value has a whole number beyond 2^53. amqplib reads every 64-bit integer as a `number`, so such a number may have
+ * other digits than its publisher has sent.
+ */
+function mayBeRounded(value: unknown): boolean {
+  if (typeof value === "number") return Number.isInteger(value) && !Number.isSafeInteger(value);
+  return typeof value === "object" && value !== null && !ArrayBuffer.isView(value) &&
+    Object.values(value).some(mayBeRounded);
 }
 
 /**
@@ -224,7 +238,7 @@ export function countHeaderOf({ properties: { headers } }: AmqpMessage, name: st
 
 /**
  * Returns a copy of a delivered message, with `copyHeaders` in place of muon's own headers. The copy keeps the other
- * headers and properties that a foreign publisher has set.
+ * headers and properties that a foreign publisher has set, except those with rounded numbers.
  */
 export function copyOf(
   { content, properties }: AmqpMessage,
@@ -234,7 +248,9 @@ export function copyOf(
   // delete the copy.
   const { userId: _user, expiration: _expiration, headers = {}, ...rest } = properties;
   const retainedHeaders = Object.fromEntries(
-    Object.entries(headers).filter(([name]) => !NON_EVENT_HEADER_PATTERN.test(name)),
+    Object.entries(headers).filter(([name, value]) =>
+      !NON_EVENT_HEADER_PATTERN.test(name) && !mayBeRounded(value)
+    ),
   );
   const occurrence = occurrenceIn(properties);
   if (occurrence !== undefined) retainedHeaders[COPY_HEADERS.occurrence] = occurrence;
@@ -242,6 +258,7 @@ export function copyOf(
     body: content,
     properties: {
       ...rest,
+      ...mayBeRounded(rest.timestamp) && { timestamp: undefined },
       headers: { ...retainedHeaders, ...copyHeaders },
       persistent: true,
       mandatory: true,

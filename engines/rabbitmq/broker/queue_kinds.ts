@@ -9,13 +9,18 @@ import { messageOf } from "../../../runtime/model/errors.ts";
 import { deadLetterExchangeIn, type QueueSettings } from "./policies.ts";
 import { isDenied, type RabbitBrokerContext } from "./topology.ts";
 
-/** For each unsafe kind of queue, the part of a warning that describes its effect on events. */
-export const UNSAFE_QUEUE_KINDS = {
+const ACCEPT_LOSS_ADVICE =
+  "Use a durable classic or quorum queue, or write durable: false in the subscription";
+
+/** For each unsafe kind of queue, the part of a refusal that describes its effect on events, and the cure. */
+export const UNSAFE_QUEUE_KINDS: Readonly<Record<"stream" | "transient" | "autoDelete", string>> = {
   stream:
-    "is a stream: it keeps no position, so events are missed while no subscriber runs, and each reader gets muon's retries",
-  transient: "is not durable: a restart of RabbitMQ deletes it with its events",
-  autoDelete: "has auto-delete: RabbitMQ deletes it with its events when its last subscriber stops",
-} as const;
+    "is a stream: it keeps no position, so events are missed while no subscriber runs, and each reader gets " +
+    "muon's retries. Use a durable classic or quorum queue",
+  transient: `is not durable: a restart of RabbitMQ deletes it with its events. ${ACCEPT_LOSS_ADVICE}`,
+  autoDelete:
+    `has auto-delete: RabbitMQ deletes it with its events when its last subscriber stops. ${ACCEPT_LOSS_ADVICE}`,
+};
 
 /** The properties of an existing queue that muon can find out. */
 export interface QueueFacts {

@@ -110,7 +110,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   const managementApi = address.options.has("management")
     ? new RabbitManagementApi(address, { fetch: fetchOf(platform, tls), clock })
     : undefined;
-  const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
+  const [exchange, queue, bind, format = "native"] = ["exchange", "queue", "bind", "format"].map((name) =>
     address.options.get(name)
   );
   const externalMarker = externalMarkerOf(options);
@@ -132,7 +132,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     maxMessage: maxMessage ?? LIMITS.maxMessage,
     envelope: externalMarker === undefined ? envelopeRuleOf(address.options) : "external",
     rejects: address.options.get("dead_letters") === "reject",
-    leavesBindings: address.options.get("bind") === "false",
+    leavesBindings: bind === undefined && externalMarker !== undefined ? undefined : bind === "false",
     names,
     clock,
     entropy,

@@ -37,8 +37,11 @@ export interface RabbitBrokerContext extends QueueWriterOptions {
    * the queue's own dead letter exchange. @default {false}
    */
   readonly rejects?: boolean;
-  /** Whether an operator, and not muon, creates and binds the named queues. @default {false} */
-  readonly leavesBindings?: boolean;
+  /**
+   * Whether an operator, and not muon, creates and binds the named queues. `undefined` if the address of an external
+   * topic does not say so.
+   */
+  readonly leavesBindings: boolean | undefined;
   /** Builds the names of exchanges and queues on the server. */
   readonly names: RabbitNames;
   /** Runs a callback at the end of the current tick of the event loop. */

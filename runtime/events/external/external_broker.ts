@@ -146,8 +146,14 @@ export class ExternalBroker implements Broker {
     }
   }
 
-  async deleteQueue(topic: string, queue: string): Promise<boolean> {
-    return await (await this.connect()).deleteQueue?.(topic, queue) ?? false;
+  deleteQueue(topic: string, queue: string): Promise<boolean> {
+    const detail =
+      `muon deletes no queue of the external topic "${topic}", because another program may own "${queue}" ` +
+      `and its events. Use the tools of ${this.name}. To delete a queue of your own broker, leave the topic out of ` +
+      "the external topics";
+    return Promise.reject(
+      new MuonError("failed_precondition", detail, { id: "muon.broker", notProcessed: true }),
+    );
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -214,12 +214,11 @@ function hostedTests(start) {
     await at.streams.add(TOPIC);
     await at.consumers.add("t", {
       durable_name: "q",
-      ack_policy: "all",
-      max_deliver: 3,
+      ack_policy: "explicit",
       max_batch: 2,
       max_expires: SECOND,
     });
-    await warned(await at.subscribe(), /has max_deliver 3,.*\n.*has ack_policy all,/);
+    assert.deepEqual((await at.subscribe()).warnings, []);
     await at.broker.publish("t", messageOf("good"));
     await until(() => at.good.length === 1);
     assert.deepEqual((await at.broker.queues()).map(({ topic }) => topic), ["t"]);

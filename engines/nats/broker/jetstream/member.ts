@@ -20,6 +20,7 @@ import {
   type QueueConsumers,
 } from "./queues.ts";
 import { type DeliverySource, Reservation } from "./reservation.ts";
+import { lossOfConsumer } from "./settings.ts";
 import { NANOS_PER_MS } from "./streams.ts";
 import { QueueWarnings, type QueueWarningsOptions } from "./warnings.ts";
 
@@ -208,13 +209,12 @@ export class JetStreamSubscriber implements Member<Reservation> {
         },
         check(existing): void {
           const problem = hasOtherSubjects(existing, stream, prefix + topic)
-            ? `has other subjects than "${topic}"`
-            : existing.config.deliver_subject && "pushes its events, and muon pulls";
+            ? `has other subjects than "${topic}": choose another queue`
+            : existing.config.deliver_subject
+            ? "pushes its events, and muon pulls: choose another queue"
+            : previousPullers === undefined && lossOfConsumer(existing);
           if (!problem) return;
-          throw api.error(
-            "refused",
-            `the consumer "${existing.name}" of the stream "${name}" ${problem}: choose another queue`,
-          );
+          throw api.error("refused", `the consumer "${existing.name}" of the stream "${name}" ${problem}`);
         },
       });
       const { info, added, redeliveryConsumer } = this.#consumers;

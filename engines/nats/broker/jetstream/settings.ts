@@ -15,21 +15,24 @@ const SETTINGS_CACHE_TTL = 30_000;
 /** The `max_age` with which releases before 0.2.0 have created the internal streams, in ns: 30 days. */
 const FORMER_MAX_AGE = 30 * 86_400_000 * NANOS_PER_MS;
 
+/** Returns why an existing JetStream consumer would lose the events that fail, or `undefined` if it keeps them. */
+export function lossOfConsumer(
+  { config: { max_deliver = -1, ack_policy } }: ConsumerInfo,
+): string | undefined {
+  if (ack_policy !== "explicit") {
+    return `has ack_policy ${ack_policy}, so events that fail are lost: create a consumer with ack_policy explicit, ` +
+      "which starts at this one's first unacknowledged event";
+  }
+  if (max_deliver <= 0) return undefined;
+  return `has max_deliver ${max_deliver}, so NATS drops an event without a dead letter: set it to -1`;
+}
+
 /** Returns a warning for each harmful setting of a queue's JetStream consumer. */
 export function consumerWarnings(consumer: ConsumerInfo): string[] {
   const { stream_name, name, config, num_ack_pending, num_redelivered } = consumer;
-  const { max_deliver = -1, max_ack_pending = -1, inactive_threshold = 0, ack_policy } = config;
-  const problems: string[] = [];
-  if (max_deliver > 0) {
-    problems.push(
-      `has max_deliver ${max_deliver}, so NATS drops an event without a dead letter: set it to -1`,
-    );
-  }
-  if (ack_policy !== "explicit") {
-    problems.push(
-      `has ack_policy ${ack_policy}, so events that fail are lost: create it with ack_policy explicit`,
-    );
-  }
+  const { max_ack_pending = -1, inactive_threshold = 0 } = config;
+  // The start refuses such a consumer, but an operator may have changed the consumer since.
+  const problems = [lossOfConsumer(consumer)].filter((problem) => problem !== undefined);
   if (config.durable_name && inactive_threshold > 0) {
     problems.push(
       `has inactive_threshold ${
