@@ -24,6 +24,8 @@ async function shop(options = {}, subscribe = () => {}) {
   const lines = [];
   const log = lineLogger((line) => lines.push(line), { time: false });
   const broker = createMemoryBroker({ system: await system() });
+  // A tombstone needs a key, which only a broker with order takes.
+  broker.can = { ...broker.can, ordered: true };
   const sent = [];
   for (const name of ["orders", "own"]) {
     await broker.subscribe(name, ({ message }) => void sent.push({ ...message, body: text(message.body) }));
@@ -210,9 +212,9 @@ test("a process without the route leaves an outbox's event for an external topic
   const folder = await mkdtemp(join(tmpdir(), "muon-external-"));
   await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
   const settings = { kv: `sqlite:${join(folder, "kv.db")}` };
-  const away = (next) => (call) => call.kind === "event" ? Promise.reject(new Error("away")) : next(call);
   {
-    await using writer = await shop({ settings, callInterceptors: [away] });
+    await using writer = await shop({ settings });
+    writer.raw.publish = () => Promise.reject(new Error("away"));
     await writer.use(rows).set("a", 1, { publish: event("orders", 1) });
   }
   await using stranger = await shop({ settings, externalTopics: {} });

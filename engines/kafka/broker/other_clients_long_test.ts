@@ -24,12 +24,15 @@ async function send(topic: string, messages): Promise<void> {
   await producer.send({ topic, messages }).finally(() => producer.disconnect());
 }
 
-async function consume(topic: string, groupId: string) {
+async function consume(topic: string, groupId: string, { autoCommit = true } = {}) {
   const consumer = client.consumer({ groupId, maxWaitTimeInMs: 100 });
   const got = [];
   const joined = new Promise((resolve) => consumer.on(consumer.events.GROUP_JOIN, resolve));
   await consumer.subscribe({ topic, fromBeginning: true });
-  await consumer.run({ eachMessage: ({ message, partition }) => void got.push({ ...message, partition }) });
+  await consumer.run({
+    autoCommit,
+    eachMessage: ({ message, partition }) => void got.push({ ...message, partition }),
+  });
   // If a new cluster has no coordinator yet, `run` resolves, and kafkajs joins later.
   await joined;
   return { got, stop: () => consumer.disconnect(), [Symbol.asyncDispose]: () => consumer.disconnect() };
@@ -58,7 +61,8 @@ const toEach = (name: string) =>
 describe("kafka broker and other clients", { skip }, () => {
   test("a takeover skips no record of a group that has never committed", async () => {
     await createTopic(address, "quiet", { partitions: 2 });
-    await (await consume("quiet", "idle")).stop();
+    // Kafka soon forgets a group without members and commits, so the other client stays until muon is there.
+    await using before = await consume("quiet", "idle", { autoCommit: false });
     await send("quiet", toEach("a"));
     await using mesh = await connect({
       registry: "memory",
@@ -67,6 +71,7 @@ describe("kafka broker and other clients", { skip }, () => {
     });
     const got = [];
     await mesh.broker.subscribe("quiet", ({ message }) => void got.push(message), { queue: "idle" });
+    await before.stop();
     await until(() => got.length === 2);
     assert.deepEqual(valuesOf(got), ["a0", "a1"]);
   });

@@ -139,9 +139,10 @@ const INTERCEPTORS = {
 };
 
 for (const [name, create] of Object.entries(INTERCEPTORS)) {
-  test(`events keep their order with an interceptor that ${name}`, async () => {
+  test(`the events of an earlier release keep their order with an interceptor that ${name}`, async () => {
     await using world = await start(inSqlite);
     await leaveEvents(world, 20);
+    world.sql.exec(`UPDATE muon_outbox SET header = json_remove(header, '$."Micro-Outbox-Intercepted"')`);
     let failures = 2;
     const fails = (_, word) => word === "7" && failures-- > 0 ? down() : undefined;
     const shop = await startShop(world, { fails, callInterceptors: [create(world.clock)] });
