@@ -35,7 +35,7 @@ async function subscribe(broker, { delay = 10, concurrency = 64 } = {}) {
     if (id.startsWith("later") && attempt === 1) return { retry: delay };
     done.push({ id, attempt, at: Date.now() });
   }, { queue: "mail", concurrency });
-  const isRefused = (pattern) =>
+  const warns = (pattern) =>
     until(() => (assert.match(subscription.warnings.join("\n"), pattern), true), { despiteErrors: true });
   return { subscription, seen, done, warns };
 }
@@ -97,7 +97,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await publish(broker, ["bad", ...numbered("later", 8)]);
       await until(async () => (await lettersOf(broker)).length === 2, { despiteErrors: true });
       const letters = await lettersOf(broker);
-      await isRefused(/"message-ttl" deletes the dead letters/);
+      await warns(/"message-ttl" deletes the dead letters/);
       await until(() => done.length === 8);
       assert.ok(done.every(({ attempt, at }) => attempt === 2 && at - began >= 19_000), JSON.stringify(done));
       assert.deepEqual(await lettersOf(broker), letters);
@@ -113,7 +113,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
         await publish(broker, [id]);
         await until(() => seen.includes(id));
       }
-      await isRefused(/raise max-length .* "muon.dead"/);
+      await warns(/raise max-length .* "muon.dead"/);
       await server.api("DELETE", `policies/${name}/tidy`);
       await until(() => subscription.warnings.length === 0);
       assert.deepEqual(messageIdsOf(await lettersOf(broker)).sort(), numbered("bad", 10));
@@ -128,7 +128,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await until(() => seen.length === 2);
       await sleep(7_500);
       for (const queue of ["muon.dead", "muon.retry.1048576.mail.t"]) await admin.deleteQueue(queue);
-      await isRefused(/dead letters were lost.*retries were lost/s);
+      await warns(/dead letters were lost.*retries were lost/s);
     });
 
     test("?management= names the policies until they are gone, and reports an API that it cannot read", async () => {
@@ -144,12 +144,12 @@ for (const [version, server] of [[3, three], [4, four]]) {
       const [member, refused, lost] = await Promise.all(
         [broker, stranger, astray].map((one) => subscribe(one)),
       );
-      await member.isRefused(
+      await member.warns(
         /"muon.dead", as the policy "tidy" or the operator policy "plan" sets "expires" and "message-ttl"/,
       );
-      await refused.isRefused(/policies cannot be read.*the tag "management"/);
+      await refused.warns(/policies cannot be read.*the tag "management"/);
       assert.doesNotMatch(refused.subscription.warnings.join(), /hunter/);
-      await lost.isRefused(/policies cannot be read/);
+      await lost.warns(/policies cannot be read/);
       await server.api("DELETE", `policies/${name}/tidy`);
       await server.api("DELETE", `operator-policies/${name}/plan`);
       await until(() => member.subscription.warnings.length === 0);
@@ -195,7 +195,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       const { seen, done, warns } = await subscribe(broker, { concurrency: 8 });
       await publish(broker, [...numbered("bad", 70), "later", "good"]);
       await until(() => done.length === 2);
-      await isRefused(/a retry cannot be stored.*a dead letter cannot be stored.*"write" on "amq.default"/s);
+      await warns(/a retry cannot be stored.*a dead letter cannot be stored.*"write" on "amq.default"/s);
       await grant(DOCUMENTED);
       await until(() => broker.deadLetters.total === 70);
       assert.deepEqual([seen.length, (await lettersOf(broker)).length], [73, 70]);
@@ -208,7 +208,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await server.api("PUT", `vhost-limits/${name}/max-queues`, { value: 1 });
       await publish(broker, [...numbered("later", 10), "good"]);
       await until(() => done.length === 1);
-      await isRefused(/queue limit.*Raise/);
+      await warns(/queue limit.*Raise/);
       await subscription.drain();
       const next = await subscribe(broker);
       await until(() => next.done.length === 10);

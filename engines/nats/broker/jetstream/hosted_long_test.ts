@@ -239,7 +239,7 @@ function hostedTests(start) {
     await at.streams.add({ ...TOPIC, discard: "old", max_msgs: 10 });
     for (const id of ids(10)) await at.broker.publish("t", messageOf(id));
     await sleep(300);
-    await at.broker.subscribe("t", () => ({ retry: DAY }), QUEUE);
+    await at.broker.subscribe("t", () => ({ retry: DAY }), { ...QUEUE, from: "new" });
     await at.broker.publish("t", messageOf("new"));
     await until(async () => (await at.consumers.info("t", "q")).num_ack_pending === 1, {
       despiteErrors: true,

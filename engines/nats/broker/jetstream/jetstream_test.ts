@@ -59,6 +59,29 @@ test("the streams that hold dead letters lose the age limit of earlier releases"
   for (const name of await Array.fromAsync(streams.names())) await streams.delete(name);
 });
 
+test(
+  "a queue that begins at a time gets the events since then, and its lease can be changed",
+  { skip },
+  async () => {
+    const connect = () => connectNats({ address, clock: { ...system.clock }, log: SILENT });
+    await using nats = await connect();
+    const { manager: { streams, consumers } } = await openJetStream(nats);
+    await using broker = await createJetStreamBroker({ nats: await connect(), system });
+    for (const id of "123") await broker.publish("t", messageOf(id));
+    const time = (await Array.fromAsync(broker.read("t", {}))).at(-1).time + 1;
+    await until(() => Date.now() > time);
+    for (const id of "45") await broker.publish("t", messageOf(id));
+    const ids = [];
+    const options = { queue: "q", from: { time }, concurrency: 1 };
+    const subscription = await broker.subscribe("t", ({ message }) => void ids.push(message.id), options);
+    await until(() => ids.includes("5"));
+    await subscription.drain();
+    assert.deepEqual(ids, ["4", "5"]);
+    assert.equal((await consumers.update("t", "q", { ack_wait: 9e9 })).config.ack_wait, 9e9);
+    for (const name of await Array.fromAsync(streams.names())) await streams.delete(name);
+  },
+);
+
 describe("jetstream broker", () => {
   /** Runs a test with a broker, and with the server's own API. */
   const run = (

@@ -105,7 +105,7 @@ export function addConsumers(jetstream: JetStream, options: ConsumersOptions): P
 }
 
 async function addMissingConsumers(
-  { manager: { consumers }, layout: { prefix, redelivery } }: JetStream,
+  { manager: { consumers, streams }, layout: { prefix, redelivery } }: JetStream,
   { stream, name, topic, durable, from, lease, check }: ConsumersOptions,
 ): Promise<QueueConsumers> {
   const ack_wait = Math.round(lease.ms) * NANOS_PER_MS;
@@ -153,11 +153,39 @@ async function addMissingConsumers(
   const topicConsumer = await ensureConsumer(stream, {
     name,
     filter_subject: prefix + topic,
-    ...deliverPolicyOf(from),
+    ...deliverPolicyOf(
+      existingConsumer === null && durable ? await withoutTime(from, { streams, stream }) : from,
+    ),
   }, existingConsumer);
   // Check a consumer that another process has created in the meantime.
   if (existingConsumer === null && !topicConsumer.added) check(topicConsumer.info);
   return { ...topicConsumer, redeliveryConsumer };
+}
+
+/**
+ * Converts a start at a time into a start after a position, because NATS 2.9 refuses every update of a consumer that has a
+ * start time. The time stays if the account may not read the stream.
+ */
+async function withoutTime(
+  from: ReadFrom,
+  { streams, stream }: { readonly streams: JetStream["manager"]["streams"]; readonly stream: string },
+): Promise<ReadFrom> {
+  if (typeof from === "string" || !("time" in from)) return from;
+  try {
+    const { first_seq, last_seq } = (await streams.info(stream)).state;
+    // Binary search for the last position before the time: positions and times grow together.
+    let [low, high] = [Math.max(0, first_seq - 1), last_seq];
+    while (low < high) {
+      const nextMessageRequest = { seq: Math.floor((low + high) / 2) + 1, next_by_subj: ">" };
+      const next = await streams.getMessage(stream, nextMessageRequest).catch(nullIfMissing);
+      if (next === null || next.time.getTime() >= Number(from.time)) high = nextMessageRequest.seq - 1;
+      else low = next.seq;
+    }
+    return { after: String(low) };
+  } catch (error) {
+    if (isRefusal(error)) return from;
+    throw error;
+  }
 }
 
 /**
