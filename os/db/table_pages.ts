@@ -52,6 +52,7 @@ export interface TablePageOptions {
 
 /** The result of {@link TablePages.readPage}. */
 export interface TablePage {
+  /** The rows of the page. */
   readonly entries: readonly KvEntry[];
   /** Whether further rows may follow. */
   readonly isFull: boolean;

@@ -59,7 +59,7 @@ test("postgres: a refused write does not fail its batch, and a sorted range uses
       `EXPLAIN SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${search.sql}`,
       search.parameters,
     );
-    assert.match(JSON.stringify(plan), /Index Scan Backward.*Index Cond: \(ROW\(muon_kv_rank/);
+    assert.match(JSON.stringify(plan), /Index Scan Backward.*Index Cond: \(ROW\((muon\.)?muon_kv_rank/);
   } finally {
     await sql.end();
   }

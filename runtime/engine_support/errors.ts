@@ -108,6 +108,6 @@ export function reasonOf(error: unknown): string {
  * @param schema The quoted name of the PostgreSQL schema that contains the tables.
  */
 export function tableCreationAdvice(part: string, dialect: "postgres" | "mysql", schema = "public"): string {
-  const schemaFlag = schema === "public" ? "" : ` --schema ${schema}`;
+  const schemaFlag = dialect !== "postgres" ? "" : ` --schema ${schema}`;
   return `Let the owner of the database run the output of: muon sql ${part} --dialect ${dialect}${schemaFlag}`;
 }

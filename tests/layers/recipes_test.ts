@@ -127,11 +127,11 @@ describe("the recipes for database layers", { skip: without("postgres") || witho
     LONG,
     async () => {
       const { postgres } = databases;
-      const move = (await blockWith(REFERENCE, "CREATE SCHEMA")).replace(
-        "shop",
-        await psql(postgres, "SELECT current_database()"),
+      const inPublic = ["muon_outbox", "muon_handled"].map((name) =>
+        `ALTER TABLE muon.${name} SET SCHEMA public`
       );
-      await psql(postgres, move, "CREATE TABLE obsolete (id text)");
+      await psql(postgres, ...inPublic, "DROP SCHEMA muon");
+      await psql(postgres, await blockWith(REFERENCE, "CREATE SCHEMA"), "CREATE TABLE obsolete (id text)");
       await push("--dialect=postgresql", "--schema=db/orders.ts", `--url=${postgres.url}`);
       await run([binaryOf("bun"), "main.js", "moved", "db/postgres.ts", "db/prisma_7.ts", "db/prisma_8.ts"]);
       const tables = await psql(

@@ -47,7 +47,8 @@ export async function accountWith(
 ): Promise<string> {
   await database.run(
     database.url.startsWith("postgres")
-      ? `CREATE ROLE ${name} LOGIN; GRANT ${privileges} ON ALL TABLES IN SCHEMA public TO ${name}`
+      ? `CREATE ROLE ${name} LOGIN; CREATE SCHEMA IF NOT EXISTS muon; GRANT USAGE ON SCHEMA muon TO ${name};
+        GRANT ${privileges} ON ALL TABLES IN SCHEMA public, muon TO ${name}`
       : `CREATE USER ${name}@'127.0.0.1'; GRANT ${privileges} ON test.* TO ${name}@'127.0.0.1'`,
   );
   return database.url.replace(/\w+@/, `${name}@`);

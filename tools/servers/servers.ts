@@ -113,6 +113,8 @@ export const SERVERS = {
         ...[program, "-D", join(folder, "data"), "-h", "127.0.0.1", "-p", `${port}`, "-k", folder],
         // In the server's folder, because a server that is killed would leave its files in /dev/shm.
         ...["-c", "dynamic_shared_memory_type=mmap"],
+        // Let the SQL of tests find muon's tables by their plain names. This does not change where muon puts them.
+        ...["-c", 'search_path="$user", public, muon'],
       ]),
     ready: ({ program, ports: [port] }) => {
       const { status } = spawnSync(join(program, "..", "pg_isready"), ["-h", "127.0.0.1", "-p", `${port}`]);

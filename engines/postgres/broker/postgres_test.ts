@@ -67,14 +67,14 @@ describe("postgres broker", { skip }, () => {
   test("roles need only the rights that the reference names", async () => {
     await sql(
       url,
-      "CREATE ROLE shop LOGIN; CREATE ROLE legacy LOGIN; GRANT USAGE ON SCHEMA public TO shop, legacy",
+      "CREATE ROLE shop LOGIN; CREATE ROLE legacy LOGIN; CREATE SCHEMA muon; GRANT USAGE ON SCHEMA muon TO shop, legacy",
     );
     await assert.rejects(open(as("shop")), { status: "failed_precondition", message: /permission denied/ });
     await (await open(url))[Symbol.asyncDispose]();
     await assert.rejects(sql(as("legacy"), "SELECT muon_publish('t', '1')"), /permission denied/);
     await sql(
       url,
-      `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO shop;
+      `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA muon TO shop;
       GRANT EXECUTE ON FUNCTION muon_publish TO legacy; GRANT SELECT ON muon_events TO legacy`,
     );
     await using broker = await open(as("shop"), { retention: 60_000 });

@@ -10,7 +10,7 @@ import {
   createRefusalError,
   explainDenial,
   findTablesLocation,
-  SCHEMA_LOCK_SQL,
+  type TablesLocation,
   type TablesLocationOptions,
 } from "../client/tables_location.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
@@ -78,6 +78,11 @@ interface Catalog extends Readonly<Record<"version" | "encoding" | "isolation", 
   readonly relations: readonly Relation[];
 }
 
+/** The broker's schema, with the relations that it has. */
+interface BrokerLocation extends Pick<TablesLocation, "schema" | "lockSql"> {
+  readonly found: readonly Relation[];
+}
+
 interface Relation {
   readonly schema: string;
   readonly name: string;
@@ -134,7 +139,8 @@ export class BrokerSchema {
     if (session.readOnly) {
       throw createRefusalError(session, "it takes no writes, and a broker needs them: name the primary");
     }
-    const { schema, found } = await this.#findRelations(session);
+    const location = await this.#findRelations(session);
+    const { schema, found } = location;
     const [fastPathRow] = found.length === BROKER_RELATIONS.length && revisionOf(found) >= FUNCTIONS_REVISION
       // Ignore an undefined column or function, which a newer format may lack. The steps below then report what is
       // wrong.
@@ -144,7 +150,7 @@ export class BrokerSchema {
       if (fastPathRow.moved) this.#warnOnce(session, SEQUENCES_ADVANCED_WARNING);
       return this.#recordOrigin(session, fastPathRow, { isAdded: false });
     }
-    if (await this.#updateSchema(session, schema, found) >= CATCH_UP_REVISION) {
+    if (await this.#updateSchema(session, location) >= CATCH_UP_REVISION) {
       const [row] = await session.query<{ moved: boolean }>("SELECT muon_broker_catch_up(NULL) AS moved");
       if (row!.moved) this.#warnOnce(session, SEQUENCES_ADVANCED_WARNING);
     } else if (await isSequenceBehind(session)) {
@@ -161,8 +167,8 @@ export class BrokerSchema {
   /** Checks the server, and returns the broker's schema with the relations that it has. */
   async #findRelations(
     session: PostgresSession,
-  ): Promise<{ readonly schema: string; readonly found: Relation[] }> {
-    const { schema, warnings, more: catalog } = await findTablesLocation<Catalog>(session, {
+  ): Promise<BrokerLocation> {
+    const { schema, lockSql, warnings, more: catalog } = await findTablesLocation<Catalog>(session, {
       ...this.#options,
       tables: ["muon_broker", "muon_broker_event"],
       component: "broker",
@@ -173,14 +179,14 @@ export class BrokerSchema {
       },
     });
     for (const warning of warnings) this.#warnOnce(session, warning);
-    return { schema, found: catalog.relations.filter((relation) => relation.schema === schema) };
+    return { schema, lockSql, found: catalog.relations.filter((relation) => relation.schema === schema) };
   }
 
   /**
    * Creates the missing relations and updates the functions, if necessary. Returns the revision that the functions have
    * afterwards.
    */
-  async #updateSchema(session: PostgresSession, schema: string, found: readonly Relation[]): Promise<number> {
+  async #updateSchema(session: PostgresSession, { schema, lockSql, found }: BrokerLocation): Promise<number> {
     if (found.some(({ name }) => name === "muon_broker")) {
       for (const { version } of await session.query<{ version: number }>("SELECT version FROM muon_broker")) {
         checkFormat("the table muon_broker", version, BROKER_FORMAT_VERSION);
@@ -196,7 +202,7 @@ export class BrokerSchema {
     const setOwnerRoleSql = found.length === 0 ? "" : `SET LOCAL ROLE ${found[0]!.owner};`;
     try {
       await session.script(
-        `${setOwnerRoleSql} ${SCHEMA_LOCK_SQL}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; ${
+        `${setOwnerRoleSql} ${lockSql}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; ${
           brokerSql(schema)
         }`,
       );
@@ -204,7 +210,7 @@ export class BrokerSchema {
       // Check whether another process has created the relations in the meantime.
       const latestRelations = await this.#findRelations(session);
       if (latestRelations.found.length > found.length) {
-        return await this.#updateSchema(session, latestRelations.schema, latestRelations.found);
+        return await this.#updateSchema(session, latestRelations);
       }
       if (lostTables.length > 0) throw explainDenial(session, error, { part: "broker", schema });
       if (!POSTPONING_ERROR_CODES.includes(Object(error).code)) throw error;

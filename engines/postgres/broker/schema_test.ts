@@ -42,8 +42,8 @@ function operate(statements: string): Promise<unknown> {
 async function restricted(role: string): Promise<string> {
   await sql(
     url,
-    `CREATE ROLE ${role} LOGIN; GRANT USAGE ON SCHEMA public TO ${role};
-    GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO ${role}`,
+    `CREATE ROLE ${role} LOGIN; CREATE SCHEMA IF NOT EXISTS muon; GRANT USAGE ON SCHEMA public, muon TO ${role};
+    GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public, muon TO ${role}`,
   );
   return url.replace("postgres@", `${role}@`);
 }

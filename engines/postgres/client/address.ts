@@ -45,6 +45,8 @@ export interface PostgresAddress {
   readonly pooled: boolean;
   /** The schema of the namespace, unless the address sets a search path of its own. */
   readonly schema?: string | undefined;
+  /** Where the tables are without a namespace. All sessions of the address share this. */
+  readonly placement: TablesPlacement;
   /** Maximum number of connections for reads. */
   readonly max: number;
   /** Whether the address sets `max` explicitly. */
@@ -130,6 +132,14 @@ const KNOWN_PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variab
   schema: [/./],
   connection_limit: [/^[1-9]\d{0,3}$/],
 };
+
+/** Where a store or a broker without a namespace has its tables. `findTablesLocation` sets this. */
+export interface TablesPlacement {
+  /** The schema `muon`, or `undefined` if the search path finds the tables. */
+  schema: string | undefined;
+  /** Whether the tables have been seen. They are then created in the same schema again if they are dropped. */
+  isFinal: boolean;
+}
 
 type ConnectionParameters = Readonly<Record<string, string | undefined>>;
 
@@ -235,6 +245,7 @@ export async function readPostgresAddress(
       : "any",
     pooled: isPooled,
     schema,
+    placement: { schema: undefined, isFinal: false },
     max: Number(givenParameters.max ?? givenParameters.connection_limit ?? 3),
     hasMax: (givenParameters.max ?? givenParameters.connection_limit) !== undefined,
     timeout: timeout * 1_000,

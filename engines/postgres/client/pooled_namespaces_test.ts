@@ -73,7 +73,7 @@ describe("behind PgBouncer", { skip }, () => {
       await until(() => values.get("w/same") === own && got.length > 0);
       assert.deepEqual([new Set(values.keys()), got], [new Set([`w/${own}`, "w/same"]), [own]]);
     }));
-    for (const [schema, own] of [["muon_a", "a"], ["muon_kv", "kv"], ["public", "undefined"]]) {
+    for (const [schema, own] of [["muon_a", "a"], ["muon_kv", "kv"], ["muon", "undefined"]]) {
       const found = await psql(
         database,
         `SELECT convert_from(value, 'UTF8') FROM ${schema}.muon_kv WHERE key = 'w/same'`,
@@ -82,7 +82,7 @@ describe("behind PgBouncer", { skip }, () => {
       assert.equal(found, `${own}\n${own}`);
     }
     for (let session = 0; session < 20; session++) {
-      assert.equal(await psql({ url: database.pooled }, "SHOW search_path"), '"$user", public');
+      assert.equal(await psql({ url: database.pooled }, "SHOW search_path"), '"$user", public, muon');
     }
   });
 

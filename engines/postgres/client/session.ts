@@ -6,7 +6,7 @@
 
 import { savesStatements } from "../../../runtime/system/poll_tick.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
-import type { PostgresAddress, PostgresServer } from "./address.ts";
+import type { PostgresAddress, PostgresServer, TablesPlacement } from "./address.ts";
 import type { QueryResult, SessionIdentity, Statement } from "./connection.ts";
 import { type Condition, PostgresPolls } from "./polls.ts";
 import type { PoolShare } from "./pool_share.ts";
@@ -21,10 +21,12 @@ export interface PostgresSession {
   /** Whether the server accepts no writes. */
   readonly readOnly: boolean;
   /**
-   * The schema of the namespace, if the search path does not select it. muon's names in queries are then qualified with
+   * The schema of the tables, if the search path does not select it. muon's names in queries are then qualified with
    * this schema.
    */
   readonly qualifier: string | undefined;
+  /** Sets the qualifier if there is no namespace. */
+  readonly placement: TablesPlacement;
   /**
    * Runs a statement. If there are no parameters, the text may contain several statements, which run as one
    * transaction.
@@ -76,7 +78,7 @@ export interface ConnectedServer {
 /** Options of {@link createSession}. */
 export interface SessionOptions extends ConnectedServer {
   /** The address that names the server. */
-  readonly address: Pick<PostgresAddress, "pooled" | "schema">;
+  readonly address: Pick<PostgresAddress, "pooled" | "schema" | "placement">;
   /** The clock that times the merging of polls. */
   readonly clock: Clock;
 }
@@ -93,31 +95,47 @@ export function createSession(
   const isPooled = address.pooled || pid !== identity.state.pid;
   // Do not pipeline through a pooler, because PgBouncer loses the response to a pipelined statement.
   client.pipelines = !isPooled;
-  const qualifyingSchema = isPooled || path !== address.schema ? address.schema : undefined;
+  const namespaceQualifier = isPooled || path !== address.schema ? address.schema : undefined;
+  const qualifierOf = (): string | undefined => namespaceQualifier ?? address.placement.schema;
+  // Qualify a prepared statement only once, because it is frequent. The qualifier is either absent or always the same.
+  const qualifiedStatements = new Map<string, string>();
+  const qualify = (statement: string, isFrequent: boolean): string => {
+    const schema = qualifierOf();
+    if (schema === undefined) return statement;
+    const sql = qualifiedStatements.get(statement) ?? qualifyNames(statement, schema);
+    if (isFrequent) qualifiedStatements.set(statement, sql);
+    return sql;
+  };
   const run = (prepare: boolean) =>
   <Row>(
     statement: string,
     parameters: readonly unknown[] = [],
     options?: Pick<Statement, "signal" | "lookups">,
   ): Promise<Row[]> => {
-    const sql = qualifyingSchema === undefined ? statement : qualifyNames(statement, qualifyingSchema);
+    const sql = qualify(statement, prepare);
     return client.query({ sql, parameters, prepare, signal: options?.signal, lookups: options?.lookups });
   };
   const query = run(false);
   // The store and the broker merge their polls if polls are frequent or billed. A client with a single connection does
   // not take part, because a lock on the other component's table would block that connection.
-  const sharedPolls = (isPooled || savesStatements(clock)) && client.max > 1
-    ? PostgresPolls.shared(clock, JSON.stringify([server, user, database, connection, qualifyingSchema]))
-    : new PostgresPolls(clock);
+  const sharesPolls = (isPooled || savesStatements(clock)) && client.max > 1;
+  const ownPolls = new PostgresPolls(clock);
+  const pollsOf = (): PostgresPolls =>
+    sharesPolls
+      ? PostgresPolls.shared(clock, JSON.stringify([server, user, database, connection, qualifierOf()]))
+      : ownPolls;
   return {
     server,
     pooled: isPooled,
     readOnly: readOnlySetting === "on",
-    qualifier: qualifyingSchema,
+    get qualifier() {
+      return qualifierOf();
+    },
+    placement: address.placement,
     query,
     prepared: run(!isPooled),
     script: (sql) => client.query({ sql, parameters: [], prepare: false }),
-    mayHold: (...condition) => sharedPolls.mayHold(condition, query),
+    mayHold: (...condition) => pollsOf().mayHold(condition, query),
     listen: (channel, notified) => client.listen(channel, notified),
   };
 }

@@ -10,6 +10,15 @@ import {
   MissingTablesError,
   tableCreationAdvice,
 } from "../../../runtime/engine_support/errors.ts";
+import {
+  choosesDefaultSchema,
+  CREATE_DEFAULT_SCHEMA_SQL,
+  DEFAULT_SCHEMA,
+  refuseSecondSetSql,
+  type SchemaChoice,
+  schemaChoiceSql,
+  type TablesComponent,
+} from "./default_schema.ts";
 import type { PostgresSession } from "./postgres.ts";
 
 /**
@@ -24,14 +33,14 @@ export const SCHEMA_LOCK_SQL =
 
 /** Options of {@link findTablesLocation}. */
 export interface TablesLocationOptions<ExtraColumns = unknown> {
-  /** The schema of a namespace. The schema is created if it is missing. @default {the first of the search path} */
+  /** The schema of a namespace. The schema is created if it is missing. @default {`muon`, or the first of the search path} */
   readonly schema?: string | undefined;
   /** Two tables that must both exist. Any role that uses them is allowed to read the first. */
   readonly tables: readonly [string, string];
   /** The number of servers in the address. */
   readonly servers: number;
   /** The component that the tables belong to, by its name in `muon sql`, such as `store`. */
-  readonly component: string;
+  readonly component: TablesComponent;
   /** Refuses settings with which confirmed data can be lost. */
   readonly dataLoss: DataLossCheck;
   /** A description of the tables' data for errors, such as `writes and locks`. */
@@ -49,6 +58,8 @@ export interface TablesLocation<ExtraColumns = unknown> {
   readonly schema: string;
   /** Whether the tables exist in the schema. */
   readonly exists: boolean;
+  /** The statements that must run first in the transaction that creates the tables. */
+  readonly lockSql: string;
   /** Warnings for the operator about the server's configuration. */
   readonly warnings: readonly string[];
   /** The values of the extra columns. */
@@ -87,8 +98,8 @@ export function schemaOf(namespace: string | undefined): string | undefined {
 }
 
 /**
- * Looks for the tables in the schema of the namespace, or else in the first schema of the search path. If they exist,
- * this takes one statement, and needs no privilege to create anything.
+ * Looks for the tables in the schema of the namespace, or else in the schema `muon` or the first schema of the search
+ * path. If they exist, this needs no privilege to create anything.
  *
  * @throws {MuonError} `failed_precondition` if the first schema of the search path is missing, or is not the schema of
  *   the namespace.
@@ -98,8 +109,9 @@ export async function findTablesLocation<ExtraColumns>(
   options: TablesLocationOptions<ExtraColumns>,
 ): Promise<TablesLocation<ExtraColumns>> {
   const { tables, servers, component, contentDescription, more: extra } = options;
+  const choice = options.schema === undefined ? await chooseSchema(session, component) : null;
   const queryLocation = async (): Promise<LocationRow & ExtraColumns> => {
-    const parameters = [...tables, options.schema ?? null];
+    const parameters = [...tables, options.schema ?? session.qualifier ?? null];
     return (await session.query<LocationRow & ExtraColumns>(
       locationSql(session, extra?.columns),
       parameters,
@@ -124,12 +136,25 @@ export async function findTablesLocation<ExtraColumns>(
     await createSchema(session, options.schema, component);
     location = await queryLocation();
   }
+  if (options.schema === undefined && session.qualifier !== undefined && location.missing) {
+    await session.script(`DO $$ BEGIN ${CREATE_DEFAULT_SCHEMA_SQL}; END $$`).catch((error) => {
+      throw explainDenial(session, error, { part: component, schema: DEFAULT_SCHEMA });
+    });
+    location = await queryLocation();
+  }
   const {
     first: firstSchema,
     found: schemaOfTables,
     name,
     readable,
   } = location;
+  if (firstSchema === null && choice === "in muon") {
+    const reason = `the ${component} is in the schema ${DEFAULT_SCHEMA}, which this role may not use`;
+    throw createRefusalError(
+      session,
+      `${reason}. Run as the owner: GRANT USAGE ON SCHEMA ${DEFAULT_SCHEMA} TO role`,
+    );
+  }
   if (firstSchema === null || wantedSchema !== "$user" && wantedSchema !== name) {
     // Refuse this, because PostgreSQL would fall back to the next schema, which may belong to another environment.
     const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;
@@ -147,12 +172,25 @@ export async function findTablesLocation<ExtraColumns>(
     schemaOfTables !== null && schema !== schemaOfTables &&
     `the schema ${schema} gets a ${component} of its own; that in ${schemaOfTables} is not used`,
   ];
+  session.placement.isFinal ||= schema === schemaOfTables;
   return {
     schema,
     exists: schema === schemaOfTables,
+    lockSql: `${SCHEMA_LOCK_SQL}; DO $$ BEGIN ${refuseSecondSetSql(component, choice)}; END $$`,
     warnings: warnings.filter((warning) => typeof warning === "string"),
     more: location,
   };
+}
+
+/** Decides between the schema `muon` and the search path, unless the tables have been seen already. */
+async function chooseSchema(session: PostgresSession, component: TablesComponent): Promise<SchemaChoice> {
+  const { placement } = session;
+  if (placement.isFinal) return null;
+  const [row] = await session.query<{ readonly choice: SchemaChoice }>(
+    `SELECT ${schemaChoiceSql(component, { isPathMuons: true })} AS choice`,
+  );
+  if (!placement.isFinal) placement.schema = choosesDefaultSchema(row!.choice) ? DEFAULT_SCHEMA : undefined;
+  return row!.choice;
 }
 
 /** Returns the error for a server whose configuration is unsuitable. */

@@ -99,7 +99,7 @@ describe("an outbox on the program's pool", { skip: without("postgres") }, () =>
     await using shop = await startShop({ prepare: "CREATE SCHEMA tenant", isLazy: true });
     await shop.sql.begin((open) => open`SET LOCAL search_path = tenant`.then(() => shop.publish(open, "1")));
     await until(() => shop.heard.length === 1);
-    assert.deepEqual(await shop.schemas(), ["public"]);
+    assert.deepEqual(await shop.schemas(), ["muon"]);
   });
 
   test("a transaction of another database is refused", async () => {

@@ -16,6 +16,14 @@ import {
   tableNames,
 } from "../../../os/outbox/sql/tables.ts";
 import {
+  choosesDefaultSchema,
+  CREATE_DEFAULT_SCHEMA_SQL,
+  DEFAULT_SCHEMA,
+  refuseSecondSetSql,
+  type SchemaChoice,
+  schemaChoiceSql,
+} from "../client/default_schema.ts";
+import {
   ADVISORY_LOCK_KEYS,
   type PostgresConnection,
   qualifiedTableName,
@@ -34,7 +42,8 @@ const SELECT_LOCATION = `SELECT current_database() AS database, current_schema()
   quote_ident(current_schema()) AS first, ${schemaSqlOf("muon_outbox")} AS outbox, ${
   schemaSqlOf("muon_handled")
 } AS handled,
-  source = 'session' AS "isOfSession",
+  source = 'session' AS "isOfSession", ${schemaChoiceSql("outbox")} AS choice,
+  has_schema_privilege(to_regnamespace('${DEFAULT_SCHEMA}'), 'USAGE') AS "mayUseDefault",
   (SELECT relnamespace::regnamespace::text FROM pg_class
     WHERE oid = to_regclass('muon_outbox') AND relnamespace <> quote_ident(current_schema())::regnamespace
       AND source <> 'session' AND setting NOT LIKE concat('"', chr(36), 'user"%')
@@ -62,7 +71,8 @@ const SELECT_TABLE_STATE =
   `SELECT to_regclass($1) IS NOT NULL AS muon_outbox, to_regclass($2) IS NOT NULL AS muon_handled,
   obj_description(to_regclass($1), 'pg_class') AS comment,
   (SELECT count(*) = 2 FROM ${OWN_INDEXES} AND indisvalid) AS indexed,
-  has_schema_privilege(to_regnamespace($3), 'CREATE') AS "mayCreate",
+  coalesce(has_schema_privilege(to_regnamespace($3), 'CREATE'),
+    $3 = '${DEFAULT_SCHEMA}' AND has_database_privilege(current_database(), 'CREATE')) AS "mayCreate",
   has_table_privilege(to_regclass($2), 'UPDATE') AS "mayLockRows"`;
 
 const POSITION_SEQUENCE_SQL = "pg_get_serial_sequence($1, 'position')";
@@ -83,6 +93,8 @@ export interface OutboxLocation extends TableSchemas {
   readonly lockName: string;
   /** Whether the program has set the search path with `SET`. Other connections may then have a different path. */
   readonly isOfSession: boolean;
+  /** How the schema was chosen. @default {the tables have been seen} */
+  readonly choice?: SchemaChoice | undefined;
 }
 
 /** The location of the outbox tables, and what the database role may do with them. */
@@ -100,6 +112,22 @@ export async function locateTables(connection: PostgresConnection, log: Logger):
   const [row] = await connection.query([SELECT_LOCATION]);
   if (typeof row?.database !== "string") throw unexpectedRowsError();
   const { first, outbox, handled, shared } = row as Readonly<Record<string, string | null>>;
+  const choice = row.choice as SchemaChoice;
+  const session = {
+    database: row.database,
+    lockName: String(row.lockName),
+    isOfSession: row.isOfSession === true,
+    choice,
+  };
+  if (choice === "in muon" && row.mayUseDefault === false) {
+    const detail =
+      `The outbox is in the schema ${DEFAULT_SCHEMA}, which this role may not use. Run as the owner: ` +
+      `GRANT USAGE ON SCHEMA ${DEFAULT_SCHEMA} TO role, and grant the privileges for its tables`;
+    throw new MuonError("failed_precondition", detail, { id: "muon.outbox" });
+  }
+  if (choosesDefaultSchema(choice)) {
+    return { ...session, muon_outbox: DEFAULT_SCHEMA, muon_handled: DEFAULT_SCHEMA };
+  }
   if (first === null) throw cannotCreateTablesError("postgres", tableNames("postgres"));
   if (shared !== null) {
     log.warn("the first schema of the search path gets an outbox of its own", {
@@ -108,9 +136,7 @@ export async function locateTables(connection: PostgresConnection, log: Logger):
   }
   const schema = shared === null ? outbox ?? handled ?? first! : first!;
   return {
-    database: row.database,
-    lockName: String(row.lockName),
-    isOfSession: row.isOfSession === true,
+    ...session,
     muon_outbox: schema,
     muon_handled: shared === null ? handled ?? schema : schema,
   };
@@ -135,6 +161,8 @@ export async function ensureTables(
   if (!mayCreate) throw cannotCreateTablesError("postgres", missing, location.muon_outbox);
   await connection.withSchemas(location).runBlock([
     `PERFORM pg_advisory_xact_lock(${ADVISORY_LOCK_KEYS.tables}, ${initialState.lock})`,
+    refuseSecondSetSql("outbox", location.choice),
+    ...location.muon_outbox === DEFAULT_SCHEMA ? [CREATE_DEFAULT_SCHEMA_SQL] : [],
     ...missing.map(createTableSql),
   ]);
   return (await readTableState(connection, location)).tables;
@@ -242,7 +270,7 @@ async function readTableState(connection: PostgresConnection, location: OutboxLo
   checkFormat("the table muon_outbox", formatMarkerIn(String(row.comment)));
   if (row.mayLockRows === false) throw cannotLockRowsError(location);
   return {
-    tables: { ...location, indexed: row.indexed },
+    tables: { ...location, choice: undefined, indexed: row.indexed },
     missing: tableNames("postgres").filter((name) => !row[name]),
     mayCreate: row.mayCreate === true,
     lock: Number(row.lock),

@@ -44,7 +44,7 @@ async function open(url, around = (send, _text) => send()) {
       const sql = postgres(options);
       const unsafe = (text, parameters, how) => ({
         execute() {
-          if (/FROM muon_kv WHERE/.test(text)) sent.push({ text, parameters, ...how });
+          if (/FROM (muon\.)?muon_kv WHERE/.test(text)) sent.push({ text, parameters, ...how });
           return around(() => sql.unsafe(text, parameters, how).execute(), text);
         },
       });

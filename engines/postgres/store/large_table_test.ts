@@ -27,7 +27,7 @@ async function open(url) {
     postgres(options) {
       const sql = postgres(options);
       const unsafe = (text, parameters, how) => {
-        if (/FROM muon_kv WHERE/.test(text)) sent.push({ text, parameters });
+        if (/FROM (muon\.)?muon_kv WHERE/.test(text)) sent.push({ text, parameters });
         return sql.unsafe(text, parameters, how);
       };
       return { unsafe, listen: sql.listen, end: sql.end };

@@ -15,6 +15,7 @@ import {
 } from "../client/postgres.ts";
 import { type PostgresAddress, readPostgresAddress } from "../client/address.ts";
 import { PostgresClientGroup } from "../client/client_group.ts";
+import { schemaChoiceSql } from "../client/default_schema.ts";
 import { schemaOf } from "../client/tables_location.ts";
 import type { Condition } from "../client/polls.ts";
 import { poolSizeOf } from "../client/pool_share.ts";
@@ -103,7 +104,7 @@ export interface PostgresKvOptions extends DataLossOptions {
   readonly postgres: Postgres;
   /** The address of the servers. */
   readonly address: PostgresAddress;
-  /** The schema of a namespace. The schema is created if it is missing. @default {the first of the search path} */
+  /** The schema of a namespace. The schema is created if it is missing. @default {`muon`, or the first of the search path} */
   readonly schema?: string | undefined;
   /** Provides the clock, random numbers, and a callback at the end of the current tick of the event loop. */
   readonly system: Pick<System, "clock" | "random" | "entropy" | "platform">;
@@ -247,8 +248,10 @@ export class PostgresKv implements Db, WithOrigin {
       clock,
       prepare: () => Promise.resolve({}),
     });
-    const sql =
-      "SELECT 1 FROM pg_tables WHERE tablename = 'muon_kv' AND (schemaname = $1 OR $1 = '' AND schemaname = ANY(current_schemas(false)))";
+    const sql = `SELECT 1 FROM pg_tables WHERE tablename = 'muon_kv' AND (schemaname = $1 OR $1 = '' AND
+      (schemaname = ANY(current_schemas(false)) OR ${
+      schemaChoiceSql("store", { isPathMuons: true })
+    } = 'in muon'))`;
     return (await client.run((session) => session.query(sql, [schema ?? ""]), options)).length > 0;
   }
 

@@ -130,7 +130,7 @@ describe("the store postgres", { skip }, () => {
     });
     await psql(
       database,
-      "CREATE SCHEMA staging; CREATE ROLE guest LOGIN; CREATE ROLE owner LOGIN; GRANT ALL ON muon_kv, muon_kv_head TO guest",
+      "CREATE SCHEMA staging; CREATE ROLE guest LOGIN; CREATE ROLE owner LOGIN; GRANT USAGE ON SCHEMA muon TO guest; GRANT ALL ON muon_kv, muon_kv_head TO guest",
       "CREATE SCHEMA AUTHORIZATION guest; CREATE SCHEMA AUTHORIZATION owner",
     );
     const urls = [
@@ -152,7 +152,10 @@ describe("the store postgres", { skip }, () => {
     const database = await newDatabase();
     await using owner = await openStore(database.url);
     await owner.kv.get("a");
-    await psql(database, "CREATE ROLE app LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO app");
+    await psql(
+      database,
+      "CREATE ROLE app LOGIN; GRANT USAGE ON SCHEMA muon TO app; GRANT ALL ON ALL TABLES IN SCHEMA muon TO app",
+    );
     const lines = [];
     await using mesh = await connect({
       ...withStore({ kv: `${database.url}?user=app` }),

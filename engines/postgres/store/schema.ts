@@ -22,6 +22,7 @@ import { longTextsError, MAX_INDEXED_BYTES, MAX_REPORTED_KEYS } from "../../../o
 import { listFieldOf } from "../../../os/store/names.ts";
 import { fieldExpressionsOf, keyInTableSql } from "../../../os/store/sql_search.ts";
 import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv.ts";
+import { SECOND_SET_CODE } from "../client/default_schema.ts";
 import { compoundIndexDefinition, sortableFunctionSql } from "./compound_index.ts";
 import {
   ADD_HEAD_ROW_SQL,
@@ -100,26 +101,32 @@ export interface StoreTables {
 export type PostgresStoreClient = PostgresClient<StoreTables>;
 
 /**
- * Checks the tables, and creates them in the first schema of the search path if they are missing. Checking first means
+ * Checks the tables, and creates them if they are missing. Checking first means
  * that a role that may not create tables can use existing ones.
  */
 export async function prepareTables(
   session: PostgresSession,
   options: Pick<TablesLocationOptions, "schema" | "servers" | "dataLoss">,
+  isSecondTry = false,
 ): Promise<StoreTables> {
-  const { schema, exists, warnings } = await findTablesLocation(session, {
+  const { schema, exists, lockSql, warnings } = await findTablesLocation(session, {
     ...options,
     tables: ["muon_kv", "muon_kv_head"],
     component: "store",
     contentDescription: "writes and locks",
   });
   const createTables = (): Promise<unknown> =>
-    session.script(`${SCHEMA_LOCK_SQL}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch(
+    session.script(`${lockSql}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch(
       (error) => {
         throw explainDenial(session, error, { part: "store", schema });
       },
     );
-  if (!exists) await createTables();
+  try {
+    if (!exists) await createTables();
+  } catch (error) {
+    if (Object(error).code !== SECOND_SET_CODE || isSecondTry) throw error;
+    return await prepareTables(session, options, true);
+  }
   let [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
   if (storeState === undefined) {
     await session.query(`${SCHEMA_LOCK_SQL}; ${ADD_HEAD_ROW_SQL}`);

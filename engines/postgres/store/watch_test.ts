@@ -90,7 +90,7 @@ describe("shared reads and connections", { skip }, () => {
         if (name === "role") {
           await psql(
             server,
-            `CREATE ROLE reader${count} LOGIN; GRANT SELECT ON muon_kv, muon_kv_head TO reader${count}`,
+            `CREATE ROLE reader${count} LOGIN; GRANT USAGE ON SCHEMA muon TO reader${count}; GRANT SELECT ON muon_kv, muon_kv_head TO reader${count}`,
           );
         }
         await using kv = await open(query);

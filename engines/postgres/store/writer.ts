@@ -179,7 +179,7 @@ export class PostgresWriter implements AsyncDisposable {
     );
     const needsBatchLock = commits.length > 1 && this.uniqueTables.size > 0 &&
       tablesOf(commits).some((table) => this.uniqueTables.has(table));
-    // Put the namespace's schema first in the search path, by which the function finds its tables. The setting ends
+    // Put the tables' schema first in the search path, by which the function finds its tables. The setting ends
     // with the statement's transaction, and keeps the role's own schemas for a user's triggers.
     const path = session.qualifier &&
       `set_config('search_path', concat_ws(',', '${session.qualifier}', nullif(current_setting('search_path'), '')), true)`;

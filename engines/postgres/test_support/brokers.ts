@@ -47,9 +47,10 @@ export function session(
 
 /** Deletes everything in a schema. Running brokers may deadlock with that. */
 export async function empty(url: string, schema = "public"): Promise<void> {
-  await sql(url, `DROP SCHEMA IF EXISTS ${schema} CASCADE; CREATE SCHEMA ${schema}`).catch((error) =>
-    error.code === "40P01" ? empty(url, schema) : Promise.reject(error)
-  );
+  await sql(
+    url,
+    `DROP SCHEMA IF EXISTS ${schema === "public" ? "public, muon" : schema} CASCADE; CREATE SCHEMA ${schema}`,
+  ).catch((error) => error.code === "40P01" ? empty(url, schema) : Promise.reject(error));
 }
 
 /** Creates three brokers of a database, which `clear` empties first. */

@@ -51,7 +51,7 @@ export function testSlowSearches(load: () => Postgres): void {
       await using kv = new PostgresKv({ postgres: load(), address, system: machine, log: SILENT });
       const row = { key: "orders/1", value: utf8("{}") };
       await kv.commit([row]);
-      await psql(server, SLOW_DOWN);
+      await psql(server, `SET search_path = ${address.placement.schema ?? "public"}`, SLOW_DOWN);
       const runs = (count: number) => until(async () => Number(await psql(server, RUNNING)) === count);
       for (const end of ["abort", "abort", "close"]) {
         const caller = new AbortController();

@@ -99,7 +99,7 @@ export function cannotCreateTablesError(
   missing: readonly string[],
   schema = "public",
 ): MuonError {
-  const schemaFlag = schema === "public" ? "" : ` --schema ${schema}`;
+  const schemaFlag = dialect !== "postgres" ? "" : ` --schema ${schema}`;
   return new MuonError(
     "unavailable",
     `The outbox lacks ${missing.join(" and ")}, and this account may not create tables. ` +

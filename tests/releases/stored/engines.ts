@@ -119,7 +119,7 @@ export const ENGINES = {
         );
       },
       restore: (lines) => run(lines.join("\n")),
-      clear: () => run("DROP SCHEMA public CASCADE; CREATE SCHEMA public"),
+      clear: () => run("DROP SCHEMA IF EXISTS public, muon CASCADE; CREATE SCHEMA public"),
       [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
     };
   },

@@ -94,7 +94,7 @@ test(
     await publish(server.url);
     await server.restore([
       "CREATE ROLE reader LOGIN; GRANT SELECT ON muon_kv, muon_kv_head TO reader; GRANT INSERT ON muon_outbox TO reader;",
-      "GRANT UPDATE ON muon_handled TO reader;",
+      "GRANT UPDATE ON muon_handled TO reader; GRANT USAGE ON SCHEMA muon TO reader;",
       "COMMENT ON TABLE muon_outbox IS 'Not a marker';",
     ]);
     await onlyReads(asUser(server.url, "reader"));

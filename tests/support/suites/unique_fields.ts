@@ -212,7 +212,7 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
       await administer(
         url,
         engine === "postgres"
-          ? `CREATE ROLE app LOGIN; ${rights} ALL TABLES IN SCHEMA public TO app`
+          ? `CREATE ROLE app LOGIN; GRANT USAGE ON SCHEMA muon TO app; ${rights} ALL TABLES IN SCHEMA muon TO app`
           : `CREATE USER app; ${rights} muon_kv TO app`,
       );
       await using app = await nodeOf(url.replace(/\/\/(\w+@)?/, "//app@"));

@@ -9,6 +9,9 @@ const COMPONENTS: readonly string[] = ["outbox", "broker", "store"];
 const DIALECTS: readonly Dialect[] = ["postgres", "mysql", "sqlite"];
 const EXAMPLE_COMMAND = "sql outbox broker store --dialect postgres";
 
+/** Stands for the name of the schema in SQL that finds its schema when it runs. */
+const CHOSEN_SCHEMA = '"chosen schema"';
+
 /** The SQL dialect, schema and namespace for which the tables are created. */
 interface SqlTarget {
   readonly dialect: Dialect;
@@ -22,12 +25,16 @@ export default defineCommand({
   words: [],
   examples: [
     EXAMPLE_COMMAND,
-    "sql broker store --dialect postgres --schema muon",
+    "sql broker store --dialect postgres --schema shop",
     "sql outbox --dialect mysql",
   ],
   flags: {
     dialect: { type: "string", help: "The database: postgres, mysql or sqlite" },
-    schema: { type: "string", help: "The schema in PostgreSQL (default: public, or that of --namespace)" },
+    schema: {
+      type: "string",
+      help:
+        "The schema in PostgreSQL (default: that of --namespace, else muon, or public if it has muon's tables)",
+    },
   },
   details:
     "It needs no connection. Let the owner of the database run the SQL, or add it to your migrations.\n" +
@@ -71,7 +78,7 @@ function checkTarget(componentNames: readonly string[], { dialect, schema: schem
   if (schemaName !== undefined && (dialect !== "postgres" || !/^[\p{L}\p{N}_ .-]{1,63}$/u.test(schemaName))) {
     throw wrongUse(
       "--schema needs --dialect postgres, and a name of letters, digits, spaces, _, . and -",
-      "--dialect postgres --schema muon",
+      "--dialect postgres --schema shop",
     );
   }
   if (dialect === "mysql" && componentNames.includes("broker")) {
@@ -92,17 +99,23 @@ async function sqlOf(
   if (componentName === "outbox") {
     // Ignore the namespace for the outbox: all namespaces share one outbox, which sits among the program's own tables.
     const sql = createOutboxTablesSql(dialect).map((statement) => `${statement};`).join("\n");
-    return schemaName === undefined ? sql : wrapInSchema(schemaName, () => sql);
+    if (dialect !== "postgres") return sql;
+    return schemaName === undefined
+      ? wrapInChosenSchema("outbox", () => sql)
+      : wrapInSchema(schemaName, () => sql);
   }
   switch (dialect) {
     case "postgres": {
       const { schemaOf } = await import("../../../engines/postgres/client/tables_location.ts");
       const { storeSql } = await import("../../../engines/postgres/store/sql.ts");
       const { brokerSql } = await import("../../../engines/postgres/broker/schema.ts");
-      return wrapInSchema(
-        schemaName ?? schemaOf(namespace) ?? "public",
-        componentName === "store" ? storeSql : brokerSql,
-      );
+      const [component, buildSql] = componentName === "store"
+        ? ["store", storeSql] as const
+        : ["broker", brokerSql] as const;
+      const namedSchema = schemaName ?? schemaOf(namespace);
+      return namedSchema === undefined
+        ? wrapInChosenSchema(component, buildSql)
+        : wrapInSchema(namedSchema, buildSql);
     }
     case "mysql": {
       const { storeSql, tableOf } = await import("../../../engines/mysql/store/table.ts");
@@ -124,4 +137,32 @@ SELECT set_config('muon.search_path', current_setting('search_path'), false);
 SET search_path = ${quotedSchemaName};
 ${buildSqlForSchema(quotedSchemaName).trim()}
 SELECT set_config('search_path', current_setting('muon.search_path'), false);`;
+}
+
+/**
+ * Wraps SQL so that it runs in the schema in which a service would look. Only the database knows that schema, and a fixed
+ * one could get a second, empty set of tables.
+ */
+async function wrapInChosenSchema(
+  component: "outbox" | "broker" | "store",
+  buildSqlForSchema: (quotedSchemaName: string) => string,
+): Promise<string> {
+  const { CREATE_DEFAULT_SCHEMA_SQL, DEFAULT_SCHEMA, schemaChoiceSql } = await import(
+    "../../../engines/postgres/client/default_schema.ts"
+  );
+  const otherSchemaSql = component === "outbox" ? "quote_ident(current_schema())" : "'public'";
+  return `DO $muon_choice$ DECLARE
+  path text := current_setting('search_path');
+  chosen text := ${otherSchemaSql};
+BEGIN
+IF ${schemaChoiceSql(component)} IN ('in muon', 'new in muon') THEN
+  chosen := '${DEFAULT_SCHEMA}';
+  ${CREATE_DEFAULT_SCHEMA_SQL};
+END IF;
+PERFORM set_config('search_path', chosen, true);
+EXECUTE replace($muon_tables$
+${buildSqlForSchema(CHOSEN_SCHEMA).trim()}
+$muon_tables$, '${CHOSEN_SCHEMA}', chosen);
+PERFORM set_config('search_path', path, true);
+END $muon_choice$;`;
 }

@@ -22,7 +22,7 @@ test("postgres: a restricted role uses all parts, in any schema", { skip: withou
   const as = (role: string): string => database.url.replace("postgres@", `${role}@`);
   for (
     const { flags, schema, query = "", namespace, path = "public" } of [
-      { flags: "", schema: "public" },
+      { flags: "", schema: "muon" },
       { flags: "--schema Own", schema: '"Own"', query: "?schema=Own", path: '"Own"' },
       { flags: "--namespace shop-2", schema: "muon_shop_2", namespace: "shop-2" },
     ]
@@ -38,12 +38,12 @@ test("postgres: a restricted role uses all parts, in any schema", { skip: withou
     );
     assert.match(
       await psql(database, "SET search_path = app, public", script, "SHOW search_path"),
-      /\napp, public$/,
+      /(^|\n)app, public$/,
     );
     const sql = postgres(as("shop"), { connection: { search_path: path } });
     const events = outbox({ name: "sql", open: () => sql, close: () => sql.end() });
     await assertWorks(
-      options,
+      { ...options, uses: [events] },
       (service) => sql.begin((transaction) => service.use(events).publish(transaction, said, "hi")),
     );
   }

@@ -61,9 +61,13 @@ const SCHEMA_SNAPSHOT = {
 
 /** Returns the files of the folder `migrations`. */
 export function firstMigration(): ProjectFiles {
-  const statements = [CREATE_CUSTOMERS_SQL, ...createOutboxTablesSql("postgres")].map((statement) =>
-    `${statement};\n`
-  );
+  const statements = [
+    CREATE_CUSTOMERS_SQL,
+    "CREATE SCHEMA IF NOT EXISTS muon",
+    ...createOutboxTablesSql("postgres").map((sql) =>
+      sql.replace(/(?<=TABLE IF NOT EXISTS | ON )muon_/, "muon.muon_")
+    ),
+  ].map((statement) => `${statement};\n`);
   const journalEntry = {
     idx: 0,
     version: SCHEMA_SNAPSHOT.version,

@@ -101,9 +101,8 @@ ${runScriptCommand} generate
 \`\`\`
 
 The test and \`muon dev\` apply new migrations. To begin again with an empty
-database, delete \`.pglite\`. Never run \`drizzle-kit push\`, because it drops the
-tables of the outbox. muon's guide \`docs/guides/drizzle.md\` adds a second table,
-a join, tenants and a Worker.
+database, delete \`.pglite\`. muon's guide \`docs/guides/drizzle.md\` adds a second
+table, a join, tenants and a Worker.
 
 ## Run on PostgreSQL
 
