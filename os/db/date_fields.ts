@@ -13,6 +13,7 @@ import type { StoredValue } from "../kv/stored_value.ts";
 import type { KvEntry } from "../store/kv.ts";
 import { fieldValueOf } from "../store/memory_search.ts";
 import type { DateFields } from "../store/query.ts";
+import { directParserOf, isValibotDateText } from "./field_parsers.ts";
 
 /** Matches the ISO text of a date whose year has a sign, or whose time has an offset from UTC. */
 const MISSORTED_DATE = /^(?:[+-]\d{6}-\d\d-\d\d|\d{4}-\d\d-\d\dT[\d:.]+[+-](?!00:?00$)\d\d)/;
@@ -46,6 +47,8 @@ export function missortedDateOf(
 
 /** Whether all texts of a field are ISO dates, with or without a time. */
 function isDateText(schema: StandardSchemaV1, field: string): boolean {
+  const parser = directParserOf(schema, field);
+  if (parser?.["~standard"].vendor === "valibot" && isValibotDateText(parser)) return true;
   const shape = inputShapeOf(schema).field(field);
   const texts = shape?.members.filter((member) => typesOf(member).includes("string") && !valuesOf(member)) ??
     [];

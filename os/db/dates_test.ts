@@ -398,3 +398,12 @@ test("a bound with an offset means its time for dates as texts", async () => {
     "11",
   );
 });
+
+test("valibot's dates as texts refuse a bound that is no date, too", async () => {
+  await using mesh = await open();
+  const rows = mesh.use(
+    table("rows", v.object({ at: v.optional(v.pipe(v.string(), v.isoTimestamp())), note: v.string() })),
+  );
+  await assert.rejects(rows.count({ where: { at: { to: "30d" } } }), /must be a date/);
+  assert.equal(await rows.count({ where: { at: { to: "2030" }, note: { to: "30d" } } }), 0);
+});

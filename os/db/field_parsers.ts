@@ -44,6 +44,13 @@ export function directParserOf(schema: unknown, field: string): StandardSchemaV1
   return isSchema(parser) ? parser : undefined;
 }
 
+/** Whether a parser is one of valibot's for an ISO date as text. valibot has no JSON Schema that would show this. */
+export function isValibotDateText(parser: unknown): boolean {
+  const { type = "", pipe = [], wrapped }: SchemaDefinition = Object(parser);
+  return ["iso_date", "iso_date_time", "iso_timestamp"].includes(type) || pipe.some(isValibotDateText) ||
+    wrapped !== undefined && isValibotDateText(wrapped);
+}
+
 /**
  * Returns the parsers of a field: one list for each option of a union that may have the field, or a single list if
  * there is no union.
