@@ -46,7 +46,8 @@ import { CallOrder } from "./call_order.ts";
 import { retryOnSerializationFailure } from "./conflicts.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { connectionBorrowerOf, type RunSql } from "./borrowed_connections.ts";
-import { PostgresConnection } from "./query.ts";
+import { SECOND_SET_CODE } from "../client/default_schema.ts";
+import { hasSqlState, PostgresConnection } from "./query.ts";
 import { findStrandedEvents } from "./stranded_events.ts";
 import { addIndexes, advanceSequence, ensureTables, locateTables, type OutboxTables } from "./tables.ts";
 import { OUTBOX_CHANNEL, PostgresWriter, type PostgresWriterHost, SELECT_HANDLED_TIME } from "./writer.ts";
@@ -304,8 +305,16 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   protected async repair(): Promise<void> {
     const { log, layer } = this.#options;
     const isFirstRepair = this.tables === undefined;
-    const location = this.tables ?? await locateTables(this.#pool, log);
-    const tables = await ensureTables(this.#pool, location, this.lossDetector.beforeQuery());
+    const findOrCreate = async (): Promise<OutboxTables> =>
+      await ensureTables(
+        this.#pool,
+        this.tables ?? await locateTables(this.#pool, log),
+        this.lossDetector.beforeQuery(),
+      );
+    // Look again if another process has just created the tables in the other schema.
+    const tables = await findOrCreate().catch((error) =>
+      hasSqlState(error, SECOND_SET_CODE) ? findOrCreate() : Promise.reject(error)
+    );
     this.#pool = this.#pool.withSchemas(tables);
     await advanceSequence(this.#pool, tables, log);
     this.tables = tables;

@@ -454,7 +454,8 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
           await late`SET LOCAL lock_timeout = 50`;
           const on = new PostgresConnection(async (text, values) => {
             if (text.startsWith("DO ")) {
-              await pool.unsafe(createOutboxTablesSql("postgres").join(";"));
+              const inMuon = ["CREATE SCHEMA IF NOT EXISTS muon", "SET LOCAL search_path = muon"];
+              await pool.unsafe([...inMuon, ...createOutboxTablesSql("postgres")].join(";"));
               await writer`LOCK muon_outbox IN ROW EXCLUSIVE MODE`;
             }
             return late.unsafe(text, values);
@@ -470,7 +471,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       await pool`DROP INDEX muon_outbox_marks, muon_outbox_scheduled`;
       await world.leave("a", []);
       const indexes =
-        "SELECT indexname FROM pg_indexes WHERE schemaname = 'public' AND tablename = 'muon_outbox' ORDER BY 1";
+        "SELECT indexname FROM pg_indexes WHERE schemaname = 'muon' AND tablename = 'muon_outbox' ORDER BY 1";
       assert.deepEqual(await world.column(indexes), [
         "muon_outbox_marks",
         "muon_outbox_pkey",
