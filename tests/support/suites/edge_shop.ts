@@ -104,13 +104,13 @@ export async function assertSellsOnDeploy(
 ) {
   await using stack = new AsyncDisposableStack();
   const all: Awaited<ReturnType<typeof spawnInstance>>[] = [];
-  const start = async (reportAt: number) => {
+  const start = async (schedule: string) => {
     for (let count = 0; count < 2; count++) {
       const platform = {
         DENO_DEPLOY: "true",
         DATABASE_URL: database.replace("postgres:", "postgresql:"),
         XDG_STATE_HOME: join(options.cwd, `disk-${all.length}`),
-        REPORT_AT: dailyAt(reportAt),
+        REPORT_AT: schedule,
       };
       all.push(
         stack.use(await spawnInstance("deploy.ts", { ...options, env: { ...options.env, ...platform } })),
@@ -125,18 +125,19 @@ export async function assertSellsOnDeploy(
     all.at(-1 - turn++ % 2)!.send(route, { body, headers: { ...headers, host: "shop.acme.deno.net" } });
   const done = () => all.flatMap(({ stdout }) => stdout.match(/(?<=done: )\w+/g) ?? []).sort();
 
-  await start(Date.now() - 3_600_000);
+  // A time counts as missed only if the stored schedule has been due, too. Without a cron call, the job does not run.
+  await start("* * * * * *");
   await all[0]!.ready(/cron muon: \* \* \* \* \*/);
   await assertSells(send, async () => {
     const due = Number((await send("POST /chores")).body);
     await onBoth("sleep");
     await until(() => Date.now() > due);
     // The event and the first time of the job have become due while no process ran.
-    await start(due);
+    await start(dailyAt(due));
     await onBoth("wake");
     assert.deepEqual(done(), ["event", "job", "run"]);
     await onBoth("sleep");
-    await start(due);
+    await start(dailyAt(due));
     await onBoth("wake");
   });
   await onBoth("sleep");
