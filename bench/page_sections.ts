@@ -357,7 +357,7 @@ const stores: Section = {
     {
       text:
         `Reads and writes of small values in a bucket, compared with the bare client. The figures include the server's CPU time. A bucket also
-validates each value, and keeps revisions for watches and conditional writes. SQLite does not wait for the disk here.`,
+validates each value, and keeps revisions for watches and conditional writes. With \`--accept_data_loss\`, SQLite does not wait for the disk here.`,
       head: "CPU for an operation, µs",
       rows: [
         ...rows("buckets_sqlite", "cpu", {
@@ -384,6 +384,15 @@ validates each value, and keeps revisions for watches and conditional writes. SQ
           })
         ),
       ],
+    },
+    {
+      text: "By default, a write to `sqlite` waits for the disk. It is compared with a write that does not.",
+      head: "time for a write, µs",
+      rows: ["one by one", "64 at once"].flatMap((how) =>
+        rows("buckets_sync", "time", {
+          [how]: [`muon: set, ${how}, with sync`, `muon: set, ${how}, without sync`],
+        })
+      ),
     },
     {
       text: "`rewrite` with a function, compared with writing the same rows anew, 100 at a time.",

@@ -8,7 +8,7 @@ import { text } from "../../runtime/util/bytes.ts";
 import { readValueOf } from "../kv/alternatives.ts";
 import { losslessJsonOf } from "../kv/message_values.ts";
 import type { DbQuery, DbValue } from "../store/db.ts";
-import { byUtf8, type KvEntry, MAX_CODE_POINT } from "../store/kv.ts";
+import { byUtf8, type KvEntry } from "../store/kv.ts";
 import {
   compareDbValues,
   fieldValueOf,
@@ -30,6 +30,9 @@ export interface FoundEntry extends KvEntry {
   /** The value by which the entry sorts. @default {the stored value of the order's field} */
   readonly sortValue?: DbValue;
 }
+
+/** A key after nearly all others. It must be valid, because a store behind a service gets it in a cursor. */
+const LATE_KEY = "\u{10fffe}".repeat(8);
 
 type Position = NonNullable<DbQuery["after"]>;
 
@@ -224,7 +227,7 @@ export class TableSearch {
       if (side > 0) return { rows: [], isFull: false, grownSize: 0 };
       after = side === 0 ? { key: after.key, value: null } : undefined;
     } else if (skipsNull && !order!.descending && (after?.value ?? null) === null) {
-      after = { key: `${table}/${MAX_CODE_POINT.repeat(8)}`, value: null };
+      after = { key: `${table}/${LATE_KEY}`, value: null };
     }
     const query = { table, where, ...has && { has }, order, after, limit };
     const { entries, isFull, grownSize } = await this.#pages.readPage(query, { warnsIfSlow });

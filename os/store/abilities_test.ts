@@ -47,7 +47,7 @@ function limited(db: Db, lacks: Partial<DbAbilities>): Db {
   return {
     name: "limited",
     can,
-    get: (key) => db.get(key),
+    get: (key, options) => db.get(key, options),
     async commit(steps, options) {
       if (steps.length > can.steps) throw missingAbilityError("limited", "steps");
       if (can.conditional === false && steps.some((step) => "revision" in step)) {

@@ -19,6 +19,7 @@ import type {
   RequestHeader,
   Transport,
 } from "../transport/transport.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { RpcClient, type RpcClientOptions } from "./client.ts";
 import { Target } from "./target.ts";
@@ -419,7 +420,7 @@ describe("a call", () => {
   test("the failure of a call that nobody awaits is reported as unobserved", async () => {
     const bench = new Bench({ a: fails(new MuonError("internal", "broken")) });
     bench.call();
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await until(() => bench.unobserved.length > 0);
     assert.deepEqual(bench.unobserved.map(({ detail }) => detail), ["broken"]);
 
     const seen = bench.call();

@@ -377,7 +377,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     yields: true,
     kind: "boolean",
     mesh: true,
-    help: "Use a server that can lose confirmed data, and do not sync the SQLite store",
+    help: "Accept that a crash can lose confirmed data",
     initial: "false",
   },
   auth: {

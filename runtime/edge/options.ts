@@ -113,7 +113,6 @@ export interface EdgeOptions extends
 /** The names of {@link EdgeOptions}. */
 export const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
   namespace: true,
-  acceptDataLoss: true,
   registry: true,
   broker: true,
   selector: true,
@@ -136,6 +135,7 @@ export const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
   logLevel: true,
   logFormat: true,
   settings: true,
+  acceptDataLoss: true,
   environment: true,
   system: true,
   public: true,

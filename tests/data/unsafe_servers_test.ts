@@ -76,6 +76,15 @@ test("a NATS bucket that deletes old entries needs the flag", { skip: without("n
   await assertNeedsTheFlag({ MUON_KV: server.url }, "maximum age");
 });
 
+test("a stream of JetStream that loses dead letters needs the flag", { skip: without("nats") }, async () => {
+  await using server = await startServer("nats");
+  const connection = await connectNats({ servers: server.url });
+  const stream = { name: "muon_dead_letters", subjects: ["muon.dead.*.*"], storage: "memory" };
+  await (await jetstreamManager(connection)).streams.add(stream);
+  await connection.close();
+  await assertNeedsTheFlag({ MUON_BROKER: `jetstream://${server.address}` }, "storage memory");
+});
+
 test(
   "a Redis that hides its settings is accepted, and so is a later change",
   { skip: without("redis") },

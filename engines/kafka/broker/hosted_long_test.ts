@@ -144,10 +144,15 @@ describe("kafka broker on a hosted cluster", { skip }, () => {
     await assert.rejects(broker.publish("wide", messageOf("1")), /at most 32 partitions/);
   });
 
-  test("an operator's topics that delete dead letters are warnings, and deleted letters break no listing", async () => {
+  test("an operator's topics that delete dead letters need the flag, and deleted letters break no listing", async () => {
     const names = new KafkaNames("made", false);
     await createTopic(operator, names.letters);
-    await using broker = await open(`${operator}?partitions=1`, { namespace: "made" });
+    await using careful = await open(`${operator}?partitions=1`, { namespace: "made" });
+    await assert.rejects(
+      careful.subscribe("t", () => {}, { queue: "q" }),
+      /policy=compact.*--accept_data_loss/,
+    );
+    await using broker = await open(`${operator}?partitions=1`, { namespace: "made", acceptDataLoss: true });
     const subscription = await broker.subscribe("t", () => ({ deadLetter: "no" }), { queue: "q" });
     assert.match(
       subscription.warnings[0],

@@ -18,6 +18,7 @@ import { writeNative } from "../../../runtime/broker/native.ts";
 import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
+import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
@@ -54,7 +55,7 @@ const DEFAULT_LEASE = 10_000;
 const STARTUP_TIMEOUT = 15_000;
 
 /** Options of {@link createKafkaBroker}. */
-export interface KafkaBrokerOptions {
+export interface KafkaBrokerOptions extends DataLossOptions {
   /**
    * Some nodes of the cluster: `host:port,host:port`, or `kafka://user:password@host:port`; `kafkas://` for TLS.
    *
@@ -132,6 +133,7 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
       "retry",
       "maxMessage",
       "lease",
+      "acceptDataLoss",
     ],
     of: "createKafkaBroker",
     takesMore: true,
@@ -243,17 +245,22 @@ function createKafkaDriver(
     return redriveTopic === undefined ? [eventTopic] : [eventTopic, redriveTopic];
   }
 
+  const dataLoss = new DataLossCheck(options);
+
   async function joinQueue(
     topic: string,
     { queue, from, asksForNew }: InternalJoinOptions,
   ): Promise<KafkaConsumer> {
     const topics = await cluster.withRetries(() => topicsOf(topic, queue));
     const eventTopic = topics[0]!;
+    const redrive = queue === undefined ? undefined : names.redrive({ topic, queue });
+    const check = () => checkTopics(cluster, { events: eventTopic.name, letters: names.letters, redrive });
+    // A server that does not respond is not refused here. The steps below report that.
+    dataLoss.check(await check().catch((): string[] => []));
     const openedQueue = queue === undefined
       ? undefined
       : await queues.open({ topic, queue }, eventTopic, from === "new" && !asksForNew ? undefined : from);
     const startOffsets = openedQueue?.start ?? await startOffsetsOf(cluster, eventTopic, from);
-    const redriveTopicName = queue === undefined ? undefined : names.redrive({ topic, queue });
     const readerId = queue ?? uuid(entropy);
     let groupMember: GroupMember | undefined;
     const consumer = new KafkaConsumer(cluster, {
@@ -262,8 +269,7 @@ function createKafkaDriver(
       lease,
       topics,
       pollTopics: () => topicsOf(topic, queue),
-      check: () =>
-        checkTopics(cluster, { events: eventTopic.name, letters: names.letters, redrive: redriveTopicName }),
+      check,
       createOwner: (notify) => {
         if (queue === undefined) return new SoleOwner(eventTopic, startOffsets);
         return groupMember = new GroupMember(cluster, {
@@ -335,7 +341,7 @@ export default definePlugin({
     broker_retention: RETENTION_FLAG,
     broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace(/5s$/, "10s") },
   },
-  create: ({ address, namespace, service, options, system, log, limits, tls }) =>
+  create: ({ address, namespace, service, options, system, log, limits, tls, acceptDataLoss }) =>
     createKafkaBroker({
       address,
       tls,
@@ -346,6 +352,7 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       retention: options.broker_retention,
       lease: options.broker_lease,
+      acceptDataLoss,
       ...pickExternalMarker(options),
     }),
 }) as Plugin<

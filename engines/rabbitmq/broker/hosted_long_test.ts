@@ -9,7 +9,7 @@ import { testTransport } from "../../../testing/conformance/transport.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT } from "../../../tests/fixtures/tls.ts";
 import { allRights, DOCUMENTED, startHostedRabbitMq } from "../test_support/hosted.ts";
-import { foreignClient, open, rabbitHarness, recordedLog } from "../test_support/brokers.ts";
+import { foreignClient, open, rabbitHarness } from "../test_support/brokers.ts";
 import { without } from "../../../tools/programs.ts";
 import { currentRabbitMq } from "../../../tools/servers/clusters.ts";
 import transport from "../transport/rabbitmq.ts";

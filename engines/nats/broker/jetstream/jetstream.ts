@@ -19,6 +19,7 @@ import { checkLease, LEASE_FLAG } from "../../../../runtime/broker/member.ts";
 import { checkSequencePosition } from "../../../../runtime/broker/position.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../../runtime/broker/retention.ts";
 import { externalMarkerOf, isInspectOnly, pickExternalMarker } from "../../../../runtime/broker/routes.ts";
+import { DataLossCheck, type DataLossOptions } from "../../../../runtime/engine_support/data_loss.ts";
 import { timeToSend } from "../../../../runtime/engine_support/silence.ts";
 import { isPattern } from "../../../../runtime/model/definition.ts";
 import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
@@ -70,7 +71,7 @@ const STREAM_POLL_INTERVAL = 500;
 const ID_HEADER_BYTES = 27;
 
 /** Options of {@link createJetStreamBroker}. */
-export interface JetStreamBrokerOptions {
+export interface JetStreamBrokerOptions extends DataLossOptions {
   /** The NATS connection. The broker disposes it. */
   readonly nats: Nats;
   /** A namespace that separates this broker's topics from the topics of other namespaces. @default {none} */
@@ -122,7 +123,17 @@ export interface JetStreamBroker extends Broker {
  */
 export async function createJetStreamBroker(options: JetStreamBrokerOptions): Promise<JetStreamBroker> {
   checkOptionNames(options, {
-    names: ["nats", "namespace", "system", "log", "retention", "replicas", "lease", "retry"],
+    names: [
+      "nats",
+      "namespace",
+      "system",
+      "log",
+      "retention",
+      "replicas",
+      "lease",
+      "retry",
+      "acceptDataLoss",
+    ],
     of: "createJetStreamBroker",
     takesMore: true,
   });
@@ -164,6 +175,7 @@ function createJetStreamDriver(
     clock,
   });
   const settingsChecker = new StreamSettingsChecker(jetstream, clock);
+  const dataLoss = new DataLossCheck(options);
   /** A unique prefix for message ids. With an id, the server stores a message only once even if it is sent twice. */
   const messageIdPrefix = nats.createInbox();
   let publishedCount = 0;
@@ -277,12 +289,13 @@ function createJetStreamDriver(
       return 1;
     },
 
-    join(topic, { queue, from }) {
+    async join(topic, { queue, from }) {
       checkSequencePosition(from, "jetstream");
       checkNameLength(prefix + topic, queue ?? messageIdPrefix);
       checkPattern(topic);
       if (isExternal && queue !== undefined) checkConsumerName(queue);
-      return JetStreamSubscriber.join({
+      dataLoss.check(await settingsChecker.warnings());
+      return await JetStreamSubscriber.join({
         nats,
         jetstream,
         streams,
@@ -407,7 +420,7 @@ export default definePlugin({
   name: "jetstream",
   namespaces: true,
   flags: FLAGS,
-  create: async ({ address, namespace, system, log, tls, options }) =>
+  create: async ({ address, namespace, system, log, tls, options, acceptDataLoss }) =>
     await createJetStreamBroker({
       nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
       namespace,
@@ -416,6 +429,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       replicas: options.jetstream_replicas || undefined,
+      acceptDataLoss,
       ...pickExternalMarker(options),
     }),
 }) as Plugin<"broker", typeof FLAGS>;

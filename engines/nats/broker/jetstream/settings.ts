@@ -1,6 +1,6 @@
 /**
- * Finds settings of streams and consumers that make JetStream drop or delay events. muon only warns about them, and
- * never changes an operator's settings.
+ * Finds settings of streams and consumers that make JetStream drop or delay events. muon never changes an
+ * operator's settings.
  *
  * @module
  */
@@ -109,7 +109,7 @@ export class StreamSettingsChecker {
     try {
       const { streams } = this.#jetstream.manager;
       let { config } = await streams.info(stream.name);
-      // If the account may not update the stream, the limit stays, and the warning asks an operator to remove it.
+      // If the account may not update the stream, the limit stays, and an operator must remove it.
       if (config.max_age === FORMER_MAX_AGE) {
         config = (await streams.update(stream.name, { max_age: 0 }).catch(() => ({ config }))).config;
       }
