@@ -8,15 +8,21 @@ import { comparisonTextOf, isRecord } from "./stored_value.ts";
 
 /**
  * Returns for each item the index of the candidate that is the same item, or `undefined` if there is none. No candidate
- * is used twice, and `undefined` in either list is skipped. These rules apply in turn:
+ * is used twice, and an item that is `undefined` is skipped. These rules apply in turn:
  *
  * 1. The two are equal.
  * 2. They share the most values that no other candidate has, such as an id.
  * 3. They have the same index, and share any value.
+ *
+ * @param takenIndexes The candidates that are known to be other items.
  */
-export function pairItems(items: readonly unknown[], candidates: readonly unknown[]): (number | undefined)[] {
+export function pairItems(
+  items: readonly unknown[],
+  candidates: readonly unknown[],
+  takenIndexes: ReadonlySet<number> = new Set(),
+): (number | undefined)[] {
   const pairs = items.map((): number | undefined => undefined);
-  const freeIndexes = new Set([...candidates.keys()].filter((at) => candidates[at] !== undefined));
+  const freeIndexes = new Set([...candidates.keys()].filter((at) => !takenIndexes.has(at)));
   const pair = (index: number, at: number | undefined): void => {
     if (pairs[index] === undefined && at !== undefined && freeIndexes.delete(at)) pairs[index] = at;
   };
@@ -25,7 +31,7 @@ export function pairItems(items: readonly unknown[], candidates: readonly unknow
   for (const [index, item] of items.entries()) pair(index, indexesByText.get(comparisonTextOf(item))?.pop());
 
   const ownersByField = Map.groupBy(
-    [...freeIndexes].flatMap((at) => fieldTextsOf(candidates[at]).map((text) => ({ at, text }))),
+    candidates.flatMap((candidate, at) => fieldTextsOf(candidate).map((text) => ({ at, text }))),
     ({ text }) => text,
   );
   const matches = items.flatMap((item, index) => {

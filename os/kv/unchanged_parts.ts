@@ -36,6 +36,11 @@ export class UnchangedParts {
   readonly #root: OldPart;
   /** The objects that the function has received. It may move them within the value, or change them in place. */
   readonly #partsByObject = new Map<unknown, OldPart>();
+  /**
+   * The key under which a list's item with unknown fields has its {@link OldPart}. A spread copies it, and only that
+   * tells a changed copy from a new item with some equal values.
+   */
+  readonly #originKey = Symbol("stored item");
 
   /**
    * Returns `undefined` if the schema shows the value as it is stored. Call this before the function runs.
@@ -72,7 +77,13 @@ export class UnchangedParts {
     if (!isPlainObjectOrArray(read) || !isPlainObjectOrArray(part.seen)) return;
     this.#partsByObject.set(read, part);
     const innerParts = Array.isArray(read) ? itemsOf(part).entries() : fieldsOf(part);
-    for (const [name, innerPart] of innerParts) this.#rememberObjects(read[name], innerPart);
+    for (const [name, innerPart] of innerParts) {
+      const inner: unknown = read[name];
+      this.#rememberObjects(inner, innerPart);
+      if (Array.isArray(read) && isRecord(inner) && hasUnknownFields(innerPart)) {
+        Reflect.set(inner, this.#originKey, innerPart);
+      }
+    }
   }
 
   /** @param atSamePlace The old part at the same place. An object that the function has moved brings its own. */
@@ -123,43 +134,65 @@ export class UnchangedParts {
     const givenItems: readonly unknown[] = Array.isArray(returned) ? returned : [];
     // Find each item in the function's list again, because the schema may have sorted or filtered it.
     const returnedItems = pairItems(items, givenItems).map((at, index) => givenItems[at ?? index]);
-    const keptParts = returnedItems.map((item) => this.#partsByObject.get(item));
+    const keptParts = returnedItems.map((item): OldPart | undefined =>
+      this.#partsByObject.get(item) ?? Object(item)[this.#originKey]
+    );
     const keptViews = new Set(keptParts.map((part) => part?.seen));
-    const oldItems = itemsOf(old).map((item) => keptViews.has(item.seen) ? undefined : item);
+    const oldItems = itemsOf(old);
+    const takenIndexes = new Set([...oldItems.keys()].filter((at) => keptViews.has(oldItems[at]!.seen)));
     const pairs = pairItems(
       items.map((item, index) => keptParts[index] === undefined ? item : undefined),
-      oldItems.map((item) => item?.seen),
+      oldItems.map(({ seen }) => seen),
+      takenIndexes,
     );
-    const pairedIndexes = new Set(pairs);
+    for (const at of pairs) if (at !== undefined) takenIndexes.add(at);
     return items.map((item, index) => {
-      const at = pairs[index];
-      if (at === undefined && keptParts[index] === undefined && !pairedIndexes.has(index)) {
-        if (items.length === oldItems.length) this.#checkIsReplaced(oldItems[index], { item, path });
+      const oldItem = keptParts[index] ?? oldItems[pairs[index] ?? -1];
+      if (keptParts[index] === undefined) {
+        const isInFreePlace = items.length === oldItems.length && !takenIndexes.has(index);
+        const lookalike = isInFreePlace && hasOneSameField(oldItems[index]!, item)
+          ? oldItems[index]
+          : undefined;
+        this.#refuseGuess(oldItem ?? lookalike, { item, path });
       }
-      const part = { returned: returnedItems[index], written: item, path: `${path}[]` };
-      return this.#merge(at === undefined ? undefined : oldItems[at], part, takes);
+      return this.#merge(
+        oldItem,
+        { returned: returnedItems[index], written: item, path: `${path}[]` },
+        takes,
+      );
     });
   }
 
   /**
-   * An item that has nothing in common with an old one is a new item. That says nothing if the schema knows only one
-   * field, so refuse to guess whether the unknown fields belong to it.
+   * An item that the function has built anew, and that only resembles an old one, may be a change of it or another item.
+   * Refuse to guess whether the unknown fields belong to it.
    */
-  #checkIsReplaced(
+  #refuseGuess(
     old: OldPart | undefined,
     { item, path }: { readonly item: unknown; readonly path: string },
   ): void {
-    if (!isRecord(item) || !isRecord(old?.seen) || !isRecord(old.stored)) return;
-    const [name, ...otherNames] = Object.keys(old.seen);
-    if (otherNames.length > 0 || !Object.hasOwn(item, name ?? "")) return;
-    if (Object.keys(old.stored).every((storedName) => storedName === name)) return;
+    if (old === undefined || isSameValue(old.seen, item) || !hasUnknownFields(old)) return;
     throw new MuonError(
       "failed_precondition",
       `${this.#key} was not updated: an item of value${path} has stored fields that the schema does not know, and ` +
-        "may have been changed or replaced. To keep them, change the item in place. To drop them, use set",
+        "may have been changed or replaced. To keep them, change the item in place, or copy it with a spread. To drop " +
+        "them, use set",
       { id: "muon.kv" },
     );
   }
+}
+
+/** Whether the schema knows only one field of an item, so that a changed item shares no value with it. */
+function hasOneSameField({ seen }: OldPart, item: unknown): boolean {
+  const names = isRecord(seen) ? Object.keys(seen) : [];
+  return names.length === 1 && isRecord(item) && Object.hasOwn(item, names[0]!);
+}
+
+/** Whether a part has a stored field, at any depth, that the function has not seen. */
+function hasUnknownFields(part: OldPart): boolean {
+  if (Array.isArray(part.seen)) return itemsOf(part).some(hasUnknownFields);
+  return isRecord(part.seen) &&
+    [...fieldsOf(part).values()].some((field) => field.seen === undefined || hasUnknownFields(field));
 }
 
 function fieldsOf(part: OldPart | undefined): Map<string, OldPart> {

@@ -126,6 +126,18 @@ const UPDATES = {
     eachItem(() => [{ sku: "new", count: 2 }]),
     { items: [{ sku: "new", count: 2 }] },
   ],
+  "no field of a removed item in a new one that shares a value with all others": [
+    Items,
+    { items },
+    eachItem(([_, kept]) => [kept, { sku: "new", count: 1 }]),
+    { items: [jam, { sku: "new", count: 1 }] },
+  ],
+  "the fields of a copy in which everything has changed": [
+    Items,
+    { items },
+    eachItem(([first]) => [{ ...first, sku: "jam", count: 7 }]),
+    { items: [{ sku: "jam", count: 7, note: "green" }] },
+  ],
   "the fields of items that the schema sorts": [
     row({ items: z.array(Item).transform((all) => all.sort((a, b) => a.sku.localeCompare(b.sku))) }),
     { items },
@@ -184,4 +196,12 @@ test("update refuses to guess whose unknown fields they are, and set removes the
   await raw.update("1", (order) => ({ ...order, a: 1 }));
   await rows.update("1", double);
   assert.deepEqual(await raw.get("1"), { items: [{ count: 2 }], a: 1 });
+});
+
+test("update refuses an item that is built anew, and shares a value with a missing one", async () => {
+  await using mesh = await connect(inMemory({ isolated: true }));
+  const [raw, rows] = [mesh.use(kv("rows", z.any())), mesh.use(kv("rows", Items))];
+  await raw.set("1", { items: [tea] });
+  await assert.rejects(rows.update("1", eachItem(() => [{ sku: "new", count: 1 }])), /changed or replaced/);
+  assert.deepEqual(await raw.get("1"), { items: [tea] });
 });

@@ -26,7 +26,7 @@ export function checkGuarantees(
   if (key !== undefined && key !== null && !can?.ordered) {
     throw refusal(
       `The event on "${topic}" has a key, but the ${name} broker keeps no order. Remove the option key if the order ` +
-        `does not matter${brokersInsteadOf(broker, "ordered")}`,
+        `does not matter. Otherwise choose a broker that keeps it${brokersInsteadOf(broker, "ordered")}`,
     );
   }
   if (required && can?.uncounted) {

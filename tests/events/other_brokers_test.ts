@@ -45,7 +45,7 @@ test("an outbox keeps events for a durable subscriber on another broker, and del
     const wrong = await start("orders", { broker: "http", uses: [orders], log });
     for (const id of ["1", "2"]) {
       for (const on of [paid, seen, unheard]) {
-        await wrong.use(orders).set(id, id, { publish: event(on, id, { key: "all" }) });
+        await wrong.use(orders).set(id, id, { publish: event(on, id) });
       }
     }
     await sim.sleep(1_000);
@@ -58,7 +58,7 @@ test("an outbox keeps events for a durable subscriber on another broker, and del
 
     await shipping.stop();
     await sim.sleep(10_000);
-    await wrong.use(orders).set("3", "3", { publish: event(paid, "3", { key: "all" }) });
+    await wrong.use(orders).set("3", "3", { publish: event(paid, "3") });
     await sim.sleep(1_000);
     await wrong.stop();
     await startShipping();

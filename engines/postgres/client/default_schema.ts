@@ -24,10 +24,11 @@ export type TablesComponent = keyof typeof TABLES_BY_COMPONENT;
  * Where a component's tables belong.
  *
  * - `in muon`: they exist in the schema `muon`.
+ * - `in both`: they exist in `muon` and in `public`, and the session has named neither.
  * - `new in muon`, `new in public`: they exist nowhere, and are to be created there.
  * - `null`: the search path decides, because it has the tables, or selects a schema of the user.
  */
-export type SchemaChoice = "in muon" | "new in muon" | "new in public" | null;
+export type SchemaChoice = "in muon" | "in both" | "new in muon" | "new in public" | null;
 
 /** PL/pgSQL that creates the schema `muon` if it is missing. It needs no lock, and no privilege if the schema exists. */
 export const CREATE_DEFAULT_SCHEMA_SQL: string = `IF to_regnamespace('${DEFAULT_SCHEMA}') IS NULL THEN
@@ -55,7 +56,11 @@ export function schemaChoiceSql(
   return `(SELECT CASE
   WHEN ${isPathMuons ? "source = 'client' OR " : ""}strpos(setting, 'public') = 0
     OR source <> 'session' AND btrim(split_part(setting, ',', 1), ' "') NOT IN ('public', chr(36) || 'user')
-    OR ${hasTableSql(own, inPath)} THEN NULL
+    THEN NULL
+  WHEN ${beginsWithPublic} AND ${hasTableSql(own, "nspname = 'public'")} AND ${
+    hasTableSql(own, inDefault)
+  } THEN 'in both'
+  WHEN ${hasTableSql(own, inPath)} THEN NULL
   WHEN ${
     hasTableSql(own, `${inDefault} AND (${beginsWithPublic} OR has_table_privilege(pg_class.oid, 'SELECT'))`)
   } THEN 'in muon'
@@ -65,6 +70,13 @@ export function schemaChoiceSql(
   } AND coalesce(has_schema_privilege(to_regnamespace('${DEFAULT_SCHEMA}'), 'CREATE'),
     has_database_privilege(current_database(), 'CREATE')) THEN 'new in muon'
   ELSE 'new in public' END FROM pg_settings WHERE name = 'search_path')`;
+}
+
+/** Returns why the choice `in both` is refused. Either set may be the one with the data. */
+export function twoSetsReason(component: TablesComponent): string {
+  return `the ${component} has tables in the schemas ${DEFAULT_SCHEMA} and public. A process of muon 0.1.0 may have created ` +
+    "those in public. Drop the set that is not in use" +
+    (component === "outbox" ? "" : ", or name the schema with ?schema= in the address");
 }
 
 /** Whether a choice is for the schema `muon`. */

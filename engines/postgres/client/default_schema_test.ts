@@ -108,6 +108,20 @@ test("a role that may not use the schema muon is refused, and creates no second 
   assert.equal(await schemasIn(database), "muon muon muon");
 });
 
+test("a second set of tables in public hides none in the schema muon", { skip }, async () => {
+  const database = await newDatabase();
+  await useAll(database.url);
+  await useAll(database.url, { query: "?schema=public", parts: ["store", "broker"] });
+  await psql(database, "SET search_path = public", ...createOutboxTablesSql("postgres"));
+  for (const part of ["broker", "outbox", "store"]) {
+    await assert.rejects(
+      useAll(database.url, { parts: [part] }),
+      new RegExp(`${part} has tables in the schemas muon and public`),
+    );
+  }
+  assert.equal(await useAll(database.url, { query: "?schema=muon", parts: ["store"] }), "++");
+});
+
 test("a schema that the address or the role names is used", { skip }, async () => {
   const database = await newDatabase("CREATE SCHEMA staging");
   await useAll(database.url, { parts: ["store"] });

@@ -18,6 +18,7 @@ import {
   type SchemaChoice,
   schemaChoiceSql,
   type TablesComponent,
+  twoSetsReason,
 } from "./default_schema.ts";
 import type { PostgresSession } from "./postgres.ts";
 
@@ -152,7 +153,7 @@ export async function findTablesLocation<ExtraColumns>(
     const reason = `the ${component} is in the schema ${DEFAULT_SCHEMA}, which this role may not use`;
     throw createRefusalError(
       session,
-      `${reason}. Run as the owner: GRANT USAGE ON SCHEMA ${DEFAULT_SCHEMA} TO role`,
+      `${reason}. Run as the owner: GRANT USAGE ON SCHEMA ${DEFAULT_SCHEMA} TO role, and grant the privileges for its tables`,
     );
   }
   if (firstSchema === null || wantedSchema !== "$user" && wantedSchema !== name) {
@@ -189,6 +190,7 @@ async function chooseSchema(session: PostgresSession, component: TablesComponent
   const [row] = await session.query<{ readonly choice: SchemaChoice }>(
     `SELECT ${schemaChoiceSql(component, { isPathMuons: true })} AS choice`,
   );
+  if (row!.choice === "in both") throw createRefusalError(session, twoSetsReason(component));
   if (!placement.isFinal) placement.schema = choosesDefaultSchema(row!.choice) ? DEFAULT_SCHEMA : undefined;
   return row!.choice;
 }

@@ -22,6 +22,7 @@ import {
   refuseSecondSetSql,
   type SchemaChoice,
   schemaChoiceSql,
+  twoSetsReason,
 } from "../client/default_schema.ts";
 import {
   ADVISORY_LOCK_KEYS,
@@ -119,6 +120,11 @@ export async function locateTables(connection: PostgresConnection, log: Logger):
     isOfSession: row.isOfSession === true,
     choice,
   };
+  if (choice === "in both") {
+    throw new MuonError("failed_precondition", `PostgreSQL: ${twoSetsReason("outbox")}`, {
+      id: "muon.outbox",
+    });
+  }
   if (choice === "in muon" && row.mayUseDefault === false) {
     const detail =
       `The outbox is in the schema ${DEFAULT_SCHEMA}, which this role may not use. Run as the owner: ` +
