@@ -17,6 +17,7 @@ import {
 } from "../mod.ts";
 import { metadataOf } from "../../web/gateway/unlisted_methods.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
+import { rawRequest } from "../../tests/support/raw_http.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 
 @Service("shop", { forward: ["authorization"] })
@@ -134,9 +135,11 @@ test("on a public port, the cookie counts only for allowed pages", async () => {
     cors: [APP, "*"],
   }).handle(Shop);
   await service.start();
-  await assertCookieCounts((path, headers = {}) =>
-    fetch(`http://${service.publicAddress}${path}`, { headers })
-  );
+  // Node's fetch would replace Sec-Fetch-Mode.
+  await assertCookieCounts(async (path, headers = {}) => {
+    const { bytes, ...head } = await rawRequest(service.publicAddress!, `GET ${path}`, { headers });
+    return new Response(new Uint8Array(bytes), head);
+  });
 });
 
 test("the cookie expires with its token, and a token that browsers would drop is an error", () => {

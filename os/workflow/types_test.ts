@@ -179,9 +179,9 @@ test("a parent names its child by the method, also one of its base class", async
 type Row = { id: number };
 /** As the result of a database driver. */
 type Rows<T> = T[] & { count: number };
-type Json = string | null | Json[] | { [key: string]: Json };
+type NullableJson = string | null | NullableJson[] | { [key: string]: NullableJson };
 
-export async function arraysKeepOnlyTheirItems(flow: Flow, rows: Rows<Row>, json: Json) {
+export async function arraysKeepOnlyTheirItems(flow: Flow, rows: Rows<Row>, json: NullableJson) {
   const plain = await flow.step("plain", () => rows);
   plain satisfies Row[];
   // @ts-expect-error Only the items are recorded.
@@ -196,6 +196,6 @@ export async function arraysKeepOnlyTheirItems(flow: Flow, rows: Rows<Row>, json
   maps satisfies Map<string, number>[];
   // @ts-expect-error And for items that are not plain data.
   maps.count;
-  (await flow.step("recursive", () => json)) satisfies Json;
+  (await flow.step("recursive", () => json)) satisfies NullableJson;
   (await flow.step("not empty", () => [1] as [number, ...string[]])) satisfies [number, ...string[]];
 }

@@ -47,9 +47,11 @@ export function testDbDefaults({ name, create, skip = false }: KvSuite): void {
           assert.equal((await keysOf({ where: { rank } })).sort().join(""), "bce");
           assert.equal(await rows.count({ where: { rank } }), 3);
         }
-        if (can.order === false) return;
-        assert.equal((await keysOf({ order: "rank" })).join(""), "dbcea");
-        assert.equal((await keysOf({ order: "-rank" })).join(""), "aecbd");
+        if (can.order === false) await assert.rejects(keysOf({ order: "rank" }), { status: "unimplemented" });
+        else {
+          assert.equal((await keysOf({ order: "rank" })).join(""), "dbcea");
+          assert.equal((await keysOf({ order: "-rank" })).join(""), "aecbd");
+        }
       },
     );
   });

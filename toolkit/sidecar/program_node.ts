@@ -27,10 +27,6 @@ import { networkReason } from "../process/network_error.ts";
 import { Semaphore } from "./semaphore.ts";
 import type { Workload } from "./workload.ts";
 
-const UNSTORED_QUEUE_WARNING =
-  "with this registry the default broker is http, so queues lose the events that are published while no member runs; " +
-  "choose --broker redis or --broker jetstream, or --broker http to accept that";
-
 /** How long callers need to learn from the registry that a node has left, in ms. */
 const DEREGISTRATION_DELAY = 250;
 
@@ -113,9 +109,6 @@ export class ProgramNode implements AsyncDisposable {
       // A queue is durable if its broker can be. The program has no place to write `durable: false`.
       const broker = brokerOf(await this.#line.broker(), topic);
       const { durable, postpone } = broker.can;
-      if (this.#line.options.broker === undefined && broker.name === "http") {
-        this.#line.log.warn(UNSTORED_QUEUE_WARNING, { service: name, topic });
-      }
       service.subscribe(topic, async (event, context): Promise<DeliveryResult> => {
         if (await this.#deliverEvent(path, { event, context })) return;
         // Leave the attempt uncounted only if the broker is durable and can postpone. Any other broker would deliver
