@@ -145,3 +145,4 @@ export type { Clock, Timer } from "../runtime/system/clock.ts";
 export type { NativeConnection, NativeOptions, SocketAcceptance } from "../runtime/system/native_server.ts";
 export type { System } from "../runtime/system/platform.ts";
 export type { SiteNeeds, SiteProtocol } from "../runtime/system/protocol_router.ts";
+export type { CallRepeater } from "../runtime/client/client_core.ts";

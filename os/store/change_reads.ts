@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { KvChange } from "./kv.ts";
+import type { KvChange } from "./entries.ts";
 
 /** The revision that a reader passes if it has no entries yet. */
 export const NO_REVISION = -1;

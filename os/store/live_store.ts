@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { KvDumped, KvEntry, KvOptions } from "./kv.ts";
+import type { KvDumped, KvEntry, KvOptions } from "./entries.ts";
 
 /** One page of a snapshot. */
 export interface SnapshotPage {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { KvEntry } from "./kv.ts";
+import type { KvEntry } from "./entries.ts";
 
 /** A request for the entries that were written after a position. */
 export interface RecentWritesQuery {

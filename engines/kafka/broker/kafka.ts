@@ -362,3 +362,6 @@ export default definePlugin({
     readonly broker_lease: { readonly type: "period"; readonly help: string };
   }
 >;
+
+// Declaration files need these names for inferred types.
+export type { DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";

@@ -91,17 +91,17 @@ describe("store nats", { skip: without("nats") }, () => {
 
   test("an account that demands a size for each stream gets one", async (t) => {
     const { url, info } = await start(t, { jetstream: { max_file: 16_000_000, max_bytes_required: true } });
-    await using store = await openStore(url);
+    // NATS before 2.10.7 deletes old entries of a full bucket.
+    await using store = await openStore(url, { MUON_ACCEPT_DATA_LOSS: "true" });
     assert.ok(await store.kv.commit([{ key: "a/1", value }]));
     assert.equal((await info()).config.max_bytes, 1_000_000);
   });
 
-  test("a bucket that loses entries is logged", async (t) => {
+  test("a bucket that loses entries is refused", async (t) => {
     const { url, buckets } = await start(t);
     await buckets.create("muon", { storage: "memory", ttl: 60_000 });
     await using store = await openStore(url);
-    await store.kv.get("a");
-    assert.match(store.lines.join(), /in memory[^]*maximum age/);
+    await assert.rejects(store.kv.get("a"), /in memory[^]*maximum age/);
   });
 
   test("a missing right is an error, not an empty list", async (t) => {

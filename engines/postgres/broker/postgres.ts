@@ -262,3 +262,6 @@ export default definePlugin({
   "broker",
   { readonly broker_retention: typeof RETENTION_FLAG; readonly broker_lease: typeof LEASE_FLAG }
 >;
+
+// Declaration files need these names for inferred types.
+export type { DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";

@@ -440,11 +440,11 @@ const CODES_THAT_KEEP_CONNECTIONS: readonly string[] = [
 ];
 
 /**
- * Matches the error codes after which a write was certainly not committed: no connection, missing tables, a replica, a
+ * Matches the error codes after which a write was certainly not committed: no connection, a missing schema or table, a replica, a
  * conflict, or a timeout.
  */
 const NOT_PERFORMED_CODES =
-  /^(NOT_SENT|ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|42P01|42883|25006|40001|40P01|55P03|57014|57P05)$/;
+  /^(NOT_SENT|ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|3F000|42P01|42883|25006|40001|40P01|55P03|57014|57P05)$/;
 
 /**
  * Maps error codes to kinds of failure. The first match wins. Source:
@@ -456,7 +456,7 @@ const FAILURE_PATTERNS: readonly (readonly [RegExp, EngineFailure | undefined])[
   [/^5[34]...$/, "full"],
   [/^28...$/, "login"],
   [/^42501$/, "denied"],
-  [/^(3[DF]000|42704|22023)$|CERT|SIGNATURE/, "refused"],
+  [/^(3D000|42704|22023)$|CERT|SIGNATURE/, "refused"],
   [/^(\d|P0|XX)/, undefined],
 ];
 

@@ -437,3 +437,4 @@ export default definePlugin({
 // Declaration files need these names for inferred types.
 export type { Nats } from "../../client/nats.ts";
 export type { BrokerContext } from "../../../../runtime/broker/create_broker.ts";
+export type { DataLossOptions } from "../../../../runtime/engine_support/data_loss.ts";
