@@ -19,7 +19,7 @@ after(() => rm(scratch, { recursive: true }));
 await cp(join(ROOT, PEER), join(old.folder, PEER));
 
 /** Caller, service, and the variables of both. */
-const PAIRS = [{}, { MUON_BROKER: "http" }, { MUON_REGISTRY: "denokv" }]
+const PAIRS = [{}, { MUON_BROKER: "http" }, { MUON_REGISTRY: "denokv", MUON_BROKER: "http" }]
   .flatMap((variables) => [["current", old.commit, variables], [old.commit, "current", variables]]);
 
 for (const [caller, callee, variables] of PAIRS) {

@@ -68,7 +68,10 @@ export const HANDLED: Part = {
   async write(muon, options) {
     const down = (): Promise<never> =>
       Promise.reject(new muon.MuonError("unavailable", "The broker is down"));
-    const broker = Object.assign(muon.createMemoryBroker({ system: options.system! }), { publish: down });
+    const broker = Object.assign(muon.createMemoryBroker({ system: options.system! }), {
+      publish: down,
+      namespace: options.namespace,
+    });
     await using mesh = await muon.connect({ ...options, broker });
     const transact = await openDatabase(muon, mesh, options.settings!.sql!);
     assert.equal(await transact((events, sql) => events.first(sql, withoutScope(muon, "paid"))), true);
