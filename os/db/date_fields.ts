@@ -46,7 +46,7 @@ export function missortedDateOf(
 }
 
 /** Whether all texts of a field are ISO dates, with or without a time. */
-function isDateText(schema: StandardSchemaV1, field: string): boolean {
+export function isDateText(schema: StandardSchemaV1, field: string): boolean {
   const parser = directParserOf(schema, field);
   if (parser?.["~standard"].vendor === "valibot" && isValibotDateText(parser)) return true;
   const shape = inputShapeOf(schema).field(field);

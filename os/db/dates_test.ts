@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { z } from "zod";
 import { connect, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { kv, rewrite, table, transaction } from "../mod.ts";
+import { deleteMany, kv, rewrite, table, transaction } from "../mod.ts";
 
 const open = () => connect({ ...inMemory({ isolated: true }), log: SILENT });
 const day = (n) => new Date(Date.UTC(2030, 0, n));
@@ -406,4 +406,41 @@ test("valibot's dates as texts refuse a bound that is no date, too", async () =>
   );
   await assert.rejects(rows.count({ where: { at: { to: "30d" } } }), /must be a date/);
   assert.equal(await rows.count({ where: { at: { to: "2030" }, note: { to: "30d" } } }), 0);
+});
+
+test("a condition compares dates as texts by their time, whatever their precision", async () => {
+  await using mesh = await open();
+  const seconds = { a: "00Z", b: "00.5Z", c: "00.520Z", d: "00.523456Z", e: "01Z", f: "01.000Z", g: "02.1Z" };
+  const text = (second) => `2030-01-01T10:00:${second}`;
+  const date = (second) => new Date(text(second));
+  for (const at of [z.iso.datetime(), z.iso.datetime().default(text("00.000Z"))]) {
+    const rows = mesh.use(table("rows", z.object({ at })));
+    for (const [key, second] of Object.entries(seconds)) await rows.set(key, { at: text(second) });
+    for (
+      const [condition, expected] of [
+        [{ from: date("00.250Z") }, "b,c,d,e,f,g"],
+        [{ from: text("00Z") }, "a,b,c,d,e,f,g"],
+        [{ from: date("00.523Z") }, "d,e,f,g"],
+        [{ to: text("00Z") }, "a"],
+        [{ to: date("00.523Z") }, "a,b,c"],
+        [{ from: date("00.500Z"), to: text("00.52Z") }, "b,c"],
+        [{ from: date("00.001Z"), to: date("01Z") }, "b,c,d,e,f"],
+        [{ from: date("02Z"), to: date("00Z") }, ""],
+        [{ from: "2030-01-01T10:00Z", to: "2030-01-01T10:00Z" }, "a"],
+        [date("01Z"), "e,f"],
+        [{ in: [date("00.500Z"), date("00.520Z")] }, "b,c"],
+      ]
+    ) {
+      const [query, label] = [{ where: { at: condition } }, JSON.stringify(condition)];
+      assert.equal(await keys(rows.find(query)), expected, label);
+      assert.equal(await rows.count(query), expected.replaceAll(",", "").length, label);
+    }
+    const page = { where: { at: { from: date("00.510Z") } }, order: "at", offset: 1, limit: 1 };
+    assert.equal(await keys(rows.find(page)), "d");
+    await deleteMany(rows, { where: { at: { to: text("00Z") } } });
+    assert.equal(await keys(rows.find()), "b,c,d,e,f,g");
+  }
+  const minutes = mesh.use(table("minutes", z.object({ at: z.iso.datetime({ precision: -1 }) })));
+  await minutes.set("1", { at: "2030-01-01T10:00Z" });
+  assert.equal(await minutes.count({ where: { at: { to: "2030-01-01T10:00Z" } } }), 1);
 });

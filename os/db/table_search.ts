@@ -7,7 +7,7 @@
 import { text } from "../../runtime/util/bytes.ts";
 import { readValueOf } from "../kv/alternatives.ts";
 import { losslessJsonOf } from "../kv/message_values.ts";
-import type { DbQuery, DbValue } from "../store/db.ts";
+import type { DbCondition, DbFilter, DbQuery, DbValue } from "../store/db.ts";
 import { byUtf8, type KvEntry } from "../store/kv.ts";
 import {
   compareDbValues,
@@ -16,6 +16,7 @@ import {
   parseRow,
   toDbValue,
 } from "../store/memory_search.ts";
+import { isDateText } from "./date_fields.ts";
 import { type FieldDefault, fieldDefaultOf } from "./field_defaults.ts";
 import { type SearchPart, type SearchPartOptions, searchPartsOf } from "./search_parts.ts";
 import {
@@ -24,6 +25,7 @@ import {
   type TablePages,
   type TableSearchState,
 } from "./table_pages.ts";
+import { edgesOf, isInTimeRange, isTimeRange, type Range, toWholeSeconds } from "./time_ranges.ts";
 
 /** An entry that a query has found. */
 export interface FoundEntry extends KvEntry {
@@ -70,6 +72,8 @@ export class TableSearch {
   readonly #table: TableSearchState;
   readonly #pages: TablePages;
   readonly #defaults: ReadonlyMap<string, FieldDefault>;
+  /** The query's ranges of dates as texts, which a store cannot compare exactly. */
+  readonly #timeRanges: readonly Range[];
 
   /**
    * @param options `sortDefault`: the value from the query's cursor. It replaces the current default, so that all pages
@@ -85,18 +89,20 @@ export class TableSearch {
     this.#table = table;
     this.#pages = pages;
     this.#defaults = defaults;
+    this.#timeRanges = query.where.filter(isTimeRange).filter(({ field }) => isDateText(table.schema, field));
     const values = query.order && defaults.get(query.order.field)?.values;
     this.sortDefault = values?.length === 1 ? sortDefault ?? toDbValue(values[0]) ?? undefined : undefined;
   }
 
   /** Returns the pages of the query. A page may be empty, or have more rows than are needed. */
   async *find(options: TablePageOptions = {}): AsyncGenerator<readonly FoundEntry[], void> {
-    if (this.#defaults.size === 0) return yield* this.#pages.find(this.query, options);
+    if (this.#isPlain) return yield* this.#pages.find(this.query, options);
     const { index, compound = [] } = this.#table;
     // With an offset, prefer one part, because only then can the store skip the rows.
-    const parts = await this.#partsOf((field) =>
-      !this.query.offset && (index.includes(field) || compound.flat().includes(field))
-    );
+    const parts =
+      (await this.#partsOf((field) =>
+        !this.query.offset && (index.includes(field) || compound.flat().includes(field))
+      )).map((part) => this.#timeRanges.length === 0 ? part : { ...part, needsTest: true });
     const [{ where, has, needsTest, sortValue } = { where: [] }] = parts;
     if (parts.length === 1 && !needsTest && sortValue === undefined) {
       yield* this.#pages.find({ ...this.query, where, has }, options);
@@ -112,7 +118,7 @@ export class TableSearch {
       // first pass, and the second finds the few such rows.
       for (const query of order === undefined ? [filter] : [{ ...filter, order }, filter]) {
         for await (const page of this.#pages.find(query)) {
-          yield this.#defaults.size > 0 ? await this.#matching(page) : page;
+          yield this.#isPlain ? page : await this.#matching(page);
         }
       }
     }
@@ -123,10 +129,34 @@ export class TableSearch {
     let count = 0;
     for (const { where, has, needsTest } of await this.#partsOf(() => false)) {
       const filter = { table: this.query.table, where, ...has && { has } };
-      if (!needsTest) count += await this.#pages.count(filter);
+      if (!needsTest) count += await this.#pages.count(filter) - await this.#countOutsideTimeRanges(filter);
       else for await (const page of this.#pages.find(filter)) count += (await this.#matching(page)).length;
     }
-    return count;
+    return Math.max(count, 0);
+  }
+
+  /** Returns how many rows of a filter do not match, because they are just beyond a bound of a time range. */
+  async #countOutsideTimeRanges(filter: DbFilter): Promise<number> {
+    const keys = new Set<string>();
+    for (const range of this.#timeRanges) {
+      const isSame = (condition: DbCondition): boolean =>
+        condition.field === range.field && "from" in condition;
+      for (const edge of filter.where.some(isSame) ? edgesOf(range) : []) {
+        const part = {
+          ...filter,
+          where: filter.where.map((condition) => isSame(condition) ? edge : condition),
+        };
+        for await (const page of this.#pages.find({ ...part, order: await this.#pages.fastestOrder(part) })) {
+          for (const entry of page) if (!await this.matches(entry)) keys.add(entry.key);
+        }
+      }
+    }
+    return keys.size;
+  }
+
+  /** Whether the store finds exactly the rows of the query. */
+  get #isPlain(): boolean {
+    return this.#defaults.size === 0 && this.#timeRanges.length === 0;
   }
 
   /** Whether an entry meets the conditions of the query. */
@@ -134,13 +164,20 @@ export class TableSearch {
     const row = parseRow(entry.value);
     for (const condition of this.query.where) {
       const value = toDbValue(await this.#valueOf(condition.field, { entry, row }));
-      if (!matchesCondition(value, condition)) return false;
+      const isMet = this.#isTimeRange(condition)
+        ? isInTimeRange(value, condition)
+        : matchesCondition(value, condition);
+      if (!isMet) return false;
     }
     for (const { field, item } of this.query.has ?? []) {
       const list = await this.#valueOf(field, { entry, row });
       if (!Array.isArray(list) || !list.map(toDbValue).includes(item)) return false;
     }
     return true;
+  }
+
+  #isTimeRange(condition: DbCondition): condition is Range {
+    return this.#timeRanges.some((range) => range === condition);
   }
 
   async #matching(entries: readonly KvEntry[]): Promise<KvEntry[]> {
@@ -166,7 +203,11 @@ export class TableSearch {
   }
 
   async #partsOf(prefersSplit: SearchPartOptions["prefersSplit"]): Promise<SearchPart[]> {
-    const { query, sortDefault: value } = this;
+    const { sortDefault: value } = this;
+    const where = this.query.where.map((condition) =>
+      this.#isTimeRange(condition) ? toWholeSeconds(condition) : condition
+    );
+    const query = { ...this.query, where };
     if (this.#defaults.size === 0) return [query];
     return searchPartsOf(query, {
       defaults: this.#defaults,

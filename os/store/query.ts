@@ -223,19 +223,32 @@ function conditionsOf(
   dates?: DateFields,
 ): DbCondition[] {
   const path = `where.${field}`;
-  const toStored = (path: string, value: unknown): DbValue =>
-    value instanceof Date && dates?.mayBeDate(field) ? checkedDate(path, value) : checkedValue(path, value);
+  const toStored = (path: string, value: unknown): DbValue => {
+    if (!(value instanceof Date) || dates === undefined) return checkedValue(path, value);
+    if (dates.mayBeDate(field)) return checkedDate(path, value);
+    throw invalidQueryError(
+      `${path} must have the form that the field stores, such as "2030-02-01" for a day`,
+      value,
+    );
+  };
   const normalizeTime = (value: DbValue): DbValue => {
     const time = storedTimeOf(value);
     return time !== undefined && time !== value && dates?.isDate(field) ? time : value;
   };
   // Search for both the given string and its normalized time, because a row written with another schema may have the
   // given string.
-  const equalityCondition = (values: readonly DbValue[]): DbCondition => ({
+  const equalityCondition = (path: string, given: readonly unknown[]): DbCondition => ({
     field,
-    in: [...values, ...values.map(normalizeTime).filter((time, index) => time !== values[index])],
+    in: given.flatMap((givenValue) => {
+      const value = toStored(path, givenValue);
+      // A program that has dates as texts may have stored a time without the last zeros of its fraction.
+      const other = givenValue instanceof Date && dates?.isDateText?.(field)
+        ? String(value).replace(/\.?0*Z$/, "Z")
+        : normalizeTime(value);
+      return other === value ? [value] : [value, other];
+    }),
   });
-  if (!isNonArrayObject(condition)) return [equalityCondition([toStored(path, condition)])];
+  if (!isNonArrayObject(condition)) return [equalityCondition(path, [condition])];
   checkOptions(path, condition, ["from", "to", "in", "has"]);
   const conditions: DbCondition[] = [];
   if ("in" in condition) {
@@ -245,7 +258,7 @@ function conditionsOf(
         condition.in,
       );
     }
-    conditions.push(equalityCondition(Array.from(condition.in, (value) => toStored(`${path}.in`, value))));
+    conditions.push(equalityCondition(`${path}.in`, Array.from(condition.in)));
   }
   const [from, to] = ["from", "to"].map((end) => {
     if (!(end in condition)) return undefined;
@@ -291,10 +304,9 @@ function isInvalidDateBound(
   return dates.isDate(field) || dates.isDateText?.(field) === true;
 }
 
-/** Converts an ISO text with an offset to UTC. It gets no fraction of a second that it had not, as texts are compared. */
+/** Converts an ISO text with an offset to UTC. A text in UTC keeps its fraction of a second, which may be finer. */
 function utcTextOf(value: DbValue): DbValue {
-  const time = typeof value === "string" && !value.endsWith("Z") ? storedTimeOf(value) : undefined;
-  return time === undefined ? value : String(value).includes(".") ? time : time.replace(".000", "");
+  return typeof value === "string" && value.endsWith("Z") ? value : storedTimeOf(value) ?? value;
 }
 
 /**
