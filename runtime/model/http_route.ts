@@ -59,7 +59,8 @@ export interface HttpOptions {
   readonly body?: string;
   /**
    * Whether the response is the output itself instead of its JSON. The output, or each item of its stream, is bytes, a
-   * text, or a file: `{ data, type, name }`.
+   * text, or a file: `{ data, type, name }`. The response has the content security policy `sandbox`, unless the method sets
+   * a policy.
    *
    * @default {false}
    */

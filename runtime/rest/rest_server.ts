@@ -32,7 +32,6 @@ import {
 import { DownloadCall } from "./download.ts";
 import { refusal, restErrorJson, restStatusOf } from "./errors.ts";
 import { fieldsOrJsonOf, type InputTarget } from "./input.ts";
-import { CSP_HEADER, type DownloadCheck } from "./page_warning.ts";
 import { finalizeRouteResponse, type OutputTarget } from "./route_response.ts";
 import type { RouteMatch } from "./route_table.ts";
 import { reconnectingEvents } from "./reconnect.ts";
@@ -98,8 +97,8 @@ export interface RestServerOptions<T extends RestTarget> {
   readonly servesTypedCalls?: boolean | undefined;
   /** The path below which the routes are served. @default {none} */
   readonly prefix?: string | undefined;
-  /** Is called with the response of each download. @default {downloads are not checked} */
-  readonly checkDownload?: DownloadCheck | undefined;
+  /** Whether middleware sees the responses, so that the site adds the default of `Cache-Control` later. @default {false} */
+  readonly hasMiddleware?: boolean | undefined;
 }
 
 /** The options with which an admitted request becomes a call, in addition to the request's own headers. */
@@ -188,16 +187,8 @@ export class RestServer<T extends RestTarget> {
     // Ignore the method's choice of status if a handler has built the input from an envelope, as at `/rpc`. Such a
     // client reads only the output, and would follow a redirect.
     const outputTarget = routed.input === undefined ? target : { download: target.download };
-    const finishResponse = (callResponse: BareAnswer) => {
-      if (target.download !== undefined) {
-        const { headers } = callResponse;
-        this.#options.checkDownload?.(target, {
-          header: (name) => headers[name],
-          ownPolicy: headers[CSP_HEADER],
-        });
-      }
-      return finalizeRouteResponse(request, callResponse, outputTarget);
-    };
+    const finishResponse = (callResponse: BareAnswer) =>
+      finalizeRouteResponse(request, callResponse, outputTarget);
     return isPromise(response) ? response.then(finishResponse) : finishResponse(response);
   }
 
@@ -218,7 +209,7 @@ export class RestServer<T extends RestTarget> {
   #call(request: BareRequest, routed: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
     const { peer, headers, metadata: addedMetadata, without, input: readyInput, contentType } = routed;
     const { target, parameters } = routed.match;
-    const { clock, refusesConflicts, servesTypedCalls, prefix = "" } = this.#options;
+    const { clock, refusesConflicts, servesTypedCalls, hasMiddleware, prefix = "" } = this.#options;
     const limits = this.#limits;
     const { maxMessage, maxMetadata, window } = limits;
     const callHeaders = new CallHeaders(request.headers);
@@ -266,6 +257,7 @@ export class RestServer<T extends RestTarget> {
       arrived: clock.now(),
       type: REST_JSON_FORMATS,
       isPublic: true,
+      hasMiddleware,
       hasOneForm: !servesTypedCalls && format.plain !== undefined,
       form: target.variant === undefined ? format : withTypedItemMarks(format),
       maxMessage,

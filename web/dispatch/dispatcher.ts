@@ -82,12 +82,12 @@ export class Dispatcher {
 
   constructor(options: DispatcherOptions) {
     const { backend, clock, limits, requests, prefix = "" } = options;
-    const { checkDownload, refusesConflicts } = options;
+    const { hasMiddleware, refusesConflicts } = options;
     const servesTypedCalls = options.handlers.includes(typedCalls);
     const router = new MethodRouter(backend, { prefix, servesTypedCalls });
     const admission = requests ? recordedAdmission(options.admission, requests) : options.admission;
     this.settings = { ...options, id: ERROR_ID, router, admission };
-    const sharedServerOptions = { clock, accept: backend.accept, servesTypedCalls, prefix, checkDownload };
+    const sharedServerOptions = { clock, accept: backend.accept, servesTypedCalls, prefix, hasMiddleware };
     this.#server = new RestServer({
       ...sharedServerOptions,
       limits,

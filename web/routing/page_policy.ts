@@ -5,7 +5,11 @@
  */
 
 import type { BareAnswer } from "../../runtime/system/host.ts";
-import { withDefaultHeaders } from "./default_headers.ts";
+import { isDefaultHeader, withDefaultHeaders } from "./default_headers.ts";
+
+/** The name of the header that can forbid a page to run scripts. */
+export const CSP_HEADER = "content-security-policy";
+const SANDBOX = "sandbox";
 
 /**
  * The default security headers of a page: it runs only its own files, and no other page can show it in a frame or read
@@ -43,5 +47,15 @@ export function withDownloadPolicy(file: BareAnswer): BareAnswer {
   // Allow embedding, because the site has already refused the pages that may not embed the file. Allow a same-origin
   // referrer, because without it a form would send no `Origin`.
   const overrides = { "cross-origin-resource-policy": "cross-origin", "referrer-policy": "same-origin" };
-  return withDefaultHeaders(file, { ...pagePolicyOf(file), ...overrides });
+  const defaults: Record<string, string> = { ...pagePolicyOf(file), ...overrides };
+  // Sandbox each type, because browsers differ in which types they show as a page.
+  if (file.error === undefined) {
+    defaults[CSP_HEADER] = [defaults[CSP_HEADER] ?? [], SANDBOX].flat().join(", ");
+  }
+  return withDefaultHeaders(file, defaults);
+}
+
+/** Returns the policy of a download that no middleware may remove: the method's own, or else `sandbox`. */
+export function requiredPolicyOf(file: BareAnswer): string {
+  return isDefaultHeader(file, CSP_HEADER) ? SANDBOX : file.headers[CSP_HEADER]!;
 }

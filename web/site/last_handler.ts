@@ -9,7 +9,6 @@ import type { Context } from "hono";
 import { isGetOrHead } from "../../runtime/rest/body.ts";
 import { restStatusOf } from "../../runtime/rest/errors.ts";
 import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import { CSP_HEADER, type DownloadCheck } from "../../runtime/rest/page_warning.ts";
 import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
@@ -18,9 +17,10 @@ import type { RouteFinder } from "../calls/router.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { DispatchContext, DispatchSettings } from "../dispatch/settings.ts";
 import { isTaggedCallByName } from "../routing/by_name.ts";
-import { isDefaultHeader } from "../routing/default_headers.ts";
+import { requiredPolicyOf } from "../routing/page_policy.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
+import { DOWNLOAD_POLICY_HEADER } from "./final_headers.ts";
 import { appNotFoundResponse, middlewareCorsOf, setHonoResponse } from "./hono.ts";
 import type { HonoDispatch, MatchedRoute } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
@@ -33,7 +33,6 @@ import type { CallProgress } from "./typed_refusal.ts";
 /** The settings that the {@link LastHandler} objects of all requests to a site share. */
 export interface LastHandlerSettings extends Omit<DispatchSettings, "hosts">, Pick<WebOptions, "metadata"> {
   readonly dispatcher: Dispatcher;
-  readonly checkDownload: DownloadCheck;
 }
 
 /** The context of a request: what the code in front of a site knows about it. */
@@ -68,11 +67,13 @@ export class LastHandler implements HonoDispatch {
   readonly streams: OpenStreams = new OpenStreams();
   /** muon's response, once the request has passed all middleware. */
   answer: ProxyAnswer | undefined;
+  /** Whether the request has reached a method, also through a request that the application has made for it. */
+  hasReachedMethod = false;
+  /** The policy that the response must keep, if a method has responded with a download. */
+  downloadPolicy: string | undefined;
   finish: HonoDispatch["finish"];
   /** muon's response as it was handed to the middleware, and the body from which it was built. */
   #sentToMiddleware: { readonly response: Response; readonly body: ProxyAnswer["body"] } | undefined;
-  /** The method that has responded with a file. */
-  #downloadMethod: ExposedMethod | undefined;
   #body: SharedBody | undefined;
   readonly #site: LastHandlerSettings;
 
@@ -143,6 +144,7 @@ export class LastHandler implements HonoDispatch {
       dispatchedResponse = { ...dispatchedResponse, body: this.streams.add(dispatchedResponse.body) };
     }
     this.answer = dispatchedResponse;
+    if (calledMethod !== undefined) this.hasReachedMethod = true;
     const { error } = dispatchedResponse;
     // A refusal such as 404 for an unknown path is no error of the application, unless muon itself has failed.
     if (error !== undefined && (calledMethod !== undefined || restStatusOf(error) === 500)) {
@@ -159,7 +161,8 @@ export class LastHandler implements HonoDispatch {
     });
     this.#sentToMiddleware = { response, body: shownResponse.body };
     if (calledMethod?.download !== undefined && dispatchedResponse.error === undefined) {
-      this.#downloadMethod = calledMethod;
+      this.downloadPolicy = requiredPolicyOf(dispatchedResponse);
+      response.headers.set(DOWNLOAD_POLICY_HEADER, this.downloadPolicy);
     }
     return response;
   };
@@ -176,15 +179,6 @@ export class LastHandler implements HonoDispatch {
   /** Turns the application's response into the final response. muon's streams end when that response ends. */
   end(response: Response): Response {
     this.#body?.close(this.answer !== undefined);
-    if (this.#downloadMethod !== undefined) {
-      const ownPolicy = isDefaultHeader(this.answer!, CSP_HEADER)
-        ? undefined
-        : this.answer!.headers[CSP_HEADER];
-      this.#site.checkDownload(this.#downloadMethod, {
-        header: (name) => response.headers.get(name),
-        ownPolicy,
-      });
-    }
     return this.streams.endWithResponse(this.#bodyLimitResponse(response) ?? response);
   }
 

@@ -28,6 +28,7 @@ import { LastHandler, type LastHandlerSettings, type SiteRequestContext } from "
 import { type HonoDispatch, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { type MiddlewareView, socketMiddlewareView } from "../routing/middleware_view.ts";
+import { withFinalHeaders } from "./final_headers.ts";
 import { AppRequestFactory, isForwardedHttps, isWebRequest } from "./app_request.ts";
 import { type CallProgress, refusalCorsHeaders, toTypedClientError } from "./typed_refusal.ts";
 
@@ -153,6 +154,7 @@ export class MiddlewareRunner {
       execution: executionContext,
       hasResponded: false,
     };
+    const route = handler.routeOf(request);
     let response: Response | undefined;
     try {
       response = handler.end(
@@ -161,7 +163,7 @@ export class MiddlewareRunner {
           context: executionContext,
           log,
           dispatch: handler,
-          pattern: handler.routeOf(request)?.path,
+          pattern: route?.path,
           createInnerDispatch: (inner) => this.#innerDispatch(inner, handler),
         }),
       );
@@ -172,7 +174,10 @@ export class MiddlewareRunner {
       routeRequestState.hasResponded = true;
       routeRequestState.onResponse?.(response?.status ?? 500);
     }
-    const { answer: muonResponse } = handler;
+    const { answer: muonResponse, hasReachedMethod, downloadPolicy } = handler;
+    // Count a method's route even if the method has not run, because a middleware may have cached its response.
+    const readsMethod = isGetOrHead(original) && (hasReachedMethod || route !== undefined);
+    response = withFinalHeaders(response, { readsMethod, downloadPolicy });
     if (refusesOverSocket && response.status >= 300) {
       const refusalResponse = await toTypedClientError(response, pathOf(request), { stage: "in middleware" });
       const upgrade = refusalOverSocket(await refusalResponse.text());
@@ -269,6 +274,7 @@ export class MiddlewareRunner {
         return response &&= handler.end(response);
       } finally {
         if (response === undefined) handler.abandon();
+        outer.hasReachedMethod ||= handler.hasReachedMethod;
         if (isClientCall) outer.answer = handler.answer ?? outer.answer;
         outer.streams.endIfUnread(handler.streams, response);
       }

@@ -12,7 +12,6 @@ import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/syste
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { pathOf, refuseHost, type ResponseOrPromise, routeMethod } from "../../runtime/rest/entry_checks.ts";
-import { createDownloadCheck } from "../../runtime/rest/page_warning.ts";
 import {
   isReadinessProbe,
   programResponseToProbe,
@@ -108,7 +107,6 @@ export class Site {
     if (handlers.includes(typedCalls)) {
       handlers.unshift(belowPrefix(methodTimeoutsHandler(timeout)));
     }
-    const checkDownload = createDownloadCheck(options.log);
     const dispatcher = this.dispatcher = new Dispatcher({
       ...options,
       cors,
@@ -119,9 +117,7 @@ export class Site {
       handlers,
       prefix,
       refusesConflicts: app !== undefined,
-      // With an application, downloads are checked after the middleware instead, because a middleware may still change
-      // the headers.
-      checkDownload: app === undefined ? checkDownload : undefined,
+      hasMiddleware: app !== undefined,
       errorAnswer: errors && createErrorFormatter(errors, options.log),
     });
     const settings = this.#settings = dispatcher.settings;
@@ -133,7 +129,6 @@ export class Site {
         app,
         metadata,
         forwardedProto,
-        checkDownload,
       });
     this.#appRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);

@@ -21,7 +21,7 @@ import { envelopedType, type MediaType } from "./media_type.ts";
 import type { AnswerForm } from "./response_form.ts";
 import { errorResponse, type HeaderRecord, responseHeaders, withCookies } from "./responses.ts";
 import { CONNECT_STREAM, GRPC_WEB } from "./stream_protocol.ts";
-import { withVary } from "./vary.ts";
+import { withCacheHeaders } from "./vary.ts";
 
 const JSON_TYPE = "application/json";
 const NO_VALUE = utf8("{}");
@@ -52,6 +52,8 @@ export interface HttpCallOptions {
   readonly isPublic?: boolean;
   /** Whether every caller that reads a single value gets it in the same form. @default {false} */
   readonly hasOneForm?: boolean;
+  /** Whether middleware sees the response, and may still set `Cache-Control`. @default {false} */
+  readonly hasMiddleware?: boolean | undefined;
   /** Which responses the caller can read. */
   readonly form: AnswerForm;
   /** Writes an error in Connect's format. @default {errorJson} */
@@ -144,8 +146,11 @@ export class HttpCall implements IncomingCall {
   }
 
   #respond(answer: BareAnswer): void {
-    const { request, hasOneForm = false } = this.#options;
-    this.#answer = withVary(withCookies(answer, this.#header), request.method, hasOneForm && !this.begun);
+    const { request, hasOneForm = false, hasMiddleware } = this.#options;
+    this.#answer = withCacheHeaders(withCookies(answer, this.#header), request.method, {
+      hasOneFormat: hasOneForm && !this.begun,
+      hasMiddleware,
+    });
     this.#asked?.resolve(this.#answer);
   }
 
