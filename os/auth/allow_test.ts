@@ -175,7 +175,7 @@ test("a service's token goes with its calls, but not with events or to unlisted 
     { name: "audit" },
   );
   const mesh = await world.mesh({
-    callInterceptors: [serviceToken("billing", { scopes: ["read", "write"] })],
+    callInterceptors: [serviceToken("billing", { scopes: ["read", "write"], to: ["orders"] })],
   });
   const orders = mesh.client<Orders>("orders");
   assert.equal(await orders.place(), "billing");

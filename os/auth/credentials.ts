@@ -50,16 +50,13 @@ export const osCredentials: Resource<Credentials> = {
 export interface ServiceTokenOptions {
   /** Scopes to ask for. @default {the provider's default; none if the process signs the token itself} */
   readonly scopes?: readonly string[];
-  /**
-   * The names of the services to which the token is sent. Each of them could reuse the token for other calls.
-   * @default {all}
-   */
-  readonly to?: readonly string[];
+  /** The names of the services to which the token is sent. Each of them could reuse the token for other calls. */
+  readonly to: readonly string[];
 }
 
 /**
- * Adds the process's own token to each outgoing call that has no token, and renews the token before it expires. Events
- * get no token.
+ * Adds the process's own token to each call of the services in `to` that has no token, and renews the token before it
+ * expires. Events get no token.
  *
  * The token is `MUON_AUTH_TOKEN`, or the provider issues it for the secret `MUON_AUTH_SECRET`. If neither is set, the
  * process signs the token with the key in the store.
@@ -68,17 +65,21 @@ export interface ServiceTokenOptions {
  *
  * @example
  * ```ts
- * createService({ callInterceptors: [serviceToken("orders", { scopes: ["stock:write"] })] });
+ * createService({ callInterceptors: [serviceToken("orders", { scopes: ["stock:write"], to: ["stock"] })] });
  * ```
  */
-export function serviceToken(id: string, options: ServiceTokenOptions = {}): Interceptor {
+export function serviceToken(id: string, options: ServiceTokenOptions): Interceptor {
   checkOptionNames(options, { names: ["scopes", "to"], of: "serviceToken" });
-  const { scopes = [], to } = options;
+  const { scopes = [], to } = options ?? {};
   if (typeof id !== "string" || id === "") {
-    throw new TypeError(`serviceToken needs the id of an account, as serviceToken("orders")`);
+    throw new TypeError(
+      `serviceToken needs the id of an account, as serviceToken("orders", { to: ["stock"] })`,
+    );
   }
-  if (to !== undefined && !Array.isArray(to)) {
-    throw new TypeError("serviceToken: to must be an array of service names");
+  if (!Array.isArray(to)) {
+    throw new TypeError(
+      'serviceToken needs the services that get the token, because each of them can reuse it: write to: ["stock"]',
+    );
   }
   checkScopes(scopes);
   const tokenSourceResource: Resource<TokenSource> = {
@@ -106,7 +107,7 @@ export function serviceToken(id: string, options: ServiceTokenOptions = {}): Int
     if (call.side === "server") {
       throw new TypeError("serviceToken belongs into callInterceptors, not interceptors");
     }
-    if (call.kind === "event" || call.metadata.has("authorization") || to?.includes(call.service) === false) {
+    if (call.kind === "event" || call.metadata.has("authorization") || !to.includes(call.service)) {
       return await next(call);
     }
     const tokenSource = call.use(tokenSourceResource);

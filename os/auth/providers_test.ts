@@ -190,7 +190,7 @@ describe("with oidc-provider", () => {
     const place = async (auth_secret: string) => {
       const mesh = await world.mesh({
         ...real(world, { ...settings, auth_secret }),
-        callInterceptors: [serviceToken("ada", { scopes: ["write"] })],
+        callInterceptors: [serviceToken("ada", { scopes: ["write"], to: ["orders"] })],
       });
       return await mesh.client<Orders>("orders").place();
     };

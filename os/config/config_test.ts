@@ -111,12 +111,15 @@ test("variables find their setting, as JSON or as text; those of Kubernetes are 
     MY_SHOP_ZAP: "1",
     MY_SHOP_PORT: "tcp://10.0.0.1:80",
     MY_SHOP_SERVICE_HOST: "10.0.0.1",
+    MY_SHOP_DB_PORT: "tcp://10.0.0.2:5432",
+    MY_SHOP_DB_SERVICE_HOST: "10.0.0.2",
   };
   const mesh = await world.mesh({ env });
   const schema = z.object({
     zip: z.string(),
     maxItems: z.number(),
     port: z.number().default(1),
+    dbPort: z.string().optional(),
     mail: z.object({ reply_to: z.array(z.string()) }),
   });
   const value = await mesh.use(config("my.shop", schema)).get();

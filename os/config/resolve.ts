@@ -182,24 +182,15 @@ function namesIn({ properties }: Tree): Tree {
 }
 
 /**
- * Matches the variables that Kubernetes adds to each container for a service with the config's name, such as
- * `SHOP_PORT=tcp://10.0.0.1:80`.
- */
-const KUBERNETES_SERVICE_VARIABLE = /^(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_\w+)?)$/;
-
-/**
  * Returns a config's environment variables, each with the path that it sets. `SHOP_DISCOUNT__MAX_RATE` sets
  * `discount.maxRate` of `shop`, or `discount.max_rate` if `knownNames` has that name.
  */
 function variablesOf({ name, variables }: ConfigDeclaration, knownNames: Tree) {
   const prefix = variableOf(name, "");
   const environment = variables(prefix);
-  const hasKubernetesVariables = /^(?:tcp|udp):\/\//.test(environment[`${prefix}PORT`] ?? "");
   const normalizeKey = (key: string) => key.replaceAll(/[._-]/g, "").toLowerCase();
   // Sort the variables, so that `SHOP_A__B` overrides `SHOP_A`.
-  return Object.keys(environment).sort().filter((variable) =>
-    !(hasKubernetesVariables && KUBERNETES_SERVICE_VARIABLE.test(variable.slice(prefix.length)))
-  ).map((variable) => {
+  return Object.keys(environment).sort().map((variable) => {
     let level = knownNames;
     const keys = variable.slice(prefix.length).split("__").map((part) => {
       const key = Object.keys(level).find((key) => normalizeKey(key) === normalizeKey(part)) ??

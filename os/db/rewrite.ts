@@ -89,12 +89,6 @@ export async function rewrite<Stored = Record<string, unknown>>(
   convert?: (stored: Stored) => unknown,
   options: RewriteOptions = {},
 ): Promise<RewriteProgress> {
-  // Throw for a misspelt `dryRun`, instead of the usual warning: by the time that a warning is read, the values have
-  // been rewritten.
-  const misspeltOption = Object.entries(Object(options)).find(([name, value]) => /^dry/i.test(name) && value);
-  if (misspeltOption !== undefined && !options.dryRun) {
-    throw new TypeError(`rewrite has no option ${misspeltOption[0]}: write dryRun`);
-  }
   checkOptionNames(options, { names: ["onProgress", "onInvalid", "dryRun"], of: "rewrite" });
   if (convert !== undefined && typeof convert !== "function") {
     throw new TypeError(

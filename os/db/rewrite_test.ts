@@ -247,7 +247,7 @@ test("wrong arguments are refused", async () => {
   await using w = await world([]);
   await assert.rejects(rewrite(table("rows", Wish)), /rewrite.mesh.use/);
   await assert.rejects(rewrite(w.raw, { convert: rename }), /undefined, options/);
-  await assert.rejects(rewrite(w.raw, rename, { dry_run: true }), /write dryRun/);
+  await assert.rejects(rewrite(w.raw, rename, { dry_run: true }), /did you mean "dryRun"/);
 });
 
 test("a dry run changes nothing, and counts the replaced values of each field as the real run does", async () => {

@@ -170,9 +170,7 @@ test("the start says where a limit cannot work", async () => {
   const name = "hooks";
   const local = { interceptors: [limit({ rate: 1 })] };
   await world.node(subscribe, { name, ...local });
-  assert.equal(world.logged(/limit does nothing/).length, 0);
-  await world.node((service) => subscribe(service, local), { name });
-  assert.equal(world.logged(/limit does nothing.*"hook"/).length, 1);
+  await assert.rejects(world.node((service) => subscribe(service, local), { name }), /"hook".*shared: true/);
 
   const shared = { interceptors: [limit({ rate: 1, shared: true })] };
   await assert.rejects(

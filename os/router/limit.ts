@@ -32,7 +32,7 @@ export interface LimitOptions<I = unknown> {
    */
   readonly by?: (ctx: Context, input: I) => string | undefined | Promise<string | undefined>;
   /**
-   * Whether all nodes share the limit, through the store of `--kv`. Events are limited only if this is set.
+   * Whether all nodes share the limit, through the store of `--kv`. A limit on a subscription needs it.
    * @default {false}
    */
   readonly shared?: boolean;
@@ -139,13 +139,14 @@ function localLimit({ rate, burst }: RateAndBurst, by: LimitKeyFunction | undefi
     return isPromise(key) ? key.then(admitCall) : admitCall(key);
   };
   const needs: InterceptorNeeds = {
-    prepareFor({ name: service, subscriptions }, { log }) {
-      for (
-        const { topic } of subscriptions.filter((subscription) =>
-          interceptorsOf(subscription).includes(interceptor)
-        )
-      ) {
-        log.warn("limit does nothing on a subscription; add shared: true", { service, topic });
+    prepareFor({ name: service, subscriptions }) {
+      const limited = subscriptions.find((subscription) =>
+        interceptorsOf(subscription).includes(interceptor)
+      );
+      if (limited !== undefined) {
+        throw new TypeError(
+          `limit cannot count the events of "${limited.topic}" in the service "${service}" on one node: add shared: true`,
+        );
       }
       return [];
     },

@@ -40,53 +40,78 @@ test("the variables that the muon command sets for its processes are not reporte
   assert.deepEqual(reports(), []);
 });
 
-test("a misspelt variable gets a warning at the start, and another unknown variable a line after a minute", async () => {
-  const { service, reports, clock } = processWith([
-    "MUON_BROKR",
-    "MUON_VK",
-    "MUON_REGISTY_ADRESS",
-    "MUON_COLOUR",
-  ]);
-  await using shop = service();
-  await shop.start();
-  assert.deepEqual(reports(), [
-    "warn MUON_BROKR MUON_BROKER",
-    "warn MUON_REGISTY_ADRESS MUON_REGISTRY_ADDRESS",
-    "warn MUON_VK MUON_KV",
-  ]);
-  await clock.advance(60_000);
-  assert.deepEqual(reports(), ["info MUON_COLOUR"]);
-  await shop.stop();
-  assert.deepEqual(reports(), []);
+test("a misspelt variable fails each start, before its hooks, and the error has no value", async () => {
+  const { service, options } = processWith(["MUON_BROKR", "MUON_VK", "MUON_REGISTY_ADRESS", "MUON_COLOUR"]);
+  const isRefusal = ({ message }: Error) => {
+    assert.doesNotMatch(message, /hunter2/);
+    assert.equal(
+      message.match(/MUON_\w+/g)!.join(" "),
+      "MUON_BROKR MUON_BROKER MUON_REGISTY_ADRESS MUON_REGISTRY_ADDRESS MUON_VK MUON_KV",
+    );
+    return true;
+  };
+  await assert.rejects(connect(options), isRefusal);
+  await assert.rejects(service({ beforeStart: () => assert.fail("the hook has run") }).start(), isRefusal);
 });
 
-test("a mesh warns too, a process reports a variable once, and an early stop lists the unread variables", async () => {
-  const { service, reports, options } = processWith(["MUON_BROKR", "MUON_PORT"]);
-  await using _mesh = await connect(options);
-  assert.deepEqual(reports(), ["warn MUON_BROKR MUON_BROKER"]);
-  await using shop = service();
-  await shop.start();
-  await shop.stop();
-  assert.deepEqual(reports(), ["info MUON_PORT"]);
+test("another unknown variable gets one line, after a minute or at an early stop", async () => {
+  for (const wait of [0, 60_000]) {
+    const { service, reports, clock } = processWith(["MUON_PORT"]);
+    await using shop = service();
+    await shop.start();
+    assert.deepEqual(reports(), []);
+    await clock.advance(wait);
+    assert.deepEqual(reports(), wait > 0 ? ["info MUON_PORT"] : []);
+    await shop.stop();
+    assert.deepEqual(reports(), wait > 0 ? [] : ["info MUON_PORT"]);
+  }
 });
 
-test("a start that fails names the misspelt setting of a resource", async () => {
-  const { service, reports } = processWith(["MUON_DATABSE"]);
-  await assert.rejects(service({ uses: [reading("database")] }).start());
-  assert.deepEqual(reports(), ["warn MUON_DATABSE MUON_DATABASE"]);
+test("the misspelt setting of a resource fails the start, also if the setting has a default", async () => {
+  const withDefault: Resource<string> = { name: "sql", open: ({ setting }) => setting("database", "test") };
+  for (const resource of [reading("database"), withDefault]) {
+    const { service } = processWith(["MUON_DATABSE"]);
+    await assert.rejects(service({ uses: [resource] }).start(), /MUON_DATABSE.*MUON_DATABASE/);
+  }
+});
+
+/** Returns the variables that Kubernetes sets for a Service. */
+function linksOf(service: string): Record<string, string> {
+  const links = {
+    SERVICE_HOST: "10.0.0.1",
+    SERVICE_PORT: "80",
+    SERVICE_PORT_HTTP: "80",
+    PORT: "tcp://10.0.0.1:80",
+    PORT_80_TCP: "tcp://10.0.0.1:80",
+    PORT_80_TCP_ADDR: "10.0.0.1",
+    PORT_80_TCP_PORT: "80",
+  };
+  return Object.fromEntries(Object.entries(links).map(([name, value]) => [`${service}_${name}`, value]));
+}
+
+test("a variable of Kubernetes is no setting, but one that the user has set is", async () => {
+  const { options } = processWith([], {
+    ...linksOf("MUON_MAIL"),
+    ...linksOf("MUON_SMS"),
+    ...linksOf("SHOP_DB"),
+    MUON_SMS_PORT: "2775",
+    SHOP_MAIL_SERVICE_HOST: "mail",
+    SHOP_MAIL_SERVICE_PORT: "25",
+  });
+  await using mesh = await connect(options);
+  const found = mesh.use({
+    name: "reader",
+    open: ({ setting, variables }) => [
+      ...["mail_port", "sms_port", "sms_service_host"].map((name) => setting(name, "default")),
+      ...Object.keys(variables("SHOP_")),
+    ],
+  });
+  assert.deepEqual(found, ["default", "2775", "default", "SHOP_MAIL_SERVICE_HOST", "SHOP_MAIL_SERVICE_PORT"]);
 });
 
 test("the variables of resources, own flags, config, commands and Kubernetes are not reported", async () => {
-  const links = [
-    "SERVICE_HOST",
-    "SERVICE_PORT",
-    "SERVICE_PORT_HTTP",
-    "PORT",
-    "PORT_80_TCP",
-    "PORT_80_TCP_ADDR",
-  ];
-  const { service, reports, clock } = processWith([
-    ...[
+  const { service, reports, clock } = processWith(
+    [
       "MUON_BROKERS",
       "MUON_MAIL",
       "MUON_MAIL2",
@@ -95,8 +120,8 @@ test("the variables of resources, own flags, config, commands and Kubernetes are
       "MUON_SHOP_TITLE",
       "MUON_API_CORS",
     ],
-    ...["MUON", "MUON_OS", "MUON_SERVICE"].flatMap((name) => links.map((link) => `${name}_${link}`)),
-  ], { MUON_EMPTY: "" });
+    { MUON_EMPTY: "", ...linksOf("MUON"), ...linksOf("MUON_OS"), ...linksOf("MUON_SERVICE") },
+  );
   await using shop = service({
     settings: { kv: "memory:" },
     flags: { greeting: { type: "string", help: "What to say", env: "MUON_HELLO" } },

@@ -101,7 +101,10 @@ export class EdgeCore {
   static async start(coreOptions: EdgeCoreOptions, waitUntil: WaitUntil): Promise<EdgeCore> {
     const { recorder } = coreOptions.loaders;
     const core = new EdgeCore(coreOptions, recorder && (await importApart(recorder)).Recorder);
-    await core.#checkAndStartResources(await core.#start(), waitUntil);
+    // Check the variables last, because the resources in `uses` have read their settings by then.
+    await core.#checkAndStartResources(await core.#start(), waitUntil).finally(() =>
+      core.settings.checkSpelling()
+    );
     return core;
   }
 

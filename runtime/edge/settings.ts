@@ -10,6 +10,8 @@
 import { checkOptions } from "../config/check_options.ts";
 import type { Written } from "../config/choices.ts";
 import { given, parsePlainValue, type PlainKind } from "../config/flag_values.ts";
+import { isSetByKubernetes } from "../config/kubernetes_variables.ts";
+import { refuseMisspelt, VARIABLE_PREFIX } from "../config/misspelt_variables.ts";
 import type { PluginLoader } from "../config/plugin_catalog.ts";
 import { type PluginByUrl, type ResourceSettings, settingInCode } from "../config/resource_settings.ts";
 import { isError } from "../model/errors.ts";
@@ -71,6 +73,8 @@ export class EdgeSettings implements ResourceSettings {
   readonly host: EdgeHost | undefined;
   readonly #variables: EdgeEnvironment;
   readonly #plugins: readonly PluginDefinition[];
+  /** The `MUON_*` variables that have been looked up, and those of the stores, which are often opened late. */
+  readonly #knownNames = new Set(["MUON_KV", "MUON_DB"]);
 
   /** @throws {TypeError | RangeError | UsageError} If an option or a variable is invalid. */
   constructor(codeOptions: HostedOptions, environment: EdgeEnvironment) {
@@ -111,9 +115,22 @@ export class EdgeSettings implements ResourceSettings {
   variables(prefix: string): Readonly<Record<string, string>> {
     return Object.fromEntries(
       Object.keys(this.#variables).flatMap((name) => {
-        const foundSetting = name.startsWith(prefix) ? this.#readVariable(name, JSON.stringify) : undefined;
+        const foundSetting = name.startsWith(prefix) && !this.#isSetByKubernetes(name)
+          ? this.#readVariable(name, JSON.stringify)
+          : undefined;
         return foundSetting === undefined ? [] : [[name, foundSetting.value]];
       }),
+    );
+  }
+
+  /** @throws {StartError} If a variable looks like a misspelling of one that has been looked up, and is not set. */
+  checkSpelling(): void {
+    const setNames = Object.keys(this.#variables).filter((name) =>
+      name.startsWith(VARIABLE_PREFIX) && this.#variables[name] !== ""
+    );
+    refuseMisspelt(
+      setNames.filter((name) => !this.#knownNames.has(name) && !this.#isSetByKubernetes(name)),
+      [...this.#knownNames].filter((name) => !setNames.includes(name)),
     );
   }
 
@@ -195,8 +212,13 @@ export class EdgeSettings implements ResourceSettings {
 
   #variableForFlag(flag: string, formatJson?: (json: object) => string): Written | undefined {
     const variableSuffix = flag.toUpperCase().replaceAll("-", "_");
-    return this.#readVariable(`MUON_${variableSuffix}`, formatJson) ??
-      this.#readVariable(`MICRO_${variableSuffix}`, formatJson);
+    const read = (name: string): Written | undefined =>
+      this.#isSetByKubernetes(name) ? undefined : this.#readVariable(name, formatJson);
+    return read(`MUON_${variableSuffix}`) ?? read(`MICRO_${variableSuffix}`);
+  }
+
+  #isSetByKubernetes(name: string): boolean {
+    return isSetByKubernetes(name, (other) => this.#variables[other]);
   }
 
   /**
@@ -207,6 +229,7 @@ export class EdgeSettings implements ResourceSettings {
    *   protects.
    */
   #readVariable(from: string, formatJson: (json: object) => string = formatAsList): Written | undefined {
+    if (from.startsWith(VARIABLE_PREFIX)) this.#knownNames.add(from);
     const { [STORED_SECRETS]: secrets } = this.#variables as { readonly [STORED_SECRETS]?: StoredSecrets };
     const value = secrets?.get(from) ?? this.#variables[from] ?? "";
     if (isError(value)) throw value;

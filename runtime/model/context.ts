@@ -31,8 +31,10 @@ export interface ValueKey<T> {
 }
 
 /**
- * Creates a key for a value that the interceptors and the handler of a call share. The value is never sent. All calls share
- * the default, so the start warns if that is an array, a `Map` or a `Set` that can be changed.
+ * Creates a key for a value that the interceptors and the handler of a call share. The value is never sent.
+ *
+ * @param initial The default, which all calls share.
+ * @throws {TypeError} If the default is an object that is not frozen at all levels.
  *
  * @example
  * ```ts
@@ -42,27 +44,21 @@ export interface ValueKey<T> {
  * ```
  */
 export function valueKey<T>(name: string, initial: T): ValueKey<T> {
-  const isCollection = Array.isArray(initial) || initial instanceof Map || initial instanceof Set;
-  if (isCollection && !collections.has(name) && collections.size < MOST_COLLECTIONS) {
-    collections.set(name, initial);
+  if (isChangeable(initial, [])) {
+    throw new TypeError(
+      `valueKey: all calls share the default of "${name}", so one call could change it for the others. Write ` +
+        "undefined and set a value for each call, or freeze the default at all levels",
+    );
   }
   return { name, initial };
 }
 
-/** The defaults that are collections, by the names of their keys. `undefined`: a start has looked at it. */
-const collections = new Map<string, unknown>();
-/** A program may create a key for each call. */
-const MOST_COLLECTIONS = 1_000;
-
-/** Returns the names of the keys whose default a call can change for all other calls. Returns each name only once. */
-export function takeChangeableDefaults(): readonly string[] {
-  const names: string[] = [];
-  for (const [name, initial] of collections) {
-    // `Object.freeze` does not protect the entries of a `Map` or a `Set`.
-    if (initial !== undefined && !(Array.isArray(initial) && Object.isFrozen(initial))) names.push(name);
-    collections.set(name, undefined);
-  }
-  return names;
+function isChangeable(value: unknown, parents: readonly object[]): boolean {
+  if (typeof value !== "object" || value === null || parents.includes(value)) return false;
+  // `Object.freeze` does not protect the content of these classes.
+  if (value instanceof Map || value instanceof Set || value instanceof Date) return true;
+  return !Object.isFrozen(value) ||
+    Object.values(value).some((inner) => isChangeable(inner, [...parents, value]));
 }
 
 /** Typed values of one call, local to this process. */

@@ -20,7 +20,6 @@ import { checkTls } from "./tls.ts";
 import { renewTls, tlsReader } from "./tls_renewal.ts";
 import { checkWaiting, waitForServices } from "./wait_for.ts";
 import { rethrowWithPermissionAdvice } from "../system/deno_permissions.ts";
-import { warnOfMisspelt } from "./variable_reports.ts";
 
 /**
  * Connects a process that only makes calls. Reads environment variables such as `MICRO_REGISTRY`, but not the command
@@ -69,6 +68,7 @@ export async function openMesh(
   const { system, openedRegistry, options, settings: { notes, origins, resources } } = setup;
   const readTls = tlsReader(setup.settings.readTls, options);
   const warnings = checkTls(system, { tls: options.tls, origins });
+  setup.settings.variables.checkSpelling();
   await checkProjectNamespace(system.platform, setup);
   const components = await assembler.assemble(options, {
     system,
@@ -77,7 +77,6 @@ export async function openMesh(
   }).catch(rethrowWithPermissionAdvice);
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);
-  warnOfMisspelt(setup.settings.variables, components.log);
   const tlsRenewals = options.tls === undefined || readTls === undefined
     ? []
     : [renewTls({ system, log: components.log, origins, tls: options.tls, read: readTls })];

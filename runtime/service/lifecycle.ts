@@ -23,7 +23,7 @@ import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { waitForServices } from "./wait_for.ts";
 import type { Service } from "./service.ts";
 import { checkProjectNamespace } from "./project_namespace.ts";
-import { listUnreadLater, warnOfMisspelt } from "./variable_reports.ts";
+import { listUnreadLater } from "./variable_reports.ts";
 
 /** State of a service. It only moves forward. */
 export type State = "idle" | "starting" | "running" | "stopping" | "stopped";
@@ -161,7 +161,6 @@ export class Lifecycle {
         health: () => this.#state === "running" ? "ok" : this.#state,
       });
     } catch (error) {
-      warnOfMisspelt(settings.variables, components.log);
       for (const cleanupError of await closeAll(components.owned.toReversed())) {
         components.log.warn("failed while closing", { error: cleanupError });
       }
@@ -185,7 +184,9 @@ export class Lifecycle {
     try {
       const { mesh, components: { log } } = runtime;
       await waitForServices(options, { mesh, clock: system.clock, log, signal: cancelSignal });
-      await runtime.open(cancelSignal);
+      // Check the variables only now, because the resources in `uses` have read their settings by this point. A misspelt
+      // variable is also the likely cause if a resource has failed to open.
+      await runtime.open(cancelSignal).finally(() => settings.variables.checkSpelling());
       await phases.do(
         "beforeStart",
         () => until(cancelSignal, runStartHooks("beforeStart", { service, options, signal: cancelSignal })),
@@ -197,9 +198,6 @@ export class Lifecycle {
         log.warn("failed while closing", { error: cleanupError });
       }
       throw error;
-    } finally {
-      // Look for misspelt variables only now, because the resources in `uses` have read their settings by this point.
-      warnOfMisspelt(settings.variables, log);
     }
     this.#unreadVariablesReport = listUnreadLater(settings.variables, { log, clock: system.clock });
     this.#state = "running";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createService, jsonLogger, Method, Service, valueKey } from "../../mod.ts";
+import { createService, jsonLogger, Method, Service } from "../../mod.ts";
 import { allow, allowAnyone, allowPublic, describeGuard } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 
@@ -56,22 +56,4 @@ test("the warning about open methods knows a guard with a description", async ()
   assert.deepEqual(await openMethods([], [own], [allowPublic]), []);
   assert.deepEqual(await openMethods([own], [allow("*")], []), []);
   assert.deepEqual(await openMethods([], [], []), []);
-});
-
-test("the start warns once of each valueKey whose default a call can change", async () => {
-  @Service("shop")
-  class Shop {
-    @Method({ interceptors: [allow("*")] })
-    list() {}
-  }
-  const warned = async () => (await warningsAtStart(Shop)).flatMap(({ key }) => key ?? []);
-  await warned();
-  const changeable = { array: [], map: new Map(), set: new Set(), "frozen map": Object.freeze(new Map()) };
-  const others = { frozen: Object.freeze([]), later: [], text: "", none: undefined, object: {} };
-  const createKeys = () => Object.entries({ ...changeable, ...others }).map((entry) => valueKey(...entry));
-  createKeys();
-  Object.freeze(others.later);
-  assert.deepEqual(await warned(), Object.keys(changeable));
-  createKeys();
-  assert.deepEqual(await warned(), []);
 });

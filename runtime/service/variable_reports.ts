@@ -14,11 +14,6 @@ import type { Logger } from "../system/log.ts";
  */
 const UNREAD_REPORT_DELAY = 60_000;
 
-/** Warns of the variables whose names look like misspellings of known names. */
-export function warnOfMisspelt(variables: TrackedVariables, log: Logger): void {
-  for (const warning of variables.takeMisspelt()) log.warn(warning);
-}
-
 /**
  * Logs the unread variables after a minute, or earlier if the returned object is disposed. The log line is not a
  * warning, because several services often share one environment.

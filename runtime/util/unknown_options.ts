@@ -13,7 +13,8 @@ export interface KnownOptions<Name> {
   /** The names of all options of the function. */
   readonly names: readonly Name[];
   /**
-   * Whether correct code may pass objects with further properties. If so, no name is refused, and a name that is similar to a known name gets a warning. @default {false}
+   * Whether correct code may pass objects with further properties. If so, a name is refused only if it is similar to a
+   * known name that the object lacks. @default {false}
    */
   readonly takesMore?: boolean;
 }
@@ -23,26 +24,18 @@ type RequireAllNames<T, Name> = [keyof T & string] extends [Name] ? unknown
   : { readonly missing: Exclude<keyof T & string, Name> };
 
 /**
- * Maximum number of distinct unknown options that a process checks. The limit is needed because a program may pass
- * objects with any keys.
- */
-const MAX_SEEN_OPTIONS = 1_000;
-const seenOptions = new Set<string>();
-
-/**
  * Checks the names of a function's options.
  *
  * @param given The options. A context is not checked, because it may be passed in place of `{ signal }`. Nor is any other
  *   instance of a class.
- * @throws {TypeError} If a name is unknown, and `takesMore` is not set.
+ * @throws {TypeError} If a name is refused.
  */
 export function checkOptionNames<T extends object, const Name extends string>(
   given: T | undefined,
   known: KnownOptions<Name> & RequireAllNames<T, NoInfer<Name>>,
 ): void {
   if (typeof given !== "object" || given === null || given.constructor?.name !== "Object") return;
-  if (known.takesMore) return warnOfSimilarNames(given, known);
-  const unknown = unknownName(given, known);
+  const unknown = known.takesMore ? misspeltName(given, known) : unknownName(given, known);
   if (unknown !== undefined && !isContext(given)) throw new TypeError(`Unknown option ${unknown}`);
 }
 
@@ -51,19 +44,14 @@ function isContext(given: object): boolean {
   return "signal" in given && typeof Reflect.get(given, "use") === "function";
 }
 
-/** Warns once of each name. The warning goes to the console, because most functions run before there is a logger. */
-function warnOfSimilarNames(given: object, { of, names }: KnownOptions<string>): void {
+/** Describes the first name that is similar to a known name which the object lacks, for an error message. */
+function misspeltName(given: object, { of, names }: KnownOptions<string>): string | undefined {
   for (const key of Object.keys(given)) {
-    if (names.includes(key) || seenOptions.size >= MAX_SEEN_OPTIONS || seenOptions.has(`${of} ${key}`)) {
-      continue;
-    }
-    seenOptions.add(`${of} ${key}`);
-    const meant = names.find((name) => isSimilar(key.toLowerCase(), name.toLowerCase()));
-    if (meant === undefined) continue;
-    console.warn(
-      `muon: the unknown option ${JSON.stringify(key)} of ${of} has no effect; did you mean "${meant}"?`,
-    );
+    if (names.includes(key)) continue;
+    const meant = names.find((name) => !(name in given) && isSimilar(key.toLowerCase(), name.toLowerCase()));
+    if (meant !== undefined) return `${JSON.stringify(key)} of ${of}; did you mean "${meant}"?`;
   }
+  return undefined;
 }
 
 /**

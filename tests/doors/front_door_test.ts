@@ -293,7 +293,6 @@ test("muon api warns of flags that cannot work", async () => {
       ["--api_auth keys", /did you mean keys:FILE/],
       ["--api_auth None", /did you mean none/],
       ["--api_auth login.example.com", /did you mean https:\/\/login.example.com/],
-      [`--api_auth keys:${join(folder, "keys")} --api_audience shop`, /--api_audience has no effect/],
       ["--auth store:", /everyone may call.*--api_auth auth:/],
       [`--api_auth jwks:http://${provider.address}/none --api_audience shop`, /keys cannot be fetched.*404/],
     ]
@@ -302,6 +301,15 @@ test("muon api warns of flags that cannot work", async () => {
     const log = { ...SILENT, warn: (...line: unknown[]) => void logged.push(JSON.stringify(line)) };
     await using _ = await serve(`api --api_address :0 ${flags}`, { log });
     await until(() => warning.test(logged.join()));
+  }
+});
+
+test("muon api refuses an audience that nothing would check", async () => {
+  for (const flags of ["", `--api_auth keys:${join(folder, "keys")}`]) {
+    await assert.rejects(
+      serve(`api --api_address :0 --api_audience shop ${flags}`),
+      /--api_audience has no effect/,
+    );
   }
 });
 

@@ -149,7 +149,7 @@ describe("the OS on the edge", () => {
   });
 
   test("keeps its own token", async () => {
-    const { call } = world({}, { callInterceptors: [serviceToken("shop")] });
+    const { call } = world({}, { callInterceptors: [serviceToken("shop", { to: ["shop"] })] });
     const first = await call("OwnToken");
     assert.match(first, /^Bearer ey/);
     assert.equal(await call("OwnToken"), first);

@@ -187,3 +187,20 @@ test("the warm-up gets through its request without timers or random values", asy
     );
   }
 });
+
+test("a misspelt variable fails the first request, and the variables of Kubernetes are no settings", async () => {
+  const titles = {
+    name: "titles",
+    open: ({ setting, variables }) => found.push(setting("db_port", ""), variables("SHOP_")),
+  };
+  const found = [];
+  @Service("shop", { uses: [titles] })
+  class Shop {}
+  const ask = (env) =>
+    edge(Shop, { log: SILENT }).fetch(new Request("http://localhost/healthz"), env, CONTEXT);
+  const links = (name) => ({ [`${name}_SERVICE_HOST`]: "10.0.0.1", [`${name}_PORT`]: "tcp://10.0.0.1:80" });
+  assert.equal((await ask({ ...links("MUON_DB"), ...links("SHOP_DB"), MUON_COLOUR: "red" })).status, 200);
+  assert.deepEqual(found.slice(0, 2), ["", {}]);
+  await assert.rejects(ask({ MUON_NAMESPCE: "staging" }), /MUON_NAMESPCE.*MUON_NAMESPACE/);
+  await assert.rejects(ask({ MUON_VK: "memory:" }), /MUON_VK.*MUON_KV/);
+});

@@ -1,10 +1,9 @@
-/** A function refuses an unknown option. If correct code may pass further properties, it warns of similar names. */
-// test: own process
+/** A function refuses an unknown option. If correct code may pass further properties, it refuses similar names. */
 import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { after, test } from "node:test";
 import * as z from "zod";
-import { connect, jsonLogger, SILENT, system } from "../../mod.ts";
+import { connect, jsonLogger, SILENT, system, valueKey } from "../../mod.ts";
 import {
   auth,
   config,
@@ -28,18 +27,6 @@ const User = z.object({ email: z.string() });
 const notes = mesh.use(kv("notes", z.string()));
 const sql = new DatabaseSync(":memory:");
 const database = { name: "sql", open: () => sql };
-
-/** Returns what a function writes to the console. */
-async function warningsOf(use) {
-  const [lines, { warn }] = [[], console];
-  console.warn = (line) => lines.push(line);
-  try {
-    await use();
-  } finally {
-    console.warn = warn;
-  }
-  return lines;
-}
 
 const MISTAKES = {
   "uniqe unique": () => table("users", User, { uniqe: ["email"] }),
@@ -105,13 +92,32 @@ const SIMILAR_NAMES = {
 
 for (const [names, use] of Object.entries(SIMILAR_NAMES)) {
   const [option, meant] = names.split(" ");
-  test(`${option} gets one warning that names ${meant}`, async () => {
-    const [warning, ...further] = await warningsOf(use);
-    assert.match(warning, new RegExp(`unknown option "${option}" of .+; did you mean "${meant}"\\?$`));
-    assert.deepEqual([...further, ...await warningsOf(use)], []);
+  test(`${option} is refused among further properties, and the error names ${meant}`, async () => {
+    const message = new RegExp(`^Unknown option "${option}" of .+; did you mean "${meant}"\\?$`);
+    await assert.rejects(async () => await use(), { name: "TypeError", message });
+    await assert.rejects(async () => await use(), { name: "TypeError", message });
   });
 }
 
 test("an account may have further properties", async () => {
-  assert.deepEqual(await warningsOf(() => mesh.use(auth).issue({ id: "ada", email: "ada@example.com" })), []);
+  assert.match(await mesh.use(auth).issue({ id: "ada", _id: 7, email: "ada@example.com" }), /^ey/);
+});
+
+test("serviceToken needs the services that get the token", () => {
+  for (const options of [undefined, { scopes: ["a"] }, { to: "stock" }]) {
+    assert.throws(() => serviceToken("shop", options), { name: "TypeError", message: /to: \["stock"\]/ });
+  }
+});
+
+test("valueKey refuses a default that one call could change for all others", () => {
+  const { freeze } = Object;
+  const changeable = [[], {}, { roles: [] }, freeze({ roles: [] }), freeze([{}]), new (class User {})()];
+  for (const initial of [...changeable, freeze(new Map()), freeze(new Set()), freeze(new Date())]) {
+    assert.throws(() => valueKey("user", initial), { name: "TypeError", message: /"user".*undefined/ });
+  }
+  const circle = {};
+  circle.self = circle;
+  for (const initial of [undefined, null, "", 0, () => {}, freeze({ roles: freeze([]) }), freeze(circle)]) {
+    assert.equal(valueKey("user", initial).initial, initial);
+  }
 });

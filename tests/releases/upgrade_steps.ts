@@ -18,6 +18,12 @@ export interface UpgradeEdit {
 /** The edits, which are applied in this order. */
 export const UPGRADE_EDITS: readonly UpgradeEdit[] = [
   {
+    step: "Correct what had no effect",
+    file: "examples/billing/app.ts",
+    from: 'scopes: ["internal"] }',
+    to: 'scopes: ["internal"], to: ["accounts", "billing", "payments"] }',
+  },
+  {
     step: "Say what `update` means",
     file: "examples/tickets/catalog.ts",
     from: "booking: id };\n    });",

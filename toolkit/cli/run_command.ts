@@ -101,9 +101,10 @@ export async function runCommandEntry(
     },
     async (commandLine) => {
       checkCommonFlags(commandLine.flags);
+      if (command.needs !== "nothing") commandLine.checkVariables();
       const variableNotices = command.needs === "nothing"
         ? []
-        : [...unusedVariableNotices(commandLine.system.platform, acceptedFlags), ...commandLine.misspelt];
+        : unusedVariableNotices(commandLine.system.platform, acceptedFlags);
       for (const noticeText of [...projectDefaults?.notes ?? [], ...unusedFlagNotices, ...variableNotices]) {
         writeNote(io, noticeText);
       }

@@ -62,8 +62,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   readonly tlsEnabled?: boolean | undefined;
   /** Notices about settings that override other settings, and about settings that have no effect. */
   readonly notes: readonly string[];
-  /** Warnings about environment variables whose names are misspelt. */
-  readonly misspelt: readonly string[];
+  /** @throws {StartError} If the name of an environment variable is misspelt. */
+  checkVariables(): void;
   /** The clock, the random number source, and access to the machine. */
   readonly system: System;
   /** Returns a setting of resources, such as `kv`; `undefined` if it is not set. */
@@ -246,7 +246,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     options,
     tlsEnabled: settings.tls.enabled,
     notes: settings.notes,
-    misspelt: settings.variables.takeMisspelt(),
+    checkVariables: () => settings.variables.checkSpelling(),
     log: loggerFor(system, {
       log: options.log,
       level: options.logLevel,

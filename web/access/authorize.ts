@@ -230,16 +230,14 @@ function isFile(text: string): boolean {
  */
 function checkTokenFlags(
   source: string | undefined,
-  { issuer, audience, log, server = "api" }: AuthorizeByOptions,
+  { issuer, audience, server = "api" }: AuthorizeByOptions,
 ): void {
   const noEffect = (flag: string) =>
     `--${server}_${flag} has no effect without an issuer's URL or jwks:URL in --${server}_auth`;
-  // Only warn in this case, because existing gateways are started with these flags.
-  if (source === undefined && audience !== undefined) log.warn(noEffect("audience"));
   const hasIssuer = source !== undefined && source !== "auth:";
   const ignoredFlag = !hasIssuer && issuer !== undefined
     ? "issuer"
-    : source === "auth:" && audience !== undefined
+    : (source === undefined || source === "auth:") && audience !== undefined
     ? "audience"
     : "";
   if (ignoredFlag !== "") throw new OptionError(noEffect(ignoredFlag), `muon help ${server}`);
