@@ -5,6 +5,8 @@
  */
 
 import { RESERVED_MEMBERS } from "../../runtime/model/call.ts";
+import { generatedKeyOf } from "../../runtime/model/idempotency.ts";
+import { type Entropy, uuid } from "../../runtime/system/entropy.ts";
 import type { MethodQueries, Queries, QueryKey } from "./query_types.ts";
 import { tag } from "./tagged_json.ts";
 import type { CallOptions, Stream } from "./types.ts";
@@ -91,7 +93,12 @@ type MemberAndInput = readonly [member: unknown, input: unknown];
  * The idempotency keys of the first attempts, for each mutation. The map is global because a retry calls the
  * `mutationFn` of the latest render, which may be another function.
  */
-const firstIdempotencyKeys = new WeakMap<object, (readonly [...MemberAndInput, key: string | undefined])[]>();
+const firstIdempotencyKeys = new WeakMap<object, (readonly [...MemberAndInput, key: string])[]>();
+
+/** A page that is not served over HTTPS has no `crypto.randomUUID`. */
+const ENTROPY: Entropy = {
+  fill: (bytes) => crypto.getRandomValues(bytes as Uint8Array<ArrayBuffer>) as typeof bytes,
+};
 
 /**
  * @param mutation The context that TanStack Query passes to all attempts of one mutation. A program may pass it on to
@@ -102,12 +109,15 @@ function withFirstIdempotencyKey(
   mutation: unknown,
   [member, input]: MemberAndInput,
 ): CallOptions | undefined {
-  const earlierCalls = firstIdempotencyKeys.get(mutation as object) ?? [];
-  const idempotencyKey = earlierCalls.find((entry) => entry[0] === member && entry[1] === input && entry[2])
-    ?.[2];
-  if (idempotencyKey) return { ...options, idempotencyKey };
-  firstIdempotencyKeys.set(Object(mutation), [...earlierCalls, [member, input, options?.idempotencyKey]]);
-  return options;
+  // Without the context, a retry cannot be recognized, and a new key for each attempt would only pretend to be safe.
+  if (typeof mutation !== "object" || mutation === null) return options;
+  const earlierCalls = firstIdempotencyKeys.get(mutation) ?? [];
+  let idempotencyKey = earlierCalls.find((entry) => entry[0] === member && entry[1] === input)?.[2];
+  if (idempotencyKey === undefined) {
+    idempotencyKey = options?.idempotencyKey ?? generatedKeyOf(uuid(ENTROPY));
+    firstIdempotencyKeys.set(mutation, [...earlierCalls, [member, input, idempotencyKey]]);
+  }
+  return { ...options, idempotencyKey };
 }
 
 /**

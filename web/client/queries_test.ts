@@ -50,7 +50,7 @@ test("a stream is refused and closed", async () => {
   await aborted(await site.waiting);
 });
 
-test("all attempts of a mutation have its first key, also after a render, and none is invented", async () => {
+test("all attempts of a mutation have its first key, also after a render", async () => {
   const echo = (_, options) => Promise.resolve(options);
   const queries = createQueries("bank", { pay: echo, refund: echo });
   let count = 0;
@@ -70,7 +70,17 @@ test("all attempts of a mutation have its first key, also after a render, and no
     assert.equal((await attempt(...other)).idempotencyKey, `k${count}`);
   }
   assert.equal((await attempt("pay", input, mutation)).idempotencyKey, "k1");
-  assert.equal(await queries.pay.mutationOptions().mutationFn(input, {}), undefined);
+});
+
+test("a mutation without a key gets one for all its attempts, if they can be recognized", async () => {
+  const { pay } = createQueries("bank", { pay: (_, options) => Promise.resolve(options?.idempotencyKey) });
+  const attempt = (...given) => pay.mutationOptions().mutationFn(...given);
+  const [input, mutation] = [{}, {}];
+  const key = await attempt(input, mutation);
+  assert.match(key, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/);
+  assert.equal(await attempt(input, mutation), key);
+  assert.notEqual(await attempt(input, {}), key);
+  assert.equal(await attempt(input), undefined);
 });
 
 test("only the error for a wrong input has issues", async () => {

@@ -83,6 +83,6 @@ export interface MethodQueries<Input, Output, Failure> {
       readonly input: (param: Param) => Input;
     },
   ): Paging<Output, Param> & QueryOptions<Output, Failure, { readonly pageParam: Param }>;
-  /** Returns options for `useMutation`. `optionsFor` returns the options of each attempt; retries keep the first idempotency key. */
+  /** Returns options for `useMutation`. `optionsFor` returns the options of each attempt; all attempts have one idempotency key. */
   mutationOptions(optionsFor?: (input: Input) => CallOptions): MutationOptions<Input, Output, Failure>;
 }
