@@ -22,7 +22,7 @@ class Scorer(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def do_POST(self):
-        body = json.loads(self.read_body() or "{}")
+        body = json.loads(self.rfile.read(int(self.headers["content-length"] or 0)) or "{}")
         if self.path not in ("/ml.scorer.Scorer/Score", "/reviews"):
             self.respond(404, {"code": "unimplemented", "message": f"there is no method {self.path}"})
         elif not isinstance(body, dict) or not isinstance(body.get("text"), str):
@@ -36,17 +36,6 @@ class Scorer(BaseHTTPRequestHandler):
     def do_OPTIONS(self):
         """Clients check the connection before their first call."""
         self.respond(200, {})
-
-    def read_body(self):
-        """Callers on Deno may send the body in chunks, which http.server does not decode."""
-        if self.headers["transfer-encoding"] != "chunked":
-            return self.rfile.read(int(self.headers["content-length"] or 0))
-        body = b""
-        while size := int(self.rfile.readline(), 16):
-            body += self.rfile.read(size)
-            self.rfile.readline()
-        self.rfile.readline()
-        return body
 
     def post(self, path, value):
         """Calls or publishes through the sidecar, in the trace of the current request."""

@@ -23,7 +23,7 @@ import {
   adminKey,
   MAX_ADMIN_REQUEST,
 } from "../../system/worker_admin.ts";
-import { streamOf } from "../../transport/http/connection.ts";
+import { unrepeatable } from "../../transport/http/connection.ts";
 import { readBody, type Reading } from "../../util/body.ts";
 import { text } from "../../util/bytes.ts";
 
@@ -97,8 +97,7 @@ export class WorkerConnection {
       const response = await this.#fetch(this.url.origin + ADMIN_PATH + path, {
         method: "POST",
         headers: await this.headers(),
-        // On Deno, send the body as a stream: otherwise Deno sends the request again after a lost connection.
-        body: this.#system.platform.runtime === "deno" ? streamOf(body) : body,
+        body: this.#system.platform.runtime === "deno" ? unrepeatable(body) : body,
         redirect: "manual",
         signal: signal === undefined ? timeout.signal : AbortSignal.any([signal, timeout.signal]),
       });

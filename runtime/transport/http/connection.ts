@@ -200,7 +200,7 @@ export class HttpConnection implements Connection, OutboundHost {
     const init: RequestInit & { duplex: "half" } = {
       method: body === null ? "GET" : "POST",
       headers: head.namespaces === undefined ? headers : { ...headers, [NAMESPACES]: head.namespaces },
-      body: once ? streamOf(body) : body as BodyInit | null,
+      body: once ? unrepeatable(body) : body as BodyInit | null,
       signal,
       redirect: "manual",
       duplex: "half",
@@ -309,14 +309,9 @@ export class HttpConnection implements Connection, OutboundHost {
   }
 }
 
-/** Returns a body that `fetch` cannot send twice. */
-export function streamOf(body: Uint8Array): ReadableStream<Uint8Array> {
-  return new ReadableStream({
-    start(controller) {
-      if (body.length > 0) controller.enqueue(body);
-      controller.close();
-    },
-  });
+/** Returns a body that Deno's `fetch` does not send twice. Unlike a stream, it has a `Content-Length`. */
+export function unrepeatable(body: Uint8Array): Blob {
+  return new Blob([body as Uint8Array<ArrayBuffer>]);
 }
 
 function unreachable(
