@@ -299,11 +299,10 @@ function flatCopyOf(input: unknown): Fields | undefined {
   const copy: Record<string, unknown> = {};
   for (const name of Object.keys(input)) {
     const value = input[name];
-    const isUnchangedByJson = typeof value === "string"
-      ? value.isWellFormed()
-      : typeof value === "boolean" || Number.isSafeInteger(value) && !Object.is(value, -0);
+    const isUnchangedByJson = typeof value === "string" || typeof value === "boolean" ||
+      Number.isSafeInteger(value) && !Object.is(value, -0);
     // Leave an object with a name that objects inherit, such as `__proto__`, to the codec.
-    if (!isUnchangedByJson || name in copy || !name.isWellFormed()) return undefined;
+    if (!isUnchangedByJson || name in copy) return undefined;
     copy[name] = value;
   }
   return copy;

@@ -132,10 +132,10 @@ test("an input stays a value only if JSON would not change it", () => {
   const flat = { id: "thé", limit: 20, isOpen: false };
   assert.deepEqual(read(flat), flat);
   assert.notEqual(read(flat), flat);
-  const changed = [-0, 2 ** 53, 7n, "\ud800", undefined, new Date(0), Uint8Array.of(1), [1]].map((a) => ({
+  const changed = [-0, 2 ** 53, 7n, undefined, new Date(0), Uint8Array.of(1), [1]].map((a) => ({
     a,
   }));
-  for (const input of [...changed, { "\ud800": 1 }, { ["__proto__"]: "a" }, new Date(0), ["a"], "a", null]) {
+  for (const input of [...changed, { ["__proto__"]: "a" }, new Date(0), ["a"], "a", null]) {
     assert.deepEqual(read(input), JSON_CODEC.encode(input));
   }
 });

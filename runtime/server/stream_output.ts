@@ -60,6 +60,7 @@ export async function sendStream(
       : undefined;
     const source = mappedStream === undefined ? items : mappedStream.source;
     let sentItems = 0;
+    let halfCharacter = "";
     while (!isFinished) {
       runningIterator = source;
       const nextResult = source.next();
@@ -72,6 +73,12 @@ export async function sendStream(
       if (mappedStream !== undefined) {
         item = mappedStream.transform(value);
         if (isPromise(item)) item = await item;
+      }
+      if (typeof item === "string") {
+        // Move the first half of a surrogate pair to the text with the second, because UTF-8 has only whole characters.
+        const text = halfCharacter !== "" && /^[\udc00-\udfff]/.test(item) ? halfCharacter + item : item;
+        halfCharacter = isHighSurrogate(text.charCodeAt(text.length - 1)) ? text.slice(-1) : "";
+        item = halfCharacter === "" ? text : text.slice(0, -1);
       }
       let body: Uint8Array;
       try {
@@ -102,6 +109,10 @@ export async function sendStream(
 /** Returns the error for an output that the codec cannot encode. */
 export function unencodableOutputError(endpoint: string, cause: unknown): MuonError {
   return new MuonError("internal", `Cannot encode the output of ${endpoint}: ${messageOf(cause)}`, { cause });
+}
+
+function isHighSurrogate(code: number): boolean {
+  return code >= 0xd800 && code <= 0xdbff;
 }
 
 function isGenerator(items: AsyncIterator<unknown> | undefined): boolean {

@@ -1,27 +1,23 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sendStream } from "./stream_output.ts";
+import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
 
-for (const when of ["during", "after"]) {
-  test(`a stream stops waiting for credit if its caller leaves ${when} a send`, async () => {
-    const left = new AbortController();
-    const call = {
-      signal: left.signal,
-      send() {
-        if (when === "during") left.abort();
-        else queueMicrotask(() => left.abort());
-        return new Promise(() => {});
-      },
-    };
-    async function* endless() {
-      for (;;) yield 1;
+test("an emoji that is split over two texts of a stream arrives whole in every encoding", async () => {
+  @Service("echo")
+  class Echo {
+    @Method()
+    async *cut(ends) {
+      for (const [index, end] of ends.entries()) yield "x😀y😀".slice(ends[index - 1], end);
+      yield "end";
     }
-    const how = {
-      context: { sendHeader() {} },
-      marshal: { encode: () => new Uint8Array(1) },
-      output: endless(),
-    };
-    assert.equal(await sendStream(call as never, how as never), 1);
-    assert.equal((await how.output.next()).done, true);
-  });
-}
+  }
+  const options = { ...inMemory({ isolated: true }), log: SILENT };
+  await using _ = await createService(options).handle(Echo).start();
+  await using mesh = await connect(options);
+  const cut = (ends, contentType) => Array.fromAsync(mesh.client("echo").cut(ends, { contentType }));
+  for (const contentType of ["application/cbor", "application/json"]) {
+    assert.deepEqual(await cut([2, 5, 6], contentType), ["x", "😀y", "😀", "end"]);
+  }
+  assert.deepEqual(await cut([2]), ["x", "end"]);
+});

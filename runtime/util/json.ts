@@ -36,24 +36,7 @@ export function writeJson(value: unknown, maxDepth: number): string | undefined 
     // Ignore a getter that throws. It throws again below, where the path is added to the error.
   }
   const data = isPlainValue ? value : serializable(value, { format: "JSON", maxDepth });
-  const text = JSON.stringify(data) as string | undefined;
-  // Replace lone surrogates with U+FFFD, as UTF-8 encoding does. JSON.stringify escapes them, and parsers treat such
-  // escapes inconsistently.
-  return text === undefined ? undefined : withoutLoneSurrogates(text);
-}
-
-const ESCAPED_SURROGATE_PATTERN = /\\u[dD][89a-fA-F]/;
-/**
- * Matches an escaped surrogate pair, an escaped lone surrogate, or an escaped backslash. The backslash is matched so
- * that the text after it is not mistaken for an escape.
- */
-const ESCAPE_PATTERN =
-  /\\(?:u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|u[dD][89a-fA-F][\da-fA-F]{2}|\\)/g;
-
-/** Replaces the escapes of lone surrogates in JSON with U+FFFD. */
-export function withoutLoneSurrogates(json: string): string {
-  if (!json.includes("\\u") || !ESCAPED_SURROGATE_PATTERN.test(json)) return json;
-  return json.replace(ESCAPE_PATTERN, (escape) => escape.length === 6 ? "\ufffd" : escape);
+  return JSON.stringify(data) as string | undefined;
 }
 
 /**
@@ -109,7 +92,6 @@ function isLeaf(value: unknown): boolean {
 
 /**
  * Reads JSON. An integer beyond 2⁵³ becomes a `bigint`. A number with a fraction or an exponent is always a `number`.
- * An escaped lone surrogate becomes U+FFFD.
  *
  * @throws {SyntaxError} If the text is not JSON, or has an integer of more than 155 digits.
  *
@@ -118,8 +100,7 @@ function isLeaf(value: unknown): boolean {
  * readJson('{"id":1152921504606846976}'); // { id: 1152921504606846976n }
  * ```
  */
-export function readJson(json: string): unknown {
-  const text = withoutLoneSurrogates(json);
+export function readJson(text: string): unknown {
   if (!hasLongInteger(text)) return parseJson(text);
   longIntegerReadCount++;
   return parseJson(text, exactIntegerReviver(BigInt));

@@ -108,7 +108,7 @@ class ValueConverter {
   convert(value: unknown, depthLeft: number, key: string, calledToJson?: unknown): unknown {
     switch (typeof value) {
       case "string":
-        return value.isWellFormed() ? value : value.toWellFormed();
+        return this.#isJson || value.isWellFormed() ? value : value.toWellFormed();
       case "number":
         return this.#isJson ? jsonNumber(value) : value;
       case "bigint":
@@ -209,7 +209,7 @@ class ValueConverter {
       if (isInstance && isMethod(item)) continue;
       if (!this.#isJson && key === "__proto__") throw new Refusal('the key "__proto__" is not allowed');
       const convertedValue = this.convert(item, depthLeft - 1, key);
-      const name = key.isWellFormed() ? key : key.toWellFormed();
+      const name = this.#isJson || key.isWellFormed() ? key : key.toWellFormed();
       if (copy === undefined && (convertedValue !== item || name !== key)) {
         copy = createEmptyRecord();
         for (const earlierKey of keys.slice(0, i)) copy[earlierKey] = fields[earlierKey];

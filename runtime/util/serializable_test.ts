@@ -128,11 +128,11 @@ describe("values in CBOR and in JSON", () => {
     );
   });
 
-  test("a text that was cut within an emoji is decoded with U+FFFD, whatever its length", () => {
+  test("a text that was cut within an emoji has U+FFFD in CBOR, and stays in JSON, whatever its length", () => {
     for (const length of [0, 10, 47, 48, 49, 62, 63, 64, 65, 5_000]) {
       const cut = `${"x".repeat(length)}\ud83d`;
-      const expected = `${"x".repeat(length)}\ufffd`;
       for (const [name, marshal] of both) {
+        const expected = marshal === JSON_ ? cut : cut.toWellFormed();
         assert.equal(sent(marshal, cut), expected, name);
         assert.deepEqual(sent(marshal, { [cut]: [cut, 1] }), { [expected]: [expected, 1] }, name);
         assert.deepEqual(sent(marshal, { cut, home: new URL("http://a/") }), {
@@ -202,7 +202,7 @@ describe("values of all kinds, by chance", () => {
     () => same((random.next() - 0.5) * 10 ** below(random, 30)),
     () => {
       const value = text();
-      return { ...same(value.toWellFormed()), value };
+      return { ...same(value), cbor: value.toWellFormed() };
     },
     () => {
       const value = new Date(Math.round((random.next() - 0.5) * 10 ** (3 + below(random, 13))));

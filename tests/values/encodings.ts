@@ -62,6 +62,7 @@ const GO_BSON: Column = {
 };
 const TAGGED: Column = {
   ...CBOR,
+  text: JSON_TEXT.text,
   key: JSON_TEXT.key,
   // The client counts digits, and the gateway's next encoding counts bits.
   bigint: (bigint) => fits(513, bigint) ? bigint : UNSPECIFIED,
@@ -70,16 +71,17 @@ const TAGGED: Column = {
   methods: REFUSED,
   undefinedField: "left out",
 };
-/** These two arrive as in JSON if the rest of the event is JSON, and otherwise as in CBOR. */
+/** These arrive as in JSON if the rest of the event is JSON, and otherwise as in CBOR. */
 const EVENT: Column = {
   ...CBOR,
-  key: (key) => key === "__proto__" ? UNSPECIFIED : CBOR.key(key),
+  text: (text) => text.isWellFormed() ? text : UNSPECIFIED,
+  key: (key) => key === "__proto__" || !key.isWellFormed() ? UNSPECIFIED : key,
   undefinedField: UNSPECIFIED,
 };
 /** For an encoding that has rules of its own for all but the values of JSON. */
 const ONLY_JSON: Column = {
   text: CBOR.text,
-  key: EVENT.key,
+  key: (key) => key === "__proto__" ? UNSPECIFIED : CBOR.key(key),
   number: (number) => Math.abs(number) < 2 ** 53 && !Object.is(number, -0) ? number : UNSPECIFIED,
   bigint: () => UNSPECIFIED,
   date: () => UNSPECIFIED,
@@ -113,7 +115,7 @@ export const ENCODINGS: Readonly<Record<string, Encoding<unknown>>> = {
     write: (value) => encoder.encode(JSON_CODEC.text!(value)),
   },
   "JSON of another program": {
-    ...through(ONLY_JSON, JSON_CODEC),
+    ...through({ ...ONLY_JSON, text: JSON_TEXT.text, key: JSON_TEXT.key }, JSON_CODEC),
     write: (value) => encoder.encode(JSON.stringify(value)),
   },
   "MessagePack": through(MESSAGE_PACK, (await createMsgpackCodec()).bind()),

@@ -56,7 +56,8 @@ export const CBOR: Column = {
 /** The column "arrives in JSON as". */
 export const JSON_TEXT: Column = {
   ...CBOR,
-  key: (key) => key.toWellFormed(),
+  text: (text) => text,
+  key: (key) => key,
   number: (number) => Number.isFinite(number) ? CBOR.number(number) : REFUSED,
   bigint: (bigint) => Number.isSafeInteger(Number(bigint)) ? Number(bigint) : CBOR.bigint(bigint),
   date: (date) => date.toISOString(),

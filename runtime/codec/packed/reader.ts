@@ -5,7 +5,8 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
-import { parseJson, withoutLoneSurrogates } from "../../util/json.ts";
+import { parseJson } from "../../util/json.ts";
+import { withoutLoneSurrogates } from "./surrogates.ts";
 import {
   decodePlain,
   type MarkReader,
