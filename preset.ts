@@ -85,7 +85,17 @@ const runtime = globalThis as {
 const node = runtime.process?.versions?.node;
 if (runtime.Bun === undefined && runtime.Deno === undefined && node !== undefined) checkNode(node);
 
-const loadSystem = loadOnce(() => load().catch(failedFirstImport));
+const firstUse = Promise.withResolvers<void>();
+// Create the system in the async context of this module, because its first use may be in a request. A callback of `then`
+// keeps the context in which it was added.
+let firstLoad: Promise<System> | undefined = firstUse.promise.then(load);
+
+const loadSystem = loadOnce(() => {
+  const loading = firstLoad ?? load();
+  firstLoad = undefined;
+  firstUse.resolve();
+  return loading.catch(failedFirstImport);
+});
 
 /** The system of the runtime this is. */
 export function system(): Promise<System> {

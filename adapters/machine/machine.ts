@@ -138,6 +138,7 @@ function machinePlatform(
   acceptStopRequest(surroundings);
   return {
     inodeOf,
+    runAtTopLevel: own.captureContext?.(),
     writeError,
     openLog(path) {
       const fd = standardOutputAt(path);

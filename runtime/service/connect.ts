@@ -6,6 +6,7 @@
  */
 
 import { providePackages } from "../system/packages.ts";
+import { atTopLevel } from "../system/async_context.ts";
 import { withoutNull } from "../util/without_null.ts";
 import { checkMeshOptions, checkOptions } from "../config/check_options.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
@@ -46,7 +47,8 @@ export async function connectMesh(assembler: Assembler, connectOptions: ConnectO
     const { settingsForWorker } = await import("./worker/settings.ts");
     settings = await settingsForWorker(options.worker, { settings, code: options, system });
   }
-  return await openMesh(assembler, { system, options: withSettings(options, settings), settings });
+  const setup = { system, options: withSettings(options, settings), settings };
+  return await atTopLevel(system.platform, () => openMesh(assembler, setup));
 }
 
 /**

@@ -8,7 +8,8 @@ import { MuonError } from "../model/errors.ts";
 import { warnOfMistakes } from "../server/likely_mistakes.ts";
 import { rethrowWithPermissionAdvice } from "../system/deno_permissions.ts";
 import { formatFor } from "../system/log.ts";
-import type { Platform } from "../system/platform.ts";
+import { atTopLevel } from "../system/async_context.ts";
+import type { Platform, System } from "../system/platform.ts";
 import { bannerOf } from "./banner.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { runStartHooks, runStopHooks } from "./hooks.ts";
@@ -126,8 +127,13 @@ export class Lifecycle {
   }
 
   async #start(commandLineSettings: Settings | undefined): Promise<void> {
+    const { assembler, declared: { options } } = this.#options;
+    const system = inSandbox(options.system ?? await assembler.system(), options);
+    await atTopLevel(system.platform, () => this.#startOn(system, commandLineSettings));
+  }
+
+  async #startOn(system: System, commandLineSettings: Settings | undefined): Promise<void> {
     const { assembler, declared, service } = this.#options;
-    const system = inSandbox(declared.options.system ?? await assembler.system(), declared.options);
     const settings = commandLineSettings ?? this.#options.settings ?? await readSettings(system.platform, {
       args: false,
       scope: "service",

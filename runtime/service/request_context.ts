@@ -25,8 +25,11 @@ export function respondInOwnContext(
     const contextValuesBefore = platform.contextValues?.() ?? [];
     const pendingResponse = respond();
     const contextValuesAfter = platform.contextValues?.() ?? [];
-    const isUnchanged = contextValuesBefore.length === contextValuesAfter.length &&
-      contextValuesBefore.every((value, index) => Object.is(value, contextValuesAfter[index]));
+    // A runtime that does not show its values, as Bun, may always have changed them.
+    const isUnchanged = platform.contextValues === undefined
+      ? platform.captureContext === undefined
+      : contextValuesBefore.length === contextValuesAfter.length &&
+        contextValuesBefore.every((value, index) => Object.is(value, contextValuesAfter[index]));
     if (isUnchanged) return pendingResponse;
     const run = captureContext(platform);
     return Promise.resolve(pendingResponse).then((response) =>

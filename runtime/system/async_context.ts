@@ -31,6 +31,11 @@ export function captureContext(platform: Pick<Platform, "captureContext" | "ends
   return platform.captureContext?.() ?? RUN_DIRECTLY;
 }
 
+/** Starts what outlives its caller, such as a service, without the caller's values: the caller may be a request. */
+export function atTopLevel<T>({ runAtTopLevel }: Pick<Platform, "runAtTopLevel">, start: () => T): T {
+  return runAtTopLevel === undefined ? start() : runAtTopLevel(start);
+}
+
 /**
  * Returns a clock whose timers run in the current async context, no matter which code sets them. A timer may serve many
  * calls, so it must not run in the context of any one call.

@@ -312,6 +312,12 @@ export interface Platform {
    */
   captureContext?(): RunInContext;
   /**
+   * Runs a function in the async context that the program had when it loaded muon.
+   *
+   * @default {the function runs in its caller's context}
+   */
+  readonly runAtTopLevel?: RunInContext | undefined;
+  /**
    * Whether each async context ends with its request, and there is no `enterWith`. No request can then see the values of
    * another request.
    *

@@ -401,3 +401,16 @@ test("a retry selects its node in the async context of the call's own caller", a
   await until(() => failures.length > 0);
   assert.deepEqual(failures, ["nobody"]);
 });
+
+test("a service that starts in a request keeps none of that request's values", async () => {
+  const options = { ...inMemory({ isolated: true }), log: SILENT };
+  const handled = Promise.withResolvers<string>();
+  const service = createService(options).handle(Who).subscribe("t", () => handled.resolve(current()), {
+    queue: "q",
+  });
+  await using _ = await user.run("ann", () => service.start());
+  await using mesh = await user.run("bob", () => connect(options));
+  assert.equal(await mesh.client<Who>("who").am(), "nobody");
+  await mesh.publish("t", 1);
+  assert.equal(await handled.promise, "nobody");
+});

@@ -118,11 +118,10 @@ for (const server of HAS_NATIVE_SERVER ? [undefined, "native"] : [undefined]) {
   });
 }
 
-test("on Node, a short request to a site without an application does not get the values of the start", async () => {
+test("a request does not get the values of the start", async () => {
   const options = { web: defineWeb(), withScope: (begin) => begin() };
   await using site = await tenant.run("admin", () => publicDoor([News], options));
-  const isNode = !("Bun" in globalThis || "Deno" in globalThis);
-  assert.equal(await (await fetch(`http://${site.address}/who`)).json(), isNode ? "nobody" : "admin");
+  assert.equal(await (await fetch(`http://${site.address}/who`)).json(), "nobody");
 });
 
 /** Starts a service inside another server, whose middleware enters the tenant of the query. */
@@ -142,11 +141,7 @@ async function guestWith(routes) {
   return Object.assign(service, { send: (path) => handler(new Request(`http://localhost${path}`)) });
 }
 
-function enteringTest(name, body) {
-  test(name, ifApplicable(() => "Bun" in globalThis ? notApplicable("Bun hides what was entered") : body()));
-}
-
-enteringTest(
+test(
   "behind fetchHandler, a route's stream has the values that its middleware has entered",
   async () => {
     const rows = () => {
@@ -180,13 +175,17 @@ enteringTest(
   },
 );
 
-test("behind fetchHandler, the response of a request that has entered nothing is not touched", async () => {
-  const response = new Response(new ReadableStream({ pull: note }, { highWaterMark: 0 }));
-  await using guest = await guestWith((app) => app.get("/export", () => tenant.run("ann", () => response)));
-  seen.length = 0;
-  assert.equal(await guest.send("/export"), response);
-  assert.deepEqual(seen, []);
-});
+test(
+  "behind fetchHandler, the response of a request that has entered nothing is not touched",
+  ifApplicable(async () => {
+    if ("Bun" in globalThis) return notApplicable("Bun hides what was entered");
+    const response = new Response(new ReadableStream({ pull: note }, { highWaterMark: 0 }));
+    await using guest = await guestWith((app) => app.get("/export", () => tenant.run("ann", () => response)));
+    seen.length = 0;
+    assert.equal(await guest.send("/export"), response);
+    assert.deepEqual(seen, []);
+  }),
+);
 
 denoTest(
   "behind fetchHandler, a whole body keeps its length after a middleware has entered a value",
@@ -225,11 +224,13 @@ denoTest("a native site does not give the values of its start to another server'
 
 for (const entry of ["edge", "fetchHandler"]) {
   denoTest(
-    `under Deno.serve, a guest of ${entry} has the program's values, and none of a tenant`,
+    `under Deno.serve, a guest of ${entry} has no values of a tenant`,
     async () => {
-      const guest = "- - top";
+      // A service runs its imports in the context in which muon was loaded, and Deno begins later requests there.
+      const top = entry === "edge" ? "top" : "-";
+      const guest = `- - ${top}`;
       assert.deepEqual(await outputOf("deno_guests.ts", entry), {
-        "/me": "ann bob top",
+        "/me": `ann bob ${top}`,
         "after /me": guest,
         "/pool": "nobody",
         "after /pool": guest,
