@@ -162,7 +162,7 @@ describe("kafka broker", { skip }, () => {
     const { lines, log } = logged();
     await using broker = await open(url, { log });
     await broker.publish("idle", messageOf("before the queue"));
-    await (await broker.subscribe("idle", () => {}, { queue: "q" })).drain();
+    await (await broker.subscribe("idle", () => {}, { queue: "q", from: "new" })).drain();
     await broker.publish("idle", messageOf("meanwhile"));
     await administer(address, (admin) => admin.deleteGroups({ groups: ["q.idle"] }));
     const got = await collect(broker, "idle", { queue: "q" });
