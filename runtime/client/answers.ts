@@ -19,7 +19,10 @@ import { type Answers, canceled } from "./pending_call.ts";
  */
 export function decodeAnswers(
   exchange: ClientStream,
-  { marshal, signal }: { readonly marshal: Marshal; readonly signal: AbortSignal | undefined },
+  { marshal, signal }: {
+    readonly marshal: Pick<Marshal, "decode">;
+    readonly signal: AbortSignal | undefined;
+  },
   place: (error: unknown, job?: unknown) => MuonError,
 ): Answers {
   const trailer = exchange.trailer.catch((error) => {

@@ -4,14 +4,14 @@
  * @module
  */
 
-import { typeOf } from "../codec/codec.ts";
+import { type Marshal, typeOf } from "../codec/codec.ts";
 import { isDebug } from "../model/definition.ts";
 import { MuonError, ofCall } from "../model/errors.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 import { renewalError } from "../model/renewal.ts";
 import type { Traced } from "../model/trace.ts";
-import type { Pick } from "../selector/selector.ts";
+import type { Pick as NodePick } from "../selector/selector.ts";
 import type {
   CallHandle,
   ClientStream,
@@ -47,6 +47,10 @@ export interface AttemptedCall {
   readonly deadline: number | undefined;
   /** Whether the call has its own timer for its deadline. Otherwise the connection enforces the deadline. */
   readonly hasDeadlineTimer: boolean;
+  /** Whether the deadline is only that of muon's default timeout, which ends once a node has accepted a stream. */
+  readonly hasDefaultTimeout: boolean;
+  /** Makes the call use its own timer for its deadline. */
+  watchDeadline(): void;
   /** Aborted when the call ends early. */
   readonly signal: AbortSignal;
   /** Why the call ended early, if it did. */
@@ -112,7 +116,7 @@ export class Attempt implements ReplySink, CalledMethod {
   readonly #call: AttemptedCall;
   readonly #startedAt: number;
   /** The selector's choice of the node. It receives the outcome of the attempt once, and is then cleared. */
-  #nodePick: Pick | undefined;
+  #nodePick: NodePick | undefined;
   #encoding: CallEncoding | undefined = undefined;
   /**
    * The credentials for this node. They are stored apart from the call's metadata, so that a retry does not send them
@@ -120,6 +124,9 @@ export class Attempt implements ReplySink, CalledMethod {
    */
   #credentials: Metadata | undefined = undefined;
   #callHandle: CallHandle | undefined = undefined;
+  /** The connection of a stream that was sent without its default timeout. */
+  #untimedConnection: Connection | undefined = undefined;
+  #inputStream: ClientStream | undefined = undefined;
   /** Removes this attempt from the count of calls that wait for a response on a crowded connection. */
   #removeFromPendingCount: ((error?: MuonError) => void) | undefined = undefined;
   /**
@@ -129,7 +136,11 @@ export class Attempt implements ReplySink, CalledMethod {
   #response: PromiseWithResolvers<unknown> | undefined = undefined;
 
   /** @param options `pick`: the selector's choice of the node. `began`: the current time, in ms on the monotonic clock. */
-  constructor(plan: CallPlan, call: AttemptedCall, options: { readonly pick: Pick; readonly began: number }) {
+  constructor(
+    plan: CallPlan,
+    call: AttemptedCall,
+    options: { readonly pick: NodePick; readonly began: number },
+  ) {
     const { pick, began } = options;
     this.#plan = plan;
     this.#call = call;
@@ -141,7 +152,7 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   get deadline(): number | undefined {
-    return this.#call.deadline;
+    return this.#untimedConnection === undefined ? this.#call.deadline : this.#plan.parent?.deadline;
   }
 
   get timed(): boolean {
@@ -162,6 +173,12 @@ export class Attempt implements ReplySink, CalledMethod {
 
   get streams(): boolean {
     return (this.route.kind ?? "unary") !== "unary" || this.#call.passed.isStream;
+  }
+
+  /** Whether the attempt is a stream that its node has accepted, so that the default timeout no longer applies. */
+  get isAcceptedStream(): boolean {
+    const sentCall = this.#callHandle ?? this.#inputStream;
+    return sentCall !== undefined && this.#untimedConnection?.hasAccepted?.(sentCall) === true;
   }
 
   /** An open connection for the call, or `undefined` if a connection has to be opened first. */
@@ -265,9 +282,7 @@ export class Attempt implements ReplySink, CalledMethod {
     this.trailer = trailer;
     let output: unknown;
     try {
-      output = stream === undefined
-        ? this.#encoding!.marshal.decode(body!)
-        : this.#decodeResponseStream(stream);
+      output = stream === undefined ? this.#decoder.decode(body!) : this.#decodeResponseStream(stream);
     } catch (error) {
       return this.#reportFailure(unreadable(error));
     }
@@ -414,6 +429,12 @@ export class Attempt implements ReplySink, CalledMethod {
       });
     }
     this.#throwIfSilent(connection);
+    if (call.hasDefaultTimeout && this.streams && connection.hasAccepted !== undefined) {
+      // The node gets only the deadline of the handler that makes the call, because it must not end the stream itself.
+      this.#untimedConnection = connection;
+      timeout = Math.max(1, Math.ceil((this.#plan.parent?.deadline ?? Infinity) - this.#now()));
+      call.watchDeadline();
+    }
     const { contentType } = this.#encoding = encodingOf(this.#plan, connection);
     this.isGrpc = connection.isGrpc === true;
     this.#plan.span?.sending(this.isGrpc, this.route.endpoint);
@@ -436,7 +457,7 @@ export class Attempt implements ReplySink, CalledMethod {
     { input, timeout }: { readonly input: AsyncIterable<unknown>; readonly timeout: number },
   ): Promise<unknown> {
     const requestHeader = this.#createRequestHeader(connection, timeout);
-    const exchange = connection.open(requestHeader, this.#call.signal);
+    const exchange = this.#inputStream = connection.open(requestHeader, this.#call.signal);
     if (exchange.started !== undefined) await exchange.started;
     this.inputUsed = this.isSendingInput = true;
     let inputError: MuonError | undefined;
@@ -465,12 +486,26 @@ export class Attempt implements ReplySink, CalledMethod {
     }
   }
 
+  /** Decodes outputs. While a running version may break the caller, it also checks them. */
+  get #decoder(): Pick<Marshal, "decode"> {
+    const { marshal } = this.#encoding!;
+    const { versions } = this.#plan.target;
+    if (versions?.fits === undefined) return marshal;
+    return {
+      decode: (body) => {
+        const output = marshal.decode(body);
+        versions.checkOutput(this.record, output);
+        return output;
+      },
+    };
+  }
+
   /** Decodes a response stream. */
   #decodeResponseStream(exchange: ClientStream): Answers {
     const { client: { callers, calls }, target, site } = this.#plan;
     if (calls.verbose) this.#storeTraceparent(exchange);
     const callLocation = whereOf(target, this.node);
-    const decodeOptions = { marshal: this.#encoding!.marshal, signal: this.#plan.options?.signal };
+    const decodeOptions = { marshal: this.#decoder, signal: this.#plan.options?.signal };
     return this.answers = decodeAnswers(exchange, decodeOptions, (thrown, job) => {
       const error = errorForCaller(thrown, { where: callLocation, callers, site });
       if (callers === "await") addAwaiting(error, job);
@@ -497,6 +532,6 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 }
 
-function isNear(pick: Pick | undefined): pick is NearPick {
+function isNear(pick: NodePick | undefined): pick is NearPick {
   return (pick as Partial<NearPick> | undefined)?.connection !== undefined;
 }

@@ -4,7 +4,6 @@
  * @module
  */
 
-import { DEFAULT_VERSION } from "../model/definition.ts";
 import { isEndlessStreamStop } from "../model/endless.ts";
 import { errorReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
 import { generatedKeyOf, hasChosenKey, IDEMPOTENCY_KEY, withKeyMarked } from "../model/idempotency.ts";
@@ -67,6 +66,7 @@ export class CallAttempts implements AttemptedCall {
   /** The endpoint's name and options, according to the node that was picked last. */
   route: Route | undefined = undefined;
   movedFrom: Attempt | undefined = undefined;
+  hasDefaultTimeout = false;
   readonly #plan: CallPlan;
   readonly #call: RetriedCall;
   readonly #lifetime: CallLifetime;
@@ -317,21 +317,28 @@ export class CallAttempts implements AttemptedCall {
    * definition, otherwise from the policy.
    */
   limit(endpoint: string, definedTimeout?: number): void {
-    const { options } = this.#plan;
+    const { client: { policy }, options, parent, target } = this.#plan;
+    const ownTimeout = options?.totalTimeout ?? options?.timeout ?? definedTimeout;
+    const isDefault = ownTimeout === undefined && policy.hasDefaultTimeout === true;
+    // The deadline of the method that makes this call replaces muon's default timeout.
+    const inheritsDeadline = isDefault && parent?.deadline !== undefined &&
+      parent.invocation?.kind !== "event";
+    this.hasDefaultTimeout = isDefault && !inheritsDeadline;
     this.#lifetime.limit(
-      options?.totalTimeout ?? options?.timeout ?? definedTimeout ?? this.#policyTimeout(endpoint),
+      inheritsDeadline ? Infinity : ownTimeout ?? policy.call(target.service, endpoint).timeout,
     );
   }
 
-  /**
-   * Returns the policy's timeout. The deadline of the method that makes this call replaces muon's default timeout. The
-   * result is then `Infinity`.
-   */
-  #policyTimeout(endpoint: string): number {
-    const { client: { policy }, parent, target } = this.#plan;
-    const inheritsDeadline = parent?.deadline !== undefined && parent.invocation?.kind !== "event" &&
-      policy.hasDefaultTimeout;
-    return inheritsDeadline ? Infinity : policy.call(target.service, endpoint).timeout;
+  watchDeadline(): void {
+    this.#lifetime.watch();
+  }
+
+  /** Removes the default timeout of a stream that its node has accepted. Returns whether the call now has more time. */
+  liftDefaultTimeout(): boolean {
+    if (!this.hasDefaultTimeout || this.current?.isAcceptedStream !== true) return false;
+    this.hasDefaultTimeout = false;
+    this.#lifetime.limit(Infinity);
+    return this.#lifetime.left(this.#now()) > 0;
   }
 
   /** Called when an attempt on the fast path has succeeded. */
@@ -436,22 +443,13 @@ export class CallAttempts implements AttemptedCall {
 
   /**
    * Handles a 404 from a program behind the sidecar, which comes either from a handler that has run or from a version
-   * that lacks the method. Excludes the nodes where a retry would be useless or harmful, and returns whether another
-   * node is left.
+   * that lacks the method. So only an idempotent call goes on. Excludes the node, and returns whether another is left.
    */
-  #rerouteAfterSidecar404(
-    { node, record: { version, endpoints }, route }: Attempt,
-    error: MuonError,
-  ): boolean {
-    if (errorReason(error) !== "plain_not_found" || !("sidecar" in node.metadata)) return false;
-    // Try each node if the endpoint is idempotent, or if the program declares neither a version nor this method. In the
-    // second case its releases cannot be told apart, so each node may run a different release.
-    const triesEachNode = route.idempotent ||
-      (version === DEFAULT_VERSION && !endpoints.some(({ name }) => name === route.endpoint));
-    const filter: Filter = {
-      name: "after a 404",
-      keep: (other) => other.node.id !== node.id && (triesEachNode || other.service.version !== version),
-    };
+  #rerouteAfterSidecar404({ node, route }: Attempt, error: MuonError): boolean {
+    if (!route.idempotent || errorReason(error) !== "plain_not_found" || !("sidecar" in node.metadata)) {
+      return false;
+    }
+    const filter: Filter = { name: "after a 404", keep: (other) => other.node.id !== node.id };
     const { filters = [], weights } = this.#plan.added ?? {};
     this.#plan.added = { filters: [...filters, filter], weights };
     return hasUntriedNode(this.#plan, this.tried);

@@ -289,6 +289,7 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
 
   /** Ends the call at its deadline. If the call waits only for the response, the connection does this instead. */
   expire(): void {
+    if (this.#attempts.liftDefaultTimeout()) return;
     const unknown = this.attempt > 0 && this.node === undefined;
     this.cancel(
       new MuonError(

@@ -8,9 +8,11 @@
  * @module
  */
 
+import { outputShapeOf } from "../codec/native_types.ts";
+import { misfitOf } from "../model/schema/output_fit.ts";
 import { breakingChanges, type DescribedService } from "../model/schema/breaking_changes.ts";
 import type { Clock } from "../system/clock.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
 import { describeEndpoint, schemaHash } from "../model/schema/description.ts";
 import type { Candidate, Filter } from "../model/selection.ts";
 import type { Logger } from "../system/log.ts";
@@ -31,14 +33,14 @@ export interface CompatibilityOptions {
   readonly definition: ServiceDefinition;
   /** Calls `Debug.Describe` on a node that the filter accepts. */
   readonly describe: (filter: Filter) => Promise<unknown>;
-  /** Receives a warning when a call goes to a version that is incompatible with the caller, once for each version. */
+  /** Receives the reason why a version could not be asked for its schemas. */
   readonly log: Logger;
   /** Clock for repeating failed requests. */
   readonly clock: Clock;
 }
 
-/** The breaking changes of a version, as text, by endpoint. `unknown` if the version did not return its schemas. */
-type BreakingChangesResult = ReadonlyMap<string, readonly string[]> | "unknown";
+/** The endpoints of a version that have breaking changes. `unknown` if the version did not return its schemas. */
+type BreakingChangesResult = ReadonlySet<string> | "unknown";
 
 /** Compares a definition with the versions of its service. All clients with the same definition share one instance. */
 export class Compatibility {
@@ -47,7 +49,6 @@ export class Compatibility {
   /** The results of the comparisons, by version. The keys come from {@link schemasOf}. */
   readonly #breakingChanges = new Map<string, BreakingChangesResult>();
   readonly #pendingComparisons = new Map<string, Promise<void>>();
-  readonly #warnedVersions = new Set<string>();
   #callerSchemas: DescribedService | undefined;
 
   constructor(options: CompatibilityOptions) {
@@ -61,7 +62,12 @@ export class Compatibility {
     const definedEndpoint = this.#options.definition.endpoints.find((entry) => entry.name === name);
     if (definedEndpoint === undefined) return undefined;
     const schema = schemaHash(describeEndpoint(definedEndpoint));
-    endpoint = new EndpointCompatibility(this, { name, schema, kind: definedEndpoint.kind });
+    endpoint = new EndpointCompatibility(this, {
+      name,
+      schema,
+      kind: definedEndpoint.kind,
+      output: definedEndpoint.output,
+    });
     this.#endpoints.set(name, endpoint);
     return endpoint;
   }
@@ -89,25 +95,6 @@ export class Compatibility {
     return comparison;
   }
 
-  /** Logs that a call goes to a version that is incompatible with the caller, once for each version. */
-  warn(record: ServiceRecord): void {
-    const schemasKey = schemasOf(record);
-    if (this.#warnedVersions.has(schemasKey)) return;
-    if (this.#warnedVersions.size >= MAX_VERSIONS) this.#warnedVersions.clear();
-    this.#warnedVersions.add(schemasKey);
-    const { definition: { name, version }, log } = this.#options;
-    const result = this.#breakingChanges.get(schemasKey);
-    log.warn(
-      `version ${record.version} of "${name}" breaks this caller, and no version that fits it is there`,
-      {
-        service: name,
-        version: record.version,
-        builtAgainst: version,
-        ...(typeof result === "object" ? { changes: [...result.values()].flat() } : {}),
-      },
-    );
-  }
-
   async #compareSchemas(schemasKey: string): Promise<BreakingChangesResult> {
     const { definition, describe, log, clock } = this.#options;
     try {
@@ -119,13 +106,7 @@ export class Compatibility {
       };
       const description = await describe(filter) as DescribedService;
       this.#callerSchemas ??= { endpoints: definition.endpoints.map(describeEndpoint) };
-      const changesByEndpoint = new Map<string, string[]>();
-      for (const { endpoint, path, reason } of breakingChanges(this.#callerSchemas, description)) {
-        const changes = changesByEndpoint.get(endpoint) ?? [];
-        changesByEndpoint.set(endpoint, changes);
-        changes.push([endpoint, path, reason].filter((part) => part !== "").join(" "));
-      }
-      return changesByEndpoint;
+      return new Set(breakingChanges(this.#callerSchemas, description).map(({ endpoint }) => endpoint));
     } catch (error) {
       log.debug("a version cannot be asked for its schemas", { service: definition.name, error });
       clock.after(DESCRIBE_RETRY_DELAY, () => {
@@ -137,6 +118,11 @@ export class Compatibility {
   }
 }
 
+/** An endpoint as the caller knows it. `schema` is the hash of its schemas. */
+interface CallerEndpoint extends Pick<EndpointDefinition, "name" | "kind" | "output"> {
+  readonly schema: string;
+}
+
 /** Compares one endpoint of a definition with the versions of its service. */
 export class EndpointCompatibility {
   /**
@@ -146,17 +132,13 @@ export class EndpointCompatibility {
    */
   fits: ((record: ServiceRecord) => boolean | undefined) | undefined = undefined;
   readonly #service: Compatibility;
-  readonly #callerEndpoint: {
-    readonly name: string;
-    readonly schema: string;
-    readonly kind: string | undefined;
-  };
+  readonly #callerEndpoint: CallerEndpoint;
   readonly #isCompatibleByRecord = new WeakMap<ServiceRecord, boolean>();
   #checkedCandidates: readonly Candidate[] | undefined;
 
   constructor(
     service: Compatibility,
-    callerEndpoint: { readonly name: string; readonly schema: string; readonly kind: string | undefined },
+    callerEndpoint: CallerEndpoint,
   ) {
     this.#service = service;
     this.#callerEndpoint = callerEndpoint;
@@ -195,9 +177,20 @@ export class EndpointCompatibility {
     return hasCompatibleNode ? undefined : Promise.all(comparisons);
   }
 
-  /** Logs a warning if the version of the picked node is incompatible with the caller. */
-  picked(record: ServiceRecord): void {
-    if (this.#isCompatible(record) === false) this.#service.warn(record);
+  /**
+   * Checks an output, or an item of a stream, unless its version is known to be compatible with the caller.
+   *
+   * @throws {TypeError} If it lacks a part that the caller's type promises.
+   */
+  checkOutput(record: ServiceRecord, value: unknown): void {
+    const { output } = this.#callerEndpoint;
+    if (output === undefined || this.#isCompatible(record) === true) return;
+    const misfit = misfitOf(outputShapeOf(output), value, "output");
+    if (misfit === undefined) return;
+    throw new TypeError(
+      `version ${record.version} of "${record.name}" breaks this caller: ${misfit}. ` +
+        "Update the caller's contract, or start a node of the version that it was built for",
+    );
   }
 
   /** Makes the next call check the nodes again. */

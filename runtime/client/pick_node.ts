@@ -128,11 +128,8 @@ function pickFromKnownNodes(plan: CallPlan, tried: TriedNodeIds): Pick {
   // node may have failed only because its port is closed.
   const nearbyPick = plan.client.near?.(contextOf(plan, hasUntriedNode(plan, tried) ? tried : undefined));
   if (nearbyPick !== undefined) return nearbyPick;
-  const { service, versions } = plan.target;
-  if (service.startsWith(DATABASE_RECORD_PREFIX)) throwIfDatabase(plan);
-  const pick = plan.client.selector.pick(contextOf(plan, tried));
-  if (versions?.fits !== undefined) versions.picked(pick.candidate.service);
-  return pick;
+  if (plan.target.service.startsWith(DATABASE_RECORD_PREFIX)) throwIfDatabase(plan);
+  return plan.client.selector.pick(contextOf(plan, tried));
 }
 
 function throwIfDatabase({ client: { selector }, target: { service } }: CallPlan): void {

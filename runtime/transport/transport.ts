@@ -275,6 +275,12 @@ export interface Connection extends AsyncDisposable {
   readonly peerStops?: boolean;
   /** Whether a {@link Silence} lasts. @default {false} */
   readonly silent?: boolean;
+  /**
+   * Whether the other side has taken a call that was made at least a second ago, and still reacts.
+   *
+   * @default {the protocol does not report that}
+   */
+  hasAccepted?(call: CallHandle | ClientStream): boolean;
   /** Sets the function that is called when a {@link Silence} begins. @default {the connection notices none} */
   onSilence?(listener: (silence: Silence) => void): void;
   /** Resolves when the connection is closed; with an error if it broke. */

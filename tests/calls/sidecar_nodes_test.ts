@@ -17,7 +17,7 @@ const strategy = {
 async function programs(described) {
   const parts = new AsyncDisposableStack();
   const registry = parts.use(createMemoryRegistry({ system, store: new MemoryRegistryStore(system.clock) }));
-  const runs = [];
+  const [runs, lengths] = [[], []];
   const addresses = {};
   for (const [id, program] of Object.entries(described)) {
     const { version = "1", respond, hasSidecar = true, isDescribed = true, lacks } = program;
@@ -28,6 +28,7 @@ async function programs(described) {
       async fetch(request) {
         if (request.method !== "POST") return new Response("", { status: respond ? 405 : 503 });
         await request.arrayBuffer();
+        lengths.push(request.headers.get("content-length"));
         runs.push(id);
         return respond();
       },
@@ -42,7 +43,7 @@ async function programs(described) {
   }
   const mesh = parts.use(await connect({ registry, broker: "memory", log: SILENT }));
   const call = (method, options = { strategy }) => mesh.call("billing", `Billing.${method}`, {}, options);
-  return Object.assign(parts, { call, runs, addresses });
+  return Object.assign(parts, { call, runs, lengths, addresses });
 }
 
 test("a call that gets a 404 runs once, and its node is not ejected", async () => {
@@ -51,21 +52,22 @@ test("a call that gets a 404 runs once, and its node is not ejected", async () =
   assert.equal(world.runs.join(""), "a".repeat(10));
 });
 
+test("a call has a Content-Length, without which a WSGI program reads no body", async () => {
+  await using world = await programs({ a: { respond: charged } });
+  await world.call("Charge");
+  assert.deepEqual(world.lengths, ["2"]);
+});
+
 test("an idempotent call tries each node once", async () => {
   await using world = await programs({ a: { respond: notFound }, b: { respond: notFound } });
   await assert.rejects(world.call("Get"), NOT_FOUND);
   assert.deepEqual(world.runs, ["a", "b"]);
 });
 
-test("each other version gets one attempt, whatever the retries and their budget are", async () => {
-  await using world = await programs({
-    a: { respond: notFound },
-    b: { respond: notFound, version: "2" },
-    c: { respond: notFound },
-    d: { respond: charged, version: "3" },
-  });
-  for (let i = 0; i < 80; i++) assert.equal(await world.call("Charge", { strategy, retries: 0 }), "charged");
-  assert.equal(world.runs.join(""), "abd".repeat(80));
+test("an idempotent call finds the version that has its method, whatever the retries and their budget are", async () => {
+  await using world = await programs({ a: { respond: notFound }, b: { respond: charged, version: "2" } });
+  for (let i = 0; i < 80; i++) assert.equal(await world.call("Get", { strategy, retries: 0 }), "charged");
+  assert.equal(world.runs.join(""), "ab".repeat(80));
 });
 
 test("a program that describes its methods can gain a method without a new version", async () => {
@@ -76,23 +78,10 @@ test("a program that describes its methods can gain a method without a new versi
   assert.equal(await world.call("Charge"), "charged");
 });
 
-test("a program with neither a version nor described methods can gain a method", async () => {
+test("a 404 is final, whichever versions the nodes have", async () => {
   const unknown = { version: "latest", isDescribed: false };
-  await using world = await programs({
-    a: { respond: notFound, ...unknown },
-    b: { respond: notFound, ...unknown },
-    c: { respond: charged, ...unknown },
-  });
-  assert.equal(await world.call("Charge"), "charged");
-  assert.deepEqual(world.runs, ["a", "b", "c"]);
-});
-
-test("either a version or described methods keep a call at one node", async () => {
-  for (const known of [{ version: "latest" }, { isDescribed: false }]) {
-    await using world = await programs({
-      a: { respond: notFound, ...known },
-      b: { respond: charged, ...known },
-    });
+  for (const [a, b] of [[unknown, unknown], [{}, { version: "2" }]]) {
+    await using world = await programs({ a: { respond: notFound, ...a }, b: { respond: charged, ...b } });
     await assert.rejects(world.call("Charge"), NOT_FOUND);
     assert.deepEqual(world.runs, ["a"]);
   }
@@ -100,7 +89,7 @@ test("either a version or described methods keep a call at one node", async () =
 
 test("if the other version is down, the caller gets the 404, and the first node no second call", async () => {
   await using world = await programs({ a: { respond: notFound }, b: { version: "2" } });
-  await assert.rejects(world.call("Charge"), NOT_FOUND);
+  await assert.rejects(world.call("Get"), NOT_FOUND);
   assert.deepEqual(world.runs, ["a"]);
 });
 

@@ -1,63 +1,72 @@
-/** A stream that meets the default timeout before its first item says which option helps. */
+/** The default timeout of a stream covers only the time until its node has accepted the call. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as z from "zod";
-import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
+import { connect, createService, Method, Service } from "../../mod.ts";
+import { sleep } from "../../runtime/system/clock.ts";
 import { simulate } from "../../testing.ts";
 
-const MESH = { registry: "file", broker: "memory", log: SILENT };
-const never = () => new Promise(() => {});
+const TIMED_OUT = { status: "deadline_exceeded" };
 
-async function* silence() {
-  yield await never();
+function withAssistant(scenario, meshOptions = {}) {
+  return simulate(async (sim) => {
+    @Service("assistant")
+    class Assistant {
+      @Method()
+      async *answer() {
+        await sleep(sim.clock, 48_000);
+        yield "done";
+      }
+
+      @Method({ kind: "client" })
+      async upload(parts) {
+        return (await Array.fromAsync(parts)).length;
+      }
+
+      @Method()
+      async plain() {
+        await sleep(sim.clock, 6_000);
+      }
+
+      @Method({ timeout: 20_000 })
+      relay(_, ctx) {
+        return Array.fromAsync(ctx.client("assistant").answer());
+      }
+    }
+    const node = sim.spawn("node", (system) => createService({ system }).handle(Assistant).start());
+    await node.result;
+    const mesh = await sim.spawn("caller", (system) => connect({ system, ...meshOptions })).result;
+    await scenario({ sim, assistant: mesh.client("assistant") });
+  }, { seeds: 2 });
 }
 
-@Service("slow")
-class Slow {
-  @Method({})
-  async *generator() {
-    yield* silence();
-  }
+test("a late first item and a slow upload arrive, but a plain call times out", () =>
+  withAssistant(async ({ sim, assistant }) => {
+    assert.deepEqual(await Array.fromAsync(assistant.answer()), ["done"]);
+    async function* slowly() {
+      for (let part = 0; part < 9; part++) yield await sleep(sim.clock, 1_000).then(() => part);
+    }
+    assert.equal(await assistant.upload(slowly()), 9);
+    await assert.rejects(async () => await assistant.plain(), TIMED_OUT);
+  }));
 
-  @Method({})
-  undeclared() {
-    return silence();
-  }
+test("a timeout of the call, of its caller or of the policy still covers the first item", async () => {
+  await withAssistant(async ({ sim, assistant }) => {
+    await assert.rejects(Array.fromAsync(assistant.answer(undefined, { timeout: 5_000 })), TIMED_OUT);
+    const began = sim.clock.now();
+    await assert.rejects(async () => await assistant.relay(), TIMED_OUT);
+    assert.equal(Math.round((sim.clock.now() - began) / 1_000), 20);
+  });
+  await withAssistant(
+    ({ assistant }) => assert.rejects(Array.fromAsync(assistant.answer()), TIMED_OUT),
+    { policy: { timeout: 10_000 } },
+  );
+});
 
-  @Method({ input: z.number(), kind: "bidi" })
-  async *both() {
-    yield* silence();
-  }
-
-  @Method({ input: z.number(), kind: "client" })
-  upload() {
-    return never();
-  }
-
-  @Method({})
-  plain() {
-    return never();
-  }
-}
-
-async function* one() {
-  yield 1;
-}
-
-for (const transport of ["ws", "http", "grpc"]) {
-  test(`over ${transport}, the error of a late stream names the option timeout`, () =>
-    simulate(async (sim) => {
-      await sim.spawn(
-        "node",
-        (system) => createService({ ...MESH, system, transport, stopTimeout: 1 }).handle(Slow).start(),
-      ).result;
-      const system = await sim.spawn("reader", (system) => system).result;
-      const slow = (await connect({ ...MESH, system, transport })).client("slow");
-      const named = { status: "deadline_exceeded", detail: /the option timeout/ };
-      await assert.rejects(Array.fromAsync(slow.generator()), named);
-      await assert.rejects(Array.fromAsync(slow.undeclared()), named);
-      await assert.rejects(Array.fromAsync(slow.both(one())), named);
-      await assert.rejects(slow.upload(silence()), named);
-      await assert.rejects(slow.plain(), { status: "deadline_exceeded", detail: / ms$/ });
-    }));
-}
+test("a stream fails after the default timeout if its node does not react", () =>
+  withAssistant(async ({ sim, assistant }) => {
+    await assistant.upload((async function* () {})());
+    sim.partition("node");
+    const began = sim.clock.now();
+    await assert.rejects(Array.fromAsync(assistant.answer()), TIMED_OUT);
+    assert.equal(Math.round((sim.clock.now() - began) / 1_000), 5);
+  }));

@@ -48,7 +48,7 @@ abstract class Catalog {
     yield await Promise.resolve({
       version: this.version,
       metadata: ctx.metadata.toJSON(),
-      remaining: ctx.remaining(),
+      remaining: Math.min(ctx.remaining(), Number.MAX_SAFE_INTEGER),
     });
   }
 }
@@ -325,19 +325,17 @@ describe("a client that has the definition", () => {
     }
   });
 
-  test("a client uses an incompatible version if there is no other, and logs once what breaks", async () => {
+  test("an output of an incompatible version that does not fit the caller fails, and says why", async () => {
     const services = await serve(Shop2);
-    const { mesh, warnings } = await caller();
+    const { mesh } = await caller();
     try {
       const shop = mesh.client(definitionOf(Shop));
-      for (let i = 0; i < 3; i++) assert.deepEqual(await shop.find(), { title: "2.0.0" });
-      assert.equal(warnings.length, 1);
-      assert.match(warnings[0]!, /version 2\.0\.0 of "shop" breaks this caller/);
-      assert.match(warnings[0]!, /Shop\.Find output\.name is gone/);
-      assert.match(warnings[0]!, /Shop\.List is gone/);
-
+      await assert.rejects(async () => await shop.find(), {
+        status: "internal",
+        detail: /version 2\.0\.0 of "shop" breaks this caller: output\.name is missing/,
+      });
       services.push(...await serve(Shop));
-      while ("title" in await shop.find());
+      while (await shop.find().then(() => false, () => true));
       for (let i = 0; i < 10; i++) assert.equal((await shop.find()).name, "1.0.0");
     } finally {
       await mesh[Symbol.asyncDispose]();

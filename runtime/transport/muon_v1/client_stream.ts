@@ -110,7 +110,7 @@ export abstract class Outbound extends WheelTimer implements Holder {
 
   /** The deadline has passed. */
   fire(): void {
-    if (!this.#sent) return this.cancel(this.expired());
+    if (!this.isSent) return this.cancel(this.expired());
     const why = this.unsent ? ": the input was still being sent" : "";
     this.cancel(late(`no answer within ${this.head.timeout} ms${why}`).at(this.where));
   }
@@ -118,7 +118,7 @@ export abstract class Outbound extends WheelTimer implements Holder {
   /** Ends the call on both sides. */
   cancel(error: MuonError): void {
     if (this.over) return;
-    if (this.#sent) this.session.sender.cancel(this.id, error);
+    if (this.isSent) this.session.sender.cancel(this.id, error);
     this.stop(error);
   }
 
@@ -132,7 +132,7 @@ export abstract class Outbound extends WheelTimer implements Holder {
     this.onError(error, Metadata.EMPTY);
   }
 
-  get #sent(): boolean {
+  get isSent(): boolean {
     return this.id <= this.session.sender.lastCall;
   }
 

@@ -18,6 +18,7 @@ import type {
   RequestHeader,
   Silence,
 } from "../transport.ts";
+import { Outbound } from "./client_stream.ts";
 import { statusNumber } from "./frames.ts";
 import { Idle, type IdleContext } from "./idle.ts";
 import { untilAborted } from "../../util/async.ts";
@@ -146,6 +147,11 @@ export class MuonConnection implements Connection {
 
   get silent(): boolean {
     return this.#watch?.isSilent === true;
+  }
+
+  /** A PING follows a call that gets no response, so a peer that is not silent has read the call. */
+  hasAccepted(call: CallHandle | ClientStream): boolean {
+    return call instanceof Outbound && call.isSent && !call.unsent && !this.silent;
   }
 
   onSilence(listener: (silence: Silence) => void): void {
