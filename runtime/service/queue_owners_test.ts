@@ -25,6 +25,17 @@ test("a service does not start with a queue that another service has", async () 
   assert.equal((await mailer.publish("placed", 1)).accepted, 2);
 });
 
+test("of two services with one queue that start together, at most one runs", async () => {
+  const { create } = services();
+  await using mailer = create("mailer");
+  await using billing = create("billing");
+  const starts = await Promise.allSettled([mailer.start(), billing.start()]);
+  assert.match(
+    starts.find(({ status }) => status === "rejected")?.reason.message,
+    /both have the queue "orders"/,
+  );
+});
+
 test("sharedQueue in one of two services lets them start in any order", async () => {
   for (const options of [[{ sharedQueue: true }, {}], [{}, { sharedQueue: true }]]) {
     const { create } = services();

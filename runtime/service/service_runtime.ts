@@ -36,6 +36,7 @@ import type { ServiceParts } from "./service_parts.ts";
 import { serviceMetrics } from "./service_metrics.ts";
 import type { FetchDoor } from "./fetch_door.ts";
 import { Ports } from "./ports.ts";
+import { checkQueueOwners } from "./queue_owners.ts";
 import { Readiness } from "./readiness.ts";
 import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
 import { StoredQueues } from "./stored_queues.ts";
@@ -261,6 +262,8 @@ export class ServiceRuntime implements ServiceParts {
         closing: this.#closing,
       }, signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
+    // Look again, because a service that starts at the same time had no record before the subscriptions.
+    await checkQueueOwners(this.how.handled.map(({ definition }) => definition), this.components, signal);
     // The platform sends a request as soon as the site listens, and an event of that request needs its queues.
     if (this.how.onlySite !== undefined) await this.ports.listenPublic(signal);
     this.ports.started();
