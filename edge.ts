@@ -21,9 +21,10 @@
  */
 
 import { webClock } from "./adapters/workers/clock.ts";
-import { canWarmUp, isWorkerd } from "./adapters/workers/hosting.ts";
+import { canWarmUp, isHosted, isWorkerd } from "./adapters/workers/hosting.ts";
 import { KEEP_ALIVE, liftIdleTimeout, restoreIdleTimeout } from "./adapters/workers/idle_timeout.ts";
 import { captureContext, createSystem } from "./adapters/workers/mod.ts";
+import type { ServiceDefinition } from "./runtime/model/definition.ts";
 import { environmentReader, headOf, isContext, peerOf, waitUntilOf } from "./adapters/workers/request.ts";
 import { acceptsSockets, dialWebSocket, upgradeOf } from "./adapters/workers/socket.ts";
 import { scanLater } from "./decorators/from_env.ts";
@@ -105,7 +106,7 @@ export interface Edge {
    * `Bun.serve(edge(Greeter))`.
    *
    * @param beside Deno's `info`, Bun's `server`, workerd's `env`.
-   * @param context workerd's `ctx`.
+   * @param context workerd's `ctx`, without which a request fails there.
    */
   fetch(request: Request, beside?: unknown, context?: unknown): Promise<Response>;
   /**
@@ -197,6 +198,7 @@ function createEdge(
   const served = definitions.map((definition) =>
     withShortcuts({ definition, implementation: {} }, { edge: true }).definition
   );
+  checkEveryNode(definitions);
   keepContextForImports({ captureContext, endsContexts: isWorkerd() });
   // `muon check` creates this list before it imports a Worker.
   const { muonDescribedEdges } = globalThis as { readonly muonDescribedEdges?: (() => unknown)[] };
@@ -255,7 +257,7 @@ function createEdge(
     return response;
   };
   return {
-    [CORE]: (environment, waitUntil) => cores.of(environment ?? environmentOf(), waitUntil),
+    [CORE]: (environment, context) => cores.of(environment ?? environmentOf(), waitUntilOf(context)),
     idleTimeout: KEEP_ALIVE,
     fetch: answering(false),
     internal: { fetch: answering(true) },
@@ -265,6 +267,18 @@ function createEdge(
       await started.relayOutboxes(waitUntilOf(context));
     },
   };
+}
+
+/** @throws {TypeError} If a subscription has `everyNode` on a hosted platform, which gives an event to one isolate. */
+function checkEveryNode(definitions: readonly ServiceDefinition[]): void {
+  for (const { name, subscriptions } of definitions) {
+    const topic = subscriptions.find(({ everyNode }) => everyNode)?.topic;
+    if (topic === undefined || !isHosted(environmentReader()())) continue;
+    throw new TypeError(
+      `The service "${name}" has everyNode for "${topic}", but on this platform each event reaches only one isolate. ` +
+        'If one handler is enough, write queue: "NAME". Otherwise keep the state in a bucket, and read or watch that bucket',
+    );
+  }
 }
 
 /**

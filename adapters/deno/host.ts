@@ -70,7 +70,6 @@ class DenoPeer implements Peer {
 
 class DenoHost implements Host {
   readonly addresses: readonly string[];
-  readonly hasServeAddress: boolean;
   readonly #clock: Clock;
   readonly #report: Report;
   readonly #mounts: ProtocolRouter;
@@ -96,7 +95,6 @@ class DenoHost implements Host {
       socketClosed: () => this.#checkIdle(),
     });
     this.addresses = [this.#listener.address];
-    this.hasServeAddress = this.#listener.hasServeAddress;
   }
 
   mount(protocol: Protocol): Disposable {

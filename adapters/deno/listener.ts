@@ -37,8 +37,6 @@ export interface ListenerOwner {
 export class DenoListener implements AsyncDisposable {
   /** The address on which the server listens, as `host:port`. */
   readonly address: string;
-  /** Whether this server has been given the address in `DENO_SERVE_ADDRESS`. */
-  readonly hasServeAddress: boolean;
   /** The open sockets that {@link DenoListener.upgrade} has accepted, each mapped to Deno's underlying `WebSocket`. */
   readonly sockets: Map<WebMessageSocket, WebSocket> = new Map();
   readonly #options: HostOptions;
@@ -68,12 +66,13 @@ export class DenoListener implements AsyncDisposable {
     }
     const { addr } = this.#server;
     this.address = addressOf(addr);
-    this.hasServeAddress = takeServeAddress(addr);
-    if (addr.hostname === undefined && options.exposed !== true) {
+    const hasServeAddress = takeServeAddress(addr);
+    if ((hasServeAddress || addr.hostname === undefined) && options.exposed !== true) {
       this.#abortController.abort();
       throw new StartError(
-        "DENO_SERVE_ADDRESS has replaced an inner port with a socket that other services cannot call: " +
-          'start with denoDeploy of "@muon/muon/deno", which serves only the site',
+        "Deno gives DENO_SERVE_ADDRESS to the first server, and muon's first server is an inner port, where anybody could " +
+          'call every method. Start with denoDeploy of "@muon/muon/deno", which serves only the site. Beside a server ' +
+          'of your own, pass transport: "memory", which needs no port',
       );
     }
   }

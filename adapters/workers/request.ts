@@ -74,7 +74,16 @@ function processVariables(): Environment {
   return state === "granted" ? { ...process?.env } : {};
 }
 
-/** Returns a function that keeps the isolate running until a promise is settled, where that is needed. */
+/**
+ * Returns a function that keeps the isolate running until a promise is settled, where that is needed.
+ *
+ * @throws {TypeError} On workerd, if there is no context.
+ */
 export function waitUntilOf(context: unknown): (promise: Promise<unknown>) => void {
-  return isContext(context) ? (promise) => context.waitUntil(promise) : () => {};
+  if (isContext(context)) return (promise) => context.waitUntil(promise);
+  if (!isWorkerd()) return () => {};
+  throw new TypeError(
+    "Pass workerd's context as the third argument, as in app.fetch(request, env, context). Without it, all work stops " +
+      "with the response, and events are lost",
+  );
 }

@@ -139,7 +139,7 @@ export function cloudflare(
     const environment = (rawEnvironment ?? {}) as EdgeEnvironment;
     const context = (rawContext ?? NOOP_EXECUTION_CONTEXT) as StartedInvocation["context"];
     const waitUntil: WaitUntil = (promise) => context.waitUntil(promise);
-    const core = await app[CORE](environment, waitUntil);
+    const core = await app[CORE](environment, rawContext);
     if (!jobWakers.has(core)) jobWakers.set(core, new JobWaker(jobNames, core));
     return { core, environment, context, waitUntil, wakes: jobWakers.get(core)! };
   };
@@ -183,7 +183,7 @@ export function cloudflare(
     jobs: jobNames,
     timesOf: (job) => schedulersByJob.get(job)?.times,
     systemAndLogOf,
-    start: app[CORE],
+    start: (environment, waitUntil) => app[CORE](environment, { waitUntil }),
     wake: wakeJob,
   };
   const internals: WorkerInternals = { objectHost, options: hostedOptionsOf, startInvocation };

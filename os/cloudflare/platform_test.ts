@@ -38,10 +38,11 @@ test("the finally of a stream runs after its client has left", async () => {
   await workers.printed(/finally has run/);
 });
 
-test("the start warns once of everyNode, and an outbox on D1 refuses its writes", async () => {
-  await workers.printed(/everyNode.*topic=news.*watch/);
+test("an outbox on D1 refuses its writes", async () => {
   assert.match(await (await fetch(`${workers.url}/outbox`)).text(), /outbox cannot work on D1.*publish/);
-  await (await fetch(`${workers.url}/context`)).text();
-  await workers.printed(/work has ended.*work has ended/s);
-  assert.equal(workers.output().match(/everyNode/g).length, 1);
+});
+
+test("everyNode is refused before the first request, and so is a request without the context", async () => {
+  assert.match(await (await fetch(`${workers.url}/every-node`)).text(), /^TypeError.*"news".*queue/);
+  assert.match(await (await fetch(`${workers.url}/no-context`)).text(), /^TypeError.*third argument/);
 });

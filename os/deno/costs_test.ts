@@ -26,7 +26,7 @@ function deploy(service: object) {
     cron: (_name, schedule, options, call) => crons.push({ schedule, ...options, call }),
   };
   const app = deno(service, { log: SILENT, public: "all", system: { ...system(), clock, platform } });
-  const start = async () => (await (app as HasCore)[CORE](undefined, () => {})).visit(() => {}).mesh;
+  const start = async () => (await (app as HasCore)[CORE]()).visit(() => {}).mesh;
   return { database, clock, crons, app, start };
 }
 

@@ -109,23 +109,18 @@ test("what needs a second port fails the start", async () => {
   await assert.rejects(denoDeploy([], { web: defineWeb(), transport: "ws" }), /no transport/);
 });
 
-test("run warns only if its inner port gets the platform's address", async () => {
+test("run fails only if its inner port gets the platform's address", async () => {
   const [port] = await freePorts(1);
-  for (
-    const [env, warns] of [
-      [{}, true],
-      [{ DENO_SERVE_ADDRESS: `tcp:127.0.0.1:${port}` }, true],
-      [{ DENO_SERVE_ADDRESS: "" }, false],
-      [{ ENTRY: "runWithSite" }, false],
-    ]
-  ) {
+  for (const env of [{ DENO_SERVE_ADDRESS: "" }, { ENTRY: "runWithSite" }]) {
     await using shop = await spawn({ ENTRY: "run", ...env });
     await shop.started();
-    assert.equal(/DENO_SERVE_ADDRESS.*denoDeploy/.test(shop.stderr), warns, shop.stderr);
   }
-  await using shop = await spawn({ ENTRY: "run", DENO_SERVE_ADDRESS: `unix:${join(folder, "inner")}` });
-  await shop.ready(/DENO_SERVE_ADDRESS has replaced an inner port/);
-  assert.equal(await shop.exited, 1);
+  const addresses = [`tcp:127.0.0.1:${port}`, `unix:${join(folder, "inner")}`];
+  for (const env of [{}, ...addresses.map((address) => ({ DENO_SERVE_ADDRESS: address }))]) {
+    await using shop = await spawn({ ENTRY: "run", ...env });
+    await shop.ready(/DENO_SERVE_ADDRESS.*denoDeploy/);
+    assert.equal(await shop.exited, 1);
+  }
 });
 
 test("the refusals of deno name denoDeploy", async () => {

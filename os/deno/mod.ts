@@ -105,7 +105,7 @@ export function deno(services: object | readonly object[], settings: EdgeSetting
     return { ...typeof settings === "function" ? settings(environment) : settings, [EDGE_HOST]: DENO_HOST };
   };
   const app = edge(services as never, hostedOptionsOf) as Edge & HasCore;
-  const start = async (): Promise<EdgeCore> => await app[CORE](undefined, () => {});
+  const start = async (): Promise<EdgeCore> => await app[CORE]();
   for (const runner of runners) {
     const { expression, isEveryMinute } = runner.times;
     const backoffSchedule = isEveryMinute ? [] : CRON_RETRY_DELAYS;

@@ -51,8 +51,11 @@ export interface HasCore {
   /**
    * Returns the core for an environment. The first invocation with that environment starts the core. If `environment`
    * is `undefined`, the runtime's own variables are used.
+   *
+   * @param context workerd's context of the invocation, or another object with `waitUntil`.
+   * @throws {TypeError} On workerd, if there is no context.
    */
-  [CORE](environment: EdgeEnvironment | undefined, waitUntil: WaitUntil): Promise<EdgeCore>;
+  [CORE](environment?: EdgeEnvironment, context?: unknown): Promise<EdgeCore>;
 }
 
 /** The options for starting an {@link EdgeCore}. */

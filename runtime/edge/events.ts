@@ -65,14 +65,6 @@ export function subscriptionsOf(
     const mergedOptions = mergeSubscriptionOptions(methodSubscriptions);
     const { topic, queue = "" } = mergedOptions;
     const service = methods[0]!.definition.name;
-    if (dependencies.system.platform.routesByHost && methodSubscriptions[0]!.everyNode) {
-      log.warn("everyNode cannot work on this platform: each event reaches only one isolate", {
-        service,
-        topic,
-        hint:
-          "keep the state in a bucket, and read or watch that bucket; if one handler is enough, use queue",
-      });
-    }
     const stats = new SubscriptionStats({ service, topic, queue });
     // Create the handler anew for each invocation, because a handler has timers, and a timer belongs to one request.
     const handlerFor = (invocation: EdgeInvocation): HandleDelivery => {

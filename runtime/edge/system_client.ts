@@ -12,6 +12,8 @@ import type { ServiceRecord } from "../model/record/record.ts";
 import type { Advertised, ConfiguredPlugin } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
 import { checkNamespaceOf, instantiatePlugin, type PartContext } from "../mesh/create_plugin.ts";
+import { checkEnvironment, environmentMetadata } from "../mesh/environments.ts";
+import { registeredServices } from "../mesh/registered_services.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { recordOf } from "../server/records.ts";
 import { EDGE_NODE, type EdgeKey } from "../system/edge_key.ts";
@@ -97,7 +99,8 @@ export class EdgeSystemClient {
   /**
    * Creates the registry client and the {@link EdgeSystemClient}.
    *
-   * @throws {StartError} If a registry or broker object in the options belongs to another namespace.
+   * @throws {StartError} If a registry or broker object in the options belongs to another namespace, or if the
+   *   services would register beside nodes of another environment.
    */
   static async open(options: EdgeSystemClientOptions): Promise<EdgeSystemClient> {
     await options.recorder?.useTelemetry(options.log, { startsInRequest: true });
@@ -105,10 +108,10 @@ export class EdgeSystemClient {
     if (chosenRegistry === undefined) {
       const registry = options.settings.options.registry as Registry | undefined;
       if (registry !== undefined) checkNamespaceOf(registry, options.settings.options.namespace);
-      return new EdgeSystemClient(options, registry);
+      return await new EdgeSystemClient(options, registry).#checked();
     }
     return await chosenRegistry.load().then((plugin) => instantiatePlugin(plugin, contextOf(options))).then(
-      ({ part }) => new EdgeSystemClient(options, part),
+      ({ part }) => new EdgeSystemClient(options, part).#checked(),
       (error) => new EdgeSystemClient(options, undefined, messageOf(error)),
     );
   }
@@ -147,6 +150,14 @@ export class EdgeSystemClient {
       clock,
       log,
     });
+  }
+
+  async #checked(): Promise<this> {
+    const { settings, system, log } = this.#options;
+    if (this.registration === undefined) return this;
+    const components = { registry: this.registry!, system, log };
+    await checkEnvironment(settings, () => registeredServices(components, new AbortController().signal));
+    return this;
   }
 
   async #waitUntilSubscribed(invocation: EdgeInvocation): Promise<Record<string, string>> {
@@ -203,6 +214,7 @@ export class EdgeSystemClient {
     const { settings: { options }, services, node: id, protocols } = this.#options;
     const metadata = {
       ...options.metadata,
+      ...environmentMetadata(this.#options.settings),
       registry: this.registry?.name ?? "",
       server: "muon",
       transport: "http",

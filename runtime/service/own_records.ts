@@ -9,7 +9,9 @@ import type { Setting } from "../config/setting_source.ts";
 import { brokerOf } from "../broker/routes.ts";
 import { brokerNameOf } from "../events/broker_name.ts";
 import { DURABLE_BROKER_KEY } from "../events/other_brokers.ts";
+import { checkEnvironment, environmentMetadata } from "../mesh/environments.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
+import { registeredServices } from "../mesh/registered_services.ts";
 import { NO_BROKER } from "../model/event.ts";
 import { withUnready } from "../model/record/readiness.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
@@ -78,10 +80,12 @@ export class OwnRecords {
   async register({ id, ports, server, opened, closing }: ListeningNode, signal: AbortSignal): Promise<void> {
     const { system, options, origins, tls } = this.#runtimeOptions;
     const { clock, random } = system;
-    const { registry, transports, broker, brokerName, log } = this.#runtimeOptions.components;
+    const { components } = this.#runtimeOptions;
+    const { registry, transports, broker, brokerName, log } = components;
     const { recordAddress: address, publicUrl } = ports;
     const metadata = {
       ...options.metadata,
+      ...environmentMetadata(components.resources),
       ...broker.name !== NO_BROKER && { broker: broker.name },
       registry: registry.name,
       server: "muon",
@@ -135,6 +139,8 @@ export class OwnRecords {
     };
     closing.push(registrationDisposer);
     await until(signal, pendingRegistration);
+    // Check the environment again, because two nodes that start together do not see each other before they register.
+    await checkEnvironment(components.resources, () => registeredServices(components, signal));
     closing.splice(closing.indexOf(registrationDisposer), 1);
     this.registration = registration;
     this.update();

@@ -30,10 +30,6 @@ import { scoped } from "../system/scopes.ts";
 import { RequestRecorder } from "../tracing/requests.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 
-const EXPOSED_PORT_WARNING =
-  "Deno gives DENO_SERVE_ADDRESS to the first server, and muon's first server is the service's own port, where anybody " +
-  'can call every method; start with denoDeploy of "@muon/muon/deno", which serves only the site';
-
 /** Options of {@link Ports}. */
 export interface PortsOptions {
   /** Where to listen, and what to serve there. */
@@ -193,7 +189,6 @@ export class Ports {
       });
       this.#host = await until(signal, serve, dispose);
       closeLater(this.#host);
-      if (this.#host.hasServeAddress) log.warn(EXPOSED_PORT_WARNING);
       for (const protocol of mountedProtocols.flatMap((candidate) => routesFirst(candidate, appProtocol))) {
         this.#host.mount(protocol);
       }

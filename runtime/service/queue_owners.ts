@@ -5,15 +5,12 @@
  */
 
 import { brokerNameOf } from "../events/broker_name.ts";
-import { DURABLE_BROKER_KEY, readRegisteredServices } from "../events/other_brokers.ts";
+import { DURABLE_BROKER_KEY } from "../events/other_brokers.ts";
 import type { Components } from "../mesh/components.ts";
-import { deadlineIn, until } from "../mesh/phases.ts";
+import { registeredServices } from "../mesh/registered_services.ts";
 import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { StartError } from "../system/start_error.ts";
-
-/** How long the start waits for the registry's services, in ms. */
-const LOOKUP_TIMEOUT = 2_000;
 
 /** The metadata key, in a subscription's registry record, that names a queue which the service does not share. */
 const OWN_QUEUE_KEY = "own_queue";
@@ -61,21 +58,6 @@ export async function checkQueueOwners(
         "get only some of its events. Give each service its own queue. If they are meant to share it, as while a " +
         "service is renamed, add sharedQueue: true to the subscription",
     );
-  }
-}
-
-async function registeredServices(
-  { registry, system: { clock }, log }: Pick<Components, "registry" | "system" | "log">,
-  signal: AbortSignal,
-): Promise<readonly ServiceRecord[]> {
-  using deadline = deadlineIn(clock, LOOKUP_TIMEOUT);
-  const lookupSignal = AbortSignal.any([signal, deadline.signal]);
-  try {
-    return await until(lookupSignal, readRegisteredServices(registry, lookupSignal));
-  } catch (error) {
-    signal.throwIfAborted();
-    log.debug("the queues of other services are not known", { error });
-    return [];
   }
 }
 

@@ -24,6 +24,8 @@ import { prepareInterceptors } from "../server/interceptor_needs.ts";
 import { type JobStats, runJobs } from "../mesh/jobs.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
 import { type OpsOptions, scrape } from "../server/ops.ts";
+import { checkEnvironment } from "../mesh/environments.ts";
+import { registeredServices } from "../mesh/registered_services.ts";
 import { Neighbour } from "../mesh/neighbours.ts";
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import { renewTls } from "./tls_renewal.ts";
@@ -214,14 +216,19 @@ export class ServiceRuntime implements ServiceParts {
   /**
    * Opens the resources that the services list in `uses`.
    *
-   * @throws {StartError} If one cannot be opened.
+   * @throws {StartError} If one cannot be opened, or if the namespace has nodes of another environment.
    */
   async open(signal: AbortSignal): Promise<void> {
+    await this.#checkEnvironment(signal);
     if (this.uses.length === 0) return;
     const names = this.uses.map(({ name }) => name).join(", ");
     const phases = new Phases({ clock: this.how.system.clock, log: this.components.log });
     await phases.do("opened", () => this.mesh.resources.start(this.uses, signal), `resources: ${names}`);
     await checkLocalStore({ how: this.how, opened: this.mesh.resources.opened });
+  }
+
+  #checkEnvironment(signal: AbortSignal): Promise<void> {
+    return checkEnvironment(this.components.resources, () => registeredServices(this.components, signal));
   }
 
   /**

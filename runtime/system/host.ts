@@ -321,8 +321,6 @@ export interface Host extends AsyncDisposable {
    * there is no such work.
    */
   started?(): void;
-  /** Whether the host listens on the address from Deno's `DENO_SERVE_ADDRESS`, as far as muon can tell. @default {false} */
-  readonly hasServeAddress?: boolean;
   /** Uses other keys and certificates for new connections. Missing if `renewable` was not set. */
   renew?(tls: TlsOptions): void;
   /**

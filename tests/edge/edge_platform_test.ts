@@ -1,10 +1,11 @@
 /** What differs between the platforms of the edge: own pages, idle connections, addresses and logs. */
 import assert from "node:assert/strict";
+import process from "node:process";
 import { test } from "node:test";
 import { canWarmUp } from "../../adapters/workers/hosting.ts";
 import { headOf } from "../../adapters/workers/request.ts";
 import { createSystem } from "../../adapters/workers/mod.ts";
-import { definitionOf, edge, ipOf, Method, MuonError, Service, withRoutes } from "../../edge.ts";
+import { definitionOf, edge, ipOf, Method, MuonError, Service, Subscribe, withRoutes } from "../../edge.ts";
 import { limit } from "../../os/mod.ts";
 import { calls } from "../../runtime/edge/parts.ts";
 import { warmUp } from "../../runtime/edge/warm_up.ts";
@@ -203,4 +204,16 @@ test("a misspelt variable fails the first request, and the variables of Kubernet
   assert.deepEqual(found.slice(0, 2), ["", {}]);
   await assert.rejects(ask({ MUON_NAMESPCE: "staging" }), /MUON_NAMESPCE.*MUON_NAMESPACE/);
   await assert.rejects(ask({ MUON_VK: "memory:" }), /MUON_VK.*MUON_KV/);
+});
+
+test("everyNode is refused on Deno Deploy, and accepted on a machine of one's own", (t) => {
+  @Service("board")
+  class Board {
+    @Subscribe("news", { everyNode: true })
+    changed() {}
+  }
+  edge(Board);
+  t.after(() => void delete process.env.DENO_DEPLOY);
+  process.env.DENO_DEPLOY = "true";
+  assert.throws(() => edge(Board), { name: "TypeError", message: /"board".*"news".*queue/ });
 });

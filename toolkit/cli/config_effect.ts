@@ -26,9 +26,9 @@ type ResourceFacts = ResourceReport["facts"];
 
 /**
  * `timeout`: how long to wait for the nodes to read a change. `interval`: the interval at which each node is queried. Both
- * are in ms. The wait is needed because nodes only poll some stores.
+ * are in ms. The wait is needed because nodes only poll some stores, as seldom as every 5 s.
  */
-const CHANGE_POLL_TIMES = { timeout: 3_000, interval: 100 } as const;
+const CHANGE_POLL_TIMES = { timeout: 6_000, interval: 100 } as const;
 /** How long to wait for a node that does not report which config version it has read, in ms. */
 const UNCONFIRMED_READ_DELAY = 500;
 /** The timeout for responses of the registry and the nodes if `--timeout` is not set, in ms. */
@@ -52,17 +52,21 @@ export interface ConfigChange {
 interface ChangeEffect {
   readonly what: string;
   readonly next?: string;
+  /** Whether the node uses the config, and has not taken the change. @default {false} */
+  readonly isRefusal?: boolean;
 }
 
 /**
  * Writes to stderr which values each service uses after a change, or why the service ignores the change. It never
  * fails.
+ *
+ * @returns `false` if a running node with the config is known not to use the change.
  */
 export async function reportConfigEffect(
   io: Io,
   commandLine: ConfigCommandLine,
   change: ConfigChange,
-): Promise<void> {
+): Promise<boolean> {
   const configName = change.layerName.split("@")[0]!;
   using deadline = abortAfter(
     commandLine.system.clock,
@@ -78,11 +82,8 @@ export async function reportConfigEffect(
   });
   const effectsPerRecord = await until(signal, effectsPromise).catch((): undefined => undefined);
   if (effectsPerRecord === undefined) {
-    return writeNote(
-      io,
-      "The change is stored, but the services could not be asked what they use",
-      "muon doctor",
-    );
+    writeNote(io, "The change is stored, but the services could not be asked what they use", "muon doctor");
+    return change.servicesWithOtherStore.size === 0;
   }
   const effects = effectsPerRecord.flat().sort((a, b) =>
     `${a.service} ${a.what}` < `${b.service} ${b.what}` ? -1 : 1
@@ -103,7 +104,8 @@ export async function reportConfigEffect(
       advice,
     );
   }
-  if (effects.length > 0 || change.servicesWithOtherStore.size > 0) return;
+  if (change.servicesWithOtherStore.size > 0) return false;
+  if (effects.length > 0) return !effects.some(({ isRefusal }) => isRefusal);
   writeNote(
     io,
     `No running service uses the config ${change.layerName}`,
@@ -111,6 +113,7 @@ export async function reportConfigEffect(
       ? "a service reads it only with the option policy: livePolicy()"
       : "muon get SERVICE shows the configs of a service",
   );
+  return true;
 }
 
 /**
@@ -205,7 +208,7 @@ function effectsOf(
   ) {
     return waitedMs < CHANGE_POLL_TIMES.timeout
       ? undefined
-      : [{ what: "has not read the change yet", next: advice }];
+      : [{ what: "has not read the change yet", next: advice, isRefusal: true }];
   }
   const ignoredChangeFact = resourceFacts.find(({ name, note: sourceNote }) =>
     name === IGNORED_FACT && sourceNote === layerSourceLabel
@@ -230,6 +233,7 @@ function effectsOf(
         if (isFromStore(fact) || ignoredChangeFact !== undefined) return { what: `uses ${settingText}` };
         return {
           what: `uses ${settingText} from ${fact.note}${isStored ? ", and not the stored value" : ""}`,
+          isRefusal: isStored,
         };
       });
     }
@@ -241,11 +245,12 @@ function effectsOf(
     return [{
       what: `ignores ${settingPath}: its schema has no such setting`,
       next: suggestedSettingName ? `did you mean ${suggestedSettingName}?` : advice,
+      isRefusal: true,
     }];
   });
   const allEffects = ignoredChangeFact === undefined
     ? effects
-    : [{ what: `ignores a change: ${ignoredChangeFact.value}` }, ...effects];
+    : [{ what: `ignores a change: ${ignoredChangeFact.value}`, isRefusal: true }, ...effects];
   return allEffects.length === 0
     ? [{ what: "has read the change", next: advice }]
     : [...new Map(allEffects.map((effect) => [effect.what, effect])).values()];

@@ -8,6 +8,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { config } from "../../os/config/config.ts";
+import { versionNote } from "../../os/config/live.ts";
 import { assertGolden, runMuon } from "../../tests/support/command.ts";
 
 const schema = z.object({
@@ -46,6 +47,7 @@ async function startShipping(nodes, settings = config("shipping", schema, { secr
     await cleanup.use(createService({ ...codeOf("ada", variables), log: SILENT }).handle(Shipping)).start();
   }
   return {
+    folder,
     code: codeOf("ada"),
     /** Returns what the command prints below its table. */
     async muon(line, user = "ada") {
@@ -76,6 +78,21 @@ test("a change prints what the nodes use, or why they ignore it", async () => {
     ]
   ) outputs.push(await shipping.muon(line));
   assertGolden("real/config_effect", outputs.join("\n"));
+});
+
+test("a change exits with 1 if a running node does not take it", async () => {
+  await using shipping = await startShipping([{}, { SHIPPING_RATE: "7" }]);
+  for (
+    const [line, isTaken] of [
+      [`set shipping 'zip="1"'`, true],
+      ["set shipping rate=2", false],
+      ["set shipping rat=2", false],
+      ["set shipping zip=2", false],
+      ["unset shipping zip rat rate", true],
+      ["set other rate=2", true],
+      [`set shipping 'zip="3"' --kv 'sqlite:${join(shipping.folder, "other.db")}'`, false],
+    ]
+  ) assert.equal(/^exit (\d+)/m.exec(await shipping.muon(line))?.[1], isTaken ? undefined : "1", line);
 });
 
 test("a change says that the nodes of another user do not show their settings", async () => {
@@ -120,14 +137,25 @@ test("a node of an earlier release, which reports no version, is not blamed for 
   assert.doesNotMatch(output, /not the stored value/);
 });
 
-test("a change waits for a node whose schema takes a while, and gives up on one that takes long", async () => {
+test("a change waits for a node whose schema takes a while", async () => {
   let pause = 0;
   const slow = schema.refine(() => new Promise((resolve) => setTimeout(resolve, pause, true)));
   await using shipping = await startShipping([{}], config("shipping", slow));
   pause = 700;
   assert.match(await shipping.muon("set shipping rate=2"), /^shipping uses rate=2$/m);
-  pause = 4_500;
-  assert.match(await shipping.muon("set shipping rate=3"), /^shipping has not read the change yet$/m);
+});
+
+test("a change gives up on a node that does not read it", async () => {
+  const current = config("shipping", schema);
+  const report = async (live) =>
+    (await current.report(live)).map((fact) =>
+      fact.name === "config store" ? { ...fact, note: versionNote("shipping", 0) } : fact
+    );
+  await using shipping = await startShipping([{}], { ...current, report });
+  assert.match(
+    await shipping.muon("set shipping rate=3"),
+    /^shipping has not read the change yet$[^]*^exit 1/m,
+  );
 });
 
 test("muon doctor names an ignored change with its reason, until the setting is repaired", async () => {

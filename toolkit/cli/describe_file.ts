@@ -58,6 +58,20 @@ export async function describeFile<T>(file: string, options: DescribeOptions): P
   }
 }
 
+/** Returns the arguments with which a runtime runs a file as its main module, and passes it a flag. */
+function entryArguments(
+  path: string,
+  { runtime, flag }: { readonly runtime: Runtime; readonly flag: string },
+): readonly string[] {
+  if (runtime.name !== "bun") return [...runtimeArgumentsFor(path, runtime), path, flag];
+  // Import the file, because Bun serves the default export of its entry on all interfaces if that export has `fetch`.
+  // `Bun.main` decides `import.meta.main`, and must be the real path.
+  const script = `Bun.main = (await import("node:fs")).realpathSync(${JSON.stringify(path)});
+process.argv.splice(1, Infinity, Bun.main, ${JSON.stringify(flag)});
+await import(Bun.main);`;
+  return evalArguments(script, { file: path, runtime });
+}
+
 async function describeOnRuntime<T>(
   runtime: Runtime,
   file: string,
@@ -75,7 +89,7 @@ async function describeOnRuntime<T>(
   const [stdout, stderr, hasTimedOut] = await new Promise<[string, string, boolean]>((resolveOutput) => {
     const args = isWorker
       ? evalArguments(workerScript(path), { file: path, runtime })
-      : [...runtimeArgumentsFor(path, runtime), path, flag];
+      : entryArguments(path, { runtime, flag });
     const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
     let didTimerFire = false;
     const child = execFile(runtime.path, args, options, (_error, stdoutText, stderrText) => {

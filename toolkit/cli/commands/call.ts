@@ -3,7 +3,6 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { formatDecision } from "../../../runtime/selector/decision.ts";
 import { redact } from "../../../runtime/system/redact.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
-import { nearest } from "../../../runtime/util/suggest.ts";
 import type { Mesh } from "../../../mod.ts";
 import { isOsService, WARNING_HEADER } from "../../../os/auth/auth.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";
@@ -15,6 +14,7 @@ import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readStreamInputItems } from "../input.ts";
 import { describeRecord, pinToNodeOptions, withAllMethods } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
+import { checkFields } from "../unknown_fields.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 
@@ -87,15 +87,22 @@ export default defineCommand({
       : undefined;
     const toNativeTypes = (value: unknown) =>
       inputSchema ? withNativeTypes(Shape.of(inputSchema), value) : value;
-    let input = methodKind === "client" || methodKind === "bidi"
-      ? mapAsync(readStreamInputItems(inputArgs, inputOptions), toNativeTypes)
-      : toNativeTypes(await readInput(inputArgs, inputOptions));
     const fieldNames = endpoint?.request?.values?.map(({ name }) => name);
-    if (fieldNames !== undefined && (input === undefined || unknownFields(input, fieldNames).length > 0)) {
+    const prepare = async (value: unknown): Promise<unknown> => {
+      // The record lists only the outer fields. Ask for the schema unless that list settles the matter.
+      const schema = endpoint !== undefined && !hasOnlyFlatFields(value, fieldNames ?? [])
+        ? (await describeEndpoint())?.input
+        : undefined;
+      if (schema) checkFields(value, Shape.of(schema), { next: `muon get ${serviceName}` });
+      return toNativeTypes(value);
+    };
+    let input = methodKind === "client" || methodKind === "bidi"
+      ? mapAsync(readStreamInputItems(inputArgs, inputOptions), prepare)
+      : await prepare(await readInput(inputArgs, inputOptions));
+    if (fieldNames !== undefined && input === undefined) {
       const endpointDescription = await describeEndpoint();
-      if (input !== undefined) warnOfIgnoredFields(io, { input, schema: endpointDescription?.input });
       // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
-      else if (
+      if (
         endpointDescription === undefined ||
         endpointDescription.input?.type === "object" && !endpointDescription.inputOptional
       ) input = {};
@@ -193,40 +200,11 @@ async function* mapAsync(
   for await (const item of items) yield convert(item);
 }
 
-/**
- * Returns the keys of an input that are not fields of the method. A key such as `user_id` matches the field `userId`,
- * as in Protobuf.
- */
-function unknownFields(input: unknown, fieldNames: readonly string[]): readonly string[] {
-  if (typeof input !== "object" || input === null || Array.isArray(input)) return [];
-  const toCamelCase = (key: string) => key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase());
-  return Object.keys(input).filter((key) =>
-    !fieldNames.includes(key) && !fieldNames.includes(toCamelCase(key))
-  );
-}
-
-/**
- * Warns about input fields that the method does not have. Protobuf and most schemas silently drop unknown fields, which
- * would hide a typo.
- */
-function warnOfIgnoredFields(
-  io: Io,
-  { input, schema: inputSchema }: {
-    readonly input: unknown;
-    readonly schema: Record<string, unknown> | null | undefined;
-  },
-): void {
-  if (!inputSchema?.properties || inputSchema.additionalProperties !== undefined) return;
-  const fieldNames = Object.keys(inputSchema.properties);
-  for (const key of unknownFields(input, fieldNames)) {
-    const suggestedFieldName = nearest(key, fieldNames);
-    printWarning(
-      io,
-      `The method has no field ${key}${
-        suggestedFieldName === undefined ? "" : `; did you mean ${suggestedFieldName}?`
-      }`,
-    );
-  }
+/** Whether a value has no fields but the given ones, and none of these holds further fields. */
+function hasOnlyFlatFields(value: unknown, fieldNames: readonly string[]): boolean {
+  const isFlat = (inner: unknown): boolean => typeof inner !== "object" || inner === null;
+  return isFlat(value) ||
+    Object.entries(value as object).every(([key, inner]) => fieldNames.includes(key) && isFlat(inner));
 }
 
 function printWarning(io: Io, warningText: string): void {

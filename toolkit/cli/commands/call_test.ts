@@ -29,3 +29,40 @@ test("--node with a URL calls a port that no registry lists, but not for a guest
     /No node of service "catalog"/,
   );
 });
+
+test("an unknown field at any depth is refused before the call", async () => {
+  const calls = [];
+  const Purge = z.object({
+    dryRun: z.boolean().optional(),
+    shelves: z.array(z.object({ keepNew: z.boolean().optional() })).optional(),
+    labels: z.record(z.string(), z.string()).optional(),
+    extra: z.looseObject({ a: z.int().optional() }).optional(),
+    any: z.unknown().optional(),
+  });
+  @Service("stock")
+  class Stock {
+    @Method({ input: Purge })
+    purge(input) {
+      calls.push(input);
+    }
+
+    @Method({ input: Purge, kind: "client" })
+    async purgeAll(inputs) {
+      for await (const input of inputs) calls.push(input);
+    }
+  }
+  await using service = createService(IN_PROCESS).handle(Stock);
+  await service.start();
+  const call = (method, input) => runMuon(`call stock ${method} '${input}'`, { code: IN_PROCESS });
+  for (const method of ["purge", "purgeAll"]) {
+    assert.match(await call(method, "dry_run=true"), /no field dry_run; did you mean dryRun[^]*exit 2/);
+    assert.match(
+      await call(method, '{"shelves":[{},{"kepNew":true}]}'),
+      /no field shelves.1.kepNew;[^]*exit 2/,
+    );
+  }
+  assert.deepEqual(calls, []);
+  const input = { shelves: [{ keepNew: true }], labels: { a: "b" }, extra: { b: 1 }, any: { c: { d: 1 } } };
+  await call("purge", JSON.stringify(input));
+  assert.deepEqual(calls, [input]);
+});

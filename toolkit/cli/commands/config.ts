@@ -39,6 +39,7 @@ export default defineCommand({
     "set takes PATH=VALUE, with VALUE as JSON or else as text; or one JSON object, @FILE, or - for stdin.\n" +
     "NAME@ENVIRONMENT overrides NAME in one environment. With MUON_ENVIRONMENT, NAME means that, unless --shared is set.\n" +
     "A service ignores a change that does not fit its schema, also at its start: muon get SERVICE shows what it uses.\n" +
+    "The exit code is 1 if a running node does not take the change, which is stored all the same.\n" +
     "Values with names like password are hidden, except with --json.",
   flags: {
     comment: { type: "string", help: "Reason for the change, for the audit log" },
@@ -65,6 +66,7 @@ export default defineCommand({
     const store = mesh.use(
       /^muon:?$/.test(configKvStore.url) ? remoteConfigStore : configStore,
     );
+    let isTaken = true;
     await checked(async () => {
       if (action === undefined) {
         return printConfigs(
@@ -101,7 +103,7 @@ export default defineCommand({
         url: configKvStore.url,
       });
       const storedPaths = [...leaves(config.values).keys()];
-      await reportConfigEffect(io, commandLine, {
+      isTaken = await reportConfigEffect(io, commandLine, {
         layerName: configName,
         version: config.version,
         changedPaths: settingPaths,
@@ -109,7 +111,7 @@ export default defineCommand({
         servicesWithOtherStore,
       });
     }, HELP_COMMAND);
-    return 0;
+    return isTaken ? 0 : 1;
   },
 });
 
