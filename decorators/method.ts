@@ -38,7 +38,8 @@ const OPTIONS: Readonly<Record<keyof MethodOptions, true>> = {
  * is checked when the service starts.
  *
  * A subclass inherits the endpoint. If it overrides the method without a decorator, its method serves the inherited
- * endpoint. If it overrides the method with a decorator, that one replaces the inherited one, including `interceptors`.
+ * endpoint. If it overrides the method with a decorator, that one replaces the inherited one. The inherited
+ * `interceptors` stay, unless the decorator has that option.
  *
  * @throws {TypeError} If it is used on a class.
  *

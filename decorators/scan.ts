@@ -30,6 +30,7 @@ import { type AnyResource, usesProblem } from "../runtime/model/resource.ts";
 import type { WorkflowContract } from "../runtime/model/workflow.ts";
 import { checkCallable, checkEndpointNames, compact, readInterceptors, readMethod } from "./endpoint.ts";
 import { checkImplementation, implemented } from "./implemented.ts";
+import { withInheritedInterceptors } from "./inherited_interceptors.ts";
 import { type At, checkStrings, Problems } from "./problems.ts";
 import { type Class, descriptorOf, lineage, nameOf } from "./reflect.ts";
 import { readable } from "./readable.ts";
@@ -93,8 +94,6 @@ const DEFINITIONS = new WeakMap<Class, ServiceDefinition>();
 interface Member {
   readonly owner: Class;
   readonly notes: readonly MemberNote[];
-  /** The interceptors of a base class's member, if these notes replace them without naming any. */
-  readonly dropped: readonly unknown[];
 }
 
 function classOf(target: object): Class {
@@ -136,12 +135,8 @@ function read(cls: Class, target: object): ServiceDefinition {
     }
     // A member that overrides one of a base class keeps its position, so that the order of endpoints is stable.
     for (const [member, list] of notes.members) {
-      const base = interceptorsIn(list) === undefined ? members.get(member) : undefined;
-      members.set(member, {
-        owner,
-        notes: list,
-        dropped: base ? interceptorsIn(base.notes) ?? base.dropped : [],
-      });
+      const baseNotes = members.get(member)?.notes ?? [];
+      members.set(member, { owner, notes: withInheritedInterceptors(list, baseNotes, interceptors) });
     }
   }
   if (service === undefined) throw noService(cls, members);
@@ -221,9 +216,6 @@ function read(cls: Class, target: object): ServiceDefinition {
       service.name === undefined ? "" : ` (service "${service.name}")`
     } cannot be served`,
   );
-  const droppedInterceptors = [...members]
-    .filter(([, { dropped }]) => dropped.some((one) => !interceptors.includes(one as Interceptor)))
-    .map(([member, { owner }]) => `${nameOf(owner)}.${member}`);
   const own = {
     ...head,
     endpoints,
@@ -231,17 +223,8 @@ function read(cls: Class, target: object): ServiceDefinition {
     ...(jobs.length === 0 ? {} : { jobs: Object.freeze(jobs) }),
     ...(interceptors.length === 0 ? {} : { interceptors: Object.freeze(interceptors) }),
     ...(uses.size === 0 ? {} : { uses: Object.freeze([...uses]) }),
-    ...(droppedInterceptors.length === 0 ? {} : { droppedInterceptors }),
   };
   return readable(definition === undefined ? own : implemented(definition, own, intercepted));
-}
-
-/** Returns the interceptors that the decorators of a member name; `undefined` if none has that option. */
-function interceptorsIn(notes: readonly MemberNote[]): readonly unknown[] | undefined {
-  const lists = notes.map((note) => Object(note.as === "workflow" ? note.options : note).interceptors).filter(
-    Array.isArray,
-  );
-  return lists.length === 0 ? undefined : lists.flat();
 }
 
 const DECORATORS = {

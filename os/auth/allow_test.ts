@@ -71,7 +71,6 @@ test("allow needs all of its scopes, and names the missing ones", async () => {
   assert.equal(await statusOf(Array.fromAsync(orders.mine())), "unauthenticated");
   assert.deepEqual([await orders.terms(), await orders.terms(undefined, await as())], ["nobody", "ada"]);
   assert.equal(await statusOf(orders.terms(undefined, bearer("wrong"))), "unauthenticated");
-  assert.match(world.logged(/anyone can call/).join(), /"methods":"forgotten"/);
   assert.throws(() => allow(undefined as never), /A scope must be/);
   await assert.rejects(as("read write"), /without spaces/);
 });

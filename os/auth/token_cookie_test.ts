@@ -99,7 +99,6 @@ test("allowPublic takes any authorization, and Basic is no token for allowAnyone
     assert.equal(await statusOf(shop.login(undefined, { metadata: { authorization } })), "ok");
     assert.equal(await statusOf(shop.me(undefined, { metadata: { authorization } })), ofAnyone);
   }
-  assert.deepEqual(world.logged(/anyone can call/), []);
 });
 
 test("at the gateway, the cookie counts only for allowed pages", async () => {

@@ -8,8 +8,7 @@
 import { EDGE_HOST, type EdgeHost } from "../../runtime/edge/options.ts";
 import type { HostWarmUp } from "../../runtime/edge/warm_up.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { checkGuards } from "../../runtime/server/guards.ts";
-import { SILENT } from "../../runtime/system/log.ts";
+import { guardResourcesOf } from "../../runtime/server/guards.ts";
 import type { ChangeQuery } from "../store/change_reads.ts";
 import { warmUpOf } from "../warm_ups.ts";
 import { OBJECTS_BINDING } from "./bindings.ts";
@@ -33,7 +32,7 @@ const EMPTY_OBJECTS = {
 export function warmUpFor(definitions: readonly ServiceDefinition[], host: EdgeHost): HostWarmUp {
   const resources = definitions.flatMap((
     definition,
-  ) => [...definition.uses ?? [], ...checkGuards(definition, { log: SILENT })]);
+  ) => [...definition.uses ?? [], ...guardResourcesOf(definition, {})]);
   // Warm up only one resource of each kind, because resources of the same kind run the same code.
   const byKind = new Map(resources.map((resource) => [warmUpOf(resource), resource]));
   byKind.delete(undefined);

@@ -7,13 +7,13 @@
 
 import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
-import { warnOfMistakes } from "../server/likely_mistakes.ts";
 import { asRequestPeer } from "../server/request_peer.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { type AnyResource, RELAY_DUE } from "../model/resource.ts";
 import { createServerWith, type Server } from "../server/server.ts";
-import { checkGuards } from "../server/guards.ts";
+import { checkGuards } from "../server/guard_rules.ts";
+import { guardResourcesOf } from "../server/guards.ts";
 import { prepareInterceptors } from "../server/interceptor_needs.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { createOps, type OpsOptions, unready } from "../server/ops.ts";
@@ -158,14 +158,14 @@ export class EdgeCore {
       coreOptions.loaders.protobuf ??
         (() => Promise.reject(missingPartError("This call needs protobuf", "withProtobuf"))),
     );
+    checkGuards(coreOptions.services.map(({ definition }) => definition), options);
     const usedResources = [...options.uses ?? []];
     for (const { definition, implementation } of coreOptions.services) {
       this.#server.handle(definition, implementation);
       if (servesNothing(definition)) log.warn(NOTHING_SERVED, { service: definition.name });
-      warnOfMistakes(definition, log);
       usedResources.push(
         ...definition.uses ?? [],
-        ...checkGuards(definition, { ...options, log }),
+        ...guardResourcesOf(definition, options),
         ...prepareInterceptors(definition, { ...options, log }),
       );
     }

@@ -99,8 +99,6 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   readonly isContract?: boolean;
   /** The workflows of a contract, which its class must have. @default {none} */
   readonly workflows?: Readonly<Record<string, WorkflowContract>>;
-  /** Each `Class.member` that a subclass has decorated again without its interceptors. @default {none} */
-  readonly droppedInterceptors?: readonly string[];
 }
 
 /** A definition whose implementation has the type `I`. For a `.proto` file, that differs from what clients see. */

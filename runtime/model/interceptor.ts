@@ -72,7 +72,7 @@ export type Handler = (invocation: Invocation) => unknown;
  */
 export type Interceptor = (next: Handler) => Handler;
 
-/** An interceptor that checks callers. A service warns at its start if only some of its methods have one. */
+/** An interceptor that checks callers. Once a service has one, each of its methods for outside callers needs one. */
 export interface Guard extends Interceptor {
   /** The resource that it checks callers with. The service opens it before it listens. */
   readonly checksWith: Resource<unknown>;

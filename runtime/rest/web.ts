@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../model/definition.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { Limits } from "../model/policy.ts";
 import type { SiteStats } from "../model/site_stats.ts";
@@ -35,6 +35,8 @@ export interface Web {
   [OPEN_DOOR](services: readonly ServiceDefinition[], options: SiteEntryPointOptions): SiteEntryPoint;
   /** Whether the site has the option `hosts`. */
   readonly [NAMES_HOSTS]: boolean;
+  /** Whether the site serves a method of this process, at its route or because of the option `expose`. */
+  exposes(service: ServiceDefinition, endpoint: EndpointDefinition): boolean;
 }
 
 /** The options with which a process creates the HTTP entry point for its services. */

@@ -67,7 +67,7 @@ export function describeService(
       const guards = describeGuards([{ interceptors }, definition, endpoint]);
       return {
         ...describeEndpoint(endpoint),
-        ...[definition, endpoint].some(ignoresToken) && { ignoresToken: true },
+        ...ignoresToken([{ interceptors }, definition, endpoint]) && { ignoresToken: true },
         ...guards.length > 0 && { guards },
       };
     }),

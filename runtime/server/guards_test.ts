@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 
-/** Starts a service with a guard at each of the places. Returns the methods that it warns of, and the guards that it has prepared. */
+/** Starts a service with a guard at each of the places. Returns the guards that it has prepared. */
 async function startWithGuardsAt(...places: string[]) {
   await using world = new AuthWorld();
   const prepared = [];
@@ -22,19 +22,12 @@ async function startWithGuardsAt(...places: string[]) {
     (service) => service.handle(shop, { buy() {}, sell() {}, list() {}, sold() {} }),
     at("process"),
   );
-  return { prepared, warned: world.logged(/anyone can call/).map((line) => JSON.parse(line).methods) };
+  return prepared;
 }
-
-test("a service warns of methods without a guard only if other methods have one", async () => {
-  assert.deepEqual((await startWithGuardsAt("buy")).warned, ["sell, list"]);
-  for (const places of [[], ["sold"], ["buy", "sell", "list"], ["buy", "service"], ["buy", "process"]]) {
-    assert.deepEqual((await startWithGuardsAt(...places)).warned, [], places.join());
-  }
-});
 
 test("a service prepares the guards of its process, itself, its methods and its subscriptions at the start", async () => {
   const places = ["process", "service", "buy", "sold"];
-  assert.deepEqual((await startWithGuardsAt(...places)).prepared, places);
+  assert.deepEqual(await startWithGuardsAt(...places), places);
 });
 
 test("interceptors that are no list of functions fail the start with an error that names them", async () => {

@@ -107,7 +107,7 @@ function endpointRecord(
     name: endpoint.name,
     request,
     response,
-    metadata: { ...endpointMetadata(endpoint, service), ...ofGuards, schema },
+    metadata: { ...endpointMetadata(endpoint, service, process), ...ofGuards, schema },
   };
 }
 
@@ -115,6 +115,7 @@ function endpointRecord(
 export function endpointMetadata(
   endpoint: EndpointDefinition,
   service: ServiceDefinition,
+  process: Intercepted = {},
 ): EndpointRecord["metadata"] {
   const { kind, timeout } = endpoint;
   return {
@@ -126,7 +127,7 @@ export function endpointMetadata(
     ...(endpoint.readOnly ? { readOnly: "true" } : {}),
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(timeout === undefined ? {} : { timeout: String(timeout) }),
-    ...([service, endpoint].some(ignoresToken) ? { [IGNORES_TOKEN]: "true" } : {}),
+    ...(ignoresToken([process, service, endpoint]) ? { [IGNORES_TOKEN]: "true" } : {}),
     muon_edition: String(EDITION),
   };
 }

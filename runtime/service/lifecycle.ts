@@ -5,7 +5,6 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import { warnOfMistakes } from "../server/likely_mistakes.ts";
 import { rethrowWithPermissionAdvice } from "../system/deno_permissions.ts";
 import { formatFor } from "../system/log.ts";
 import { atTopLevel } from "../system/async_context.ts";
@@ -180,7 +179,6 @@ export class Lifecycle {
     const declaredImplementations = new Set(declared.handled.map(({ implementation }) => implementation));
     for (const { definition, implementation } of handled) {
       warnAboutInputs(definition, log);
-      warnOfMistakes(definition, log);
       // Warn of an empty service only if the program has passed a class for it. A service without a class may have only
       // routes.
       if (!declaredImplementations.has(implementation) || !servesNothing(definition)) continue;

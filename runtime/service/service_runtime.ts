@@ -19,7 +19,8 @@ import type { CallHandler } from "../transport/transport.ts";
 import { checkAbilities } from "./abilities.ts";
 import { Backlog } from "./backlog.ts";
 import type { Components } from "../mesh/components.ts";
-import { checkGuards } from "../server/guards.ts";
+import { checkGuards } from "../server/guard_rules.ts";
+import { guardResourcesOf } from "../server/guards.ts";
 import { prepareInterceptors } from "../server/interceptor_needs.ts";
 import { type JobStats, runJobs } from "../mesh/jobs.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
@@ -88,13 +89,14 @@ export class ServiceRuntime implements ServiceParts {
     for (const { definition } of handled) {
       checkAbilities(definition, { broker, plugins, origins, process: options });
     }
+    checkGuards(handled.map(({ definition }) => definition), options);
     this.uses = [
       ...new Set([
         ...handled.flatMap((
           { definition },
         ) => [
           ...definition.uses ?? [],
-          ...checkGuards(definition, { ...options, log }),
+          ...guardResourcesOf(definition, options),
           ...prepareInterceptors(definition, { ...options, log }),
         ]),
         ...options.uses ?? [],

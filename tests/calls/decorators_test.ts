@@ -156,7 +156,7 @@ describe("definitions", () => {
         { name: "UserLedger.More", member: "more", idempotent: false },
       ],
       subscriptions: [
-        { topic: "user.renamed", member: "created", everyNode: true },
+        { topic: "user.renamed", member: "created", everyNode: true, interceptors: ["(anonymous)"] },
         { topic: "user.removed", member: "gone", input: "zod", everyNode: true },
         { topic: "user.banned", member: "gone", everyNode: true },
       ],

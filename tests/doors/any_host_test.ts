@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { Hono } from "hono";
 import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
-import { accountOf, allow, auth } from "../../os/mod.ts";
+import { accountOf, allow, allowPublic, auth } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { apiDoor, commandDoor, publicDoor, siteDoors } from "../support/doors.ts";
 
-@Service("status")
+@Service("status", { interceptors: [allowPublic] })
 class Status {
   @Method({ http: "POST /ack" })
   ack() {

@@ -11,7 +11,7 @@ import { Hono } from "hono";
 import { WebSocket as WebSocketWithHeaders } from "ws";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
-import { accountOf, allow, allowAnyone, auth } from "../../os/mod.ts";
+import { accountOf, allow, allowAnyone, allowPublic, auth } from "../../os/mod.ts";
 import { serveOs } from "../../os/services.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import { until } from "../../testing/conformance/real_time.ts";
@@ -30,12 +30,12 @@ class Shop {
     return `${metadata.get("muon-account")} as ${accountOf(ctx)?.id} with ${metadata.get("x-api-key")}`;
   }
 
-  @Method({ readOnly: true })
+  @Method({ readOnly: true, interceptors: [allowPublic] })
   crash() {
     throw new Error(DATABASE);
   }
 
-  @Method({ readOnly: true })
+  @Method({ readOnly: true, interceptors: [allowPublic] })
   refuse() {
     throw new MuonError("failed_precondition", DATABASE);
   }
@@ -68,7 +68,12 @@ class Feeds {
     yield `${ctx.metadata.get("muon-account")} as ${accountOf(ctx)?.id}: ${Object.keys(input)}`;
   }
 
-  @Method({ input: z.object({ access_token: z.string() }), output: z.string(), http: "GET /own" })
+  @Method({
+    input: z.object({ access_token: z.string() }),
+    output: z.string(),
+    http: "GET /own",
+    interceptors: [allowPublic],
+  })
   async *own(input: { access_token: string }) {
     yield input.access_token;
   }

@@ -11,7 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocket, WebSocketServer } from "ws";
 import { system as edgeSystem } from "../../edge.ts";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
-import { allow, auth } from "../../os/mod.ts";
+import { allow, allowPublic, auth } from "../../os/mod.ts";
 import { RECHECK_INTERVAL } from "../../runtime/server/rechecks.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { startMuon } from "../support/command.ts";
@@ -31,7 +31,7 @@ async function runUntil(source, event) {
 
 @Service("shop")
 class Shop {
-  @Method({ http: "GET /open" })
+  @Method({ http: "GET /open", interceptors: [allowPublic] })
   async *open(_, ctx) {
     yield 1;
     await runUntil(ctx.signal, "abort");

@@ -8,7 +8,7 @@ import { WebSocket as WebSocketWithHeaders } from "ws";
 import { z } from "zod";
 import { contract } from "../../decorators/contract.ts";
 import { type Context, Method, MuonError, recheck, Service } from "../../mod.ts";
-import { allow, auth } from "../../os/mod.ts";
+import { allow, allowPublic, auth } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { isDeclared, safe } from "../../web/client/mod.ts";
 import { createSocketClient } from "../../web/client/sockets.ts";
@@ -31,7 +31,7 @@ const signedIn = (next) => (call) => {
   return next(call);
 };
 
-@Service("chat")
+@Service("chat", { interceptors: [allowPublic] })
 class Chat {
   @Method({ input: Line, output: z.string(), kind: "bidi", endless: true, http: "GET /rooms/:room", errors })
   async *live(lines, ctx: Context) {

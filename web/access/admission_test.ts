@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { z } from "zod";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
-import { accountOf, allow, allowAnyone, auth } from "../../os/mod.ts";
+import { accountOf, allow, allowAnyone, allowPublic, auth } from "../../os/mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createVirtualSystem } from "../../testing.ts";
@@ -38,7 +38,7 @@ class Shop {
     return seen(ctx);
   }
 
-  @Method({ output: z.string(), http: "GET /address" })
+  @Method({ output: z.string(), http: "GET /address", interceptors: [allowPublic] })
   address(_: void, ctx: Context) {
     return ctx.metadata.get("muon-client-address") ?? "-";
   }

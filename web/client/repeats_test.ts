@@ -28,7 +28,7 @@ const refusingAfterwards: Interceptor = (next) => async (call) => {
 };
 let runs = 0;
 
-@Service("shop", { passOn: ["unauthenticated"], forward: ["authorization"] })
+@Service("shop", { interceptors: [allowPublic], passOn: ["unauthenticated"], forward: ["authorization"] })
 class Shop {
   @Method({ interceptors: [allow("*")] })
   guarded() {

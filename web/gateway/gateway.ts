@@ -12,7 +12,8 @@ import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { routeProcess } from "../../runtime/mesh/mesh_internals.ts";
 import { BackgroundWork } from "../../runtime/mesh/phases.ts";
-import { type Exposure, exposureOf } from "../routing/exposure.ts";
+import type { Exposure } from "../routing/exposure.ts";
+import { gatewayExposureOf } from "./gateway_exposure.ts";
 import { Admission, type AdmissionOptions } from "../access/admission.ts";
 import type { GatewayCatalog, GatewayHandler } from "../routing/handler.ts";
 import { createCallQueue, createRequestQueue } from "./queued_calls.ts";
@@ -33,7 +34,10 @@ export interface GatewayOptions extends AdmissionOptions {
   readonly mesh: Mesh;
   /** The site to serve, from `defineWeb`. `cors` and `handlers` add to its settings, and the other options replace them. */
   readonly web: Web;
-  /** Methods that may be called, such as `shop.*,!shop.payments`. @default {only those that declare `http`} */
+  /**
+   * Methods that may be called, such as `shop.*,!shop.payments`. In a service that has guards, a method without a guard
+   * needs its full name here. @default {only those that declare `http`}
+   */
   readonly expose?: string | Exposure;
   /**
    * The names of services that are expected to start. Until all of them have registered, a request without a route gets
@@ -165,7 +169,7 @@ export async function openGateway(
   const { authorize, rate = web.rate, trustedProxies = web.trustedProxies ?? 0, handlers = [] } = options;
   const clock = options.clock ?? (await systemOfRuntime()).clock;
   const limits = limitsOf(options.limits);
-  const exposure = typeof expose === "object" ? expose : exposureOf(expose);
+  const exposure = typeof expose === "object" ? expose : gatewayExposureOf(expose, log);
   const onRoutesChanged = (routes: Routes): void => {
     site.checkRoutes();
     options.changed?.(routes);

@@ -22,10 +22,10 @@ const partner = describeGuard(pass, {
 });
 const TOKEN = [{ bearer: [] }, { tokenCookie: [] }];
 
-function shopWith(options = {}) {
+function shopWith(options = {}, ofLogin = [allowPublic]) {
   @Service("shop", options)
   class Shop {
-    @Method({ http: "GET /login", output: z.string(), interceptors: [allowPublic] })
+    @Method({ http: "GET /login", output: z.string(), interceptors: ofLogin })
     login(_, ctx) {
       return ctx.use(auth).issue({ id: "ada" });
     }
@@ -107,7 +107,12 @@ test("each operation names the credentials of its guards", async () => {
 
 test("the guards of a class and of the process count for each method", async () => {
   const guarded = { interceptors: [allow("staff")] };
-  for (const document of [await documentOf(shopWith(guarded)), await documentOf(shopWith(), {}, guarded)]) {
+  for (
+    const document of [
+      await documentOf(shopWith(guarded, [])),
+      await documentOf(shopWith({}, []), {}, guarded),
+    ]
+  ) {
     const security = securityIn(document);
     for (const path of ["/login", "/me", "/feed"]) {
       assert.deepEqual(security[path], [{ bearer: ["staff"] }, { tokenCookie: ["staff"] }], path);
@@ -165,7 +170,7 @@ test("a gateway notices a node that changes only its guards", async () => {
   await using gateway = await testGateway({ mesh });
   const steps = [[{}, ""], [{ interceptors: [allow("*")] }, "401"]];
   for (const [ofClass, ofLogin] of steps) {
-    await using service = createService(options).handle(shopWith(ofClass));
+    await using service = createService(options).handle(shopWith(ofClass, ofClass.interceptors && []));
     await service.start();
     await until(() => gateway.routes.methods.length > 0);
     const errors = errorsIn(await documentAt(gateway));

@@ -12,7 +12,10 @@ import { OptionError } from "../../runtime/config/option_error.ts";
 /** Decides which methods may be called from outside. */
 export interface Exposure {
   /** Whether a method may be called. */
-  allows(service: Pick<ServiceRecord, "name">, endpoint: EndpointRecord): boolean;
+  allows(
+    service: Pick<ServiceRecord, "name"> & Partial<Pick<ServiceRecord, "endpoints">>,
+    endpoint: EndpointRecord,
+  ): boolean;
 }
 
 /** Matches the names of muon's and Go Micro's own services. */
@@ -73,9 +76,7 @@ export function methodPatterns(
   source: string,
   { excludesAnyCase = false }: { readonly excludesAnyCase?: boolean } = {},
 ): (service: Pick<ServiceRecord, "name">, endpoint: EndpointRecord) => boolean | undefined {
-  const patternList = patterns.split(",").map((pattern) => pattern.trim()).filter((pattern) =>
-    pattern !== ""
-  );
+  const patternList = patternsIn(patterns);
   const invalidPattern = patternList.find((pattern) => !VALID_PATTERN.test(pattern));
   if (invalidPattern !== undefined) {
     throw new OptionError(
@@ -89,12 +90,25 @@ export function methodPatterns(
   const excludePatterns = patternList.filter((pattern) => pattern.startsWith("!")).map((pattern) =>
     new RegExp(patternToRegExp(pattern.slice(1)), excludesAnyCase ? "i" : "")
   );
-  return ({ name }, endpoint) => {
-    const names = [name, `${name}.${endpoint.metadata.member ?? endpoint.name}`, `${name}.${endpoint.name}`];
+  return (service, endpoint) => {
+    const names = [service.name, ...methodNamesOf(service, endpoint)];
     const matchesOneOf = (matchers: readonly RegExp[]) =>
       matchers.some((regExp) => names.some((text) => regExp.test(text)));
     return matchesOneOf(excludePatterns) ? false : matchesOneOf(includePatterns) ? true : undefined;
   };
+}
+
+/** Splits a list of patterns, such as `shop.*, !shop.payments`. */
+export function patternsIn(patterns: string = ""): readonly string[] {
+  return patterns.split(",").map((pattern) => pattern.trim()).filter((pattern) => pattern !== "");
+}
+
+/** Returns the names by which a pattern can mean one method: `shop.orders.place` and `shop.orders.Orders.Place`. */
+export function methodNamesOf(
+  { name }: Pick<ServiceRecord, "name">,
+  endpoint: EndpointRecord,
+): readonly string[] {
+  return [`${name}.${endpoint.metadata.member ?? endpoint.name}`, `${name}.${endpoint.name}`];
 }
 
 /**

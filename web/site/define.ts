@@ -24,7 +24,7 @@ import { Admission, PROXY_HEADERS } from "../access/admission.ts";
 import { refuseUpgrade, wantsSocket } from "../calls/sockets.ts";
 import { type Passed, TUNNELING_HANDLERS } from "../routing/handler.ts";
 import { addLastRoute } from "./last_route.ts";
-import { localBackend } from "./local_backend.ts";
+import { localBackend, localRecordOf } from "./local_backend.ts";
 import { checkWebOptions, WEB_TIMEOUT, type WebOptions } from "./options.ts";
 import { Site } from "./site.ts";
 
@@ -58,6 +58,10 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   // ignoring `hosts`.
   Object.defineProperty(web, OPEN_DOOR, { value: openEntryPoint.bind(undefined, settings) });
   Object.defineProperty(web, NAMES_HOSTS, { value: settings.hosts !== undefined });
+  const exposure = exposureOf(settings.expose);
+  const exposes: Web["exposes"] = (service, endpoint) =>
+    exposure.allows({ name: service.name }, localRecordOf(endpoint, service));
+  Object.defineProperty(web, "exposes", { value: exposes });
   OPTIONS_BY_WEB.set(web, settings);
   return web;
 }

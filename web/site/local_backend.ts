@@ -8,7 +8,7 @@
 import { joinMarshals, type Marshal, typeOf } from "../../runtime/codec/codec.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../../runtime/model/definition.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import type { EndpointRecord, ServiceRecord } from "../../runtime/model/record/record.ts";
 import { type AnySchema, jsonSchema } from "../../runtime/model/schema/schema.ts";
 import { errorForOutside } from "../../runtime/rest/outside_error.ts";
 import type { LocalDoorOptions } from "../../runtime/rest/web.ts";
@@ -99,13 +99,18 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
 
 function recordOf(service: ServiceDefinition): ServiceRecord {
   const { name, version, metadata } = service;
-  const endpoints = service.endpoints.map((endpoint) => ({
+  const endpoints = service.endpoints.map((endpoint) => localRecordOf(endpoint, service));
+  return { name, version, metadata, endpoints, nodes: [] };
+}
+
+/** Returns the record of a method of this process, without its schemas. */
+export function localRecordOf(endpoint: EndpointDefinition, service: ServiceDefinition): EndpointRecord {
+  return {
     name: endpoint.name,
     request: null,
     response: null,
     metadata: endpointMetadata(endpoint, service),
-  }));
-  return { name, version, metadata, endpoints, nodes: [] };
+  };
 }
 
 function prepareMethod(

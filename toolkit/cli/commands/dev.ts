@@ -28,7 +28,7 @@ export default defineCommand({
     'muon.json can name the files and flags instead: { "dev": { "files": ["services/*/main.ts"] } }\n' +
     "Arguments for the runtime stand after --.\n" +
     "It also serves the page of muon web, and the gateway of muon api, to this machine alone.\n" +
-    "Without --api_web or --expose, the gateway serves all methods.",
+    "Without --api_web or --expose, the gateway serves all methods, as with --expose '*'.",
   flags: {
     no_web: { type: "boolean", help: "Serve neither the page nor the API" },
     web_address: { type: "string", help: "Address of the page, on loopback", default: "127.0.0.1:8082" },
