@@ -427,6 +427,9 @@ test("a condition compares dates as texts by their time, whatever their precisio
         [{ from: date("00.001Z"), to: date("01Z") }, "b,c,d,e,f"],
         [{ from: date("02Z"), to: date("00Z") }, ""],
         [{ from: "2030-01-01T10:00Z", to: "2030-01-01T10:00Z" }, "a"],
+        [{ from: date("00.510Z"), to: text("00.53") }, "c,d"],
+        [{ from: text("00.51"), to: date("00.520Z") }, "c"],
+        [{ from: "2030", to: date("02Z") }, "a,b,c,d,e,f"],
         [date("01Z"), "e,f"],
         [{ in: [date("00.500Z"), date("00.520Z")] }, "b,c"],
       ]

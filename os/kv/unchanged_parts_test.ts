@@ -24,6 +24,18 @@ const UPDATES = {
     (order) => ({ state: "paid", to: { city: `${order.to.city}!` } }),
     { state: "paid", to: { city: "Bonn!", floor: 3 }, note: null },
   ],
+  "an object that moves to another field takes its unknown fields along": [
+    row({ to: row({ city: text }), from: row({ city: text }) }),
+    { to: { city: "Bonn", floor: 3 }, from: { city: "Ulm", door: 1 } },
+    ({ to, from }) => ({ to: from, from: to }),
+    { to: { city: "Ulm", door: 1 }, from: { city: "Bonn", floor: 3 } },
+  ],
+  "a list keeps a value behind a fallback": [
+    row({ state: text, counts: z.array(z.int().catch(0)) }),
+    { state: "", counts: [1, "many"] },
+    pay,
+    { state: "paid", counts: [1, "many"] },
+  ],
   "unknown fields with valibot": [v.object({ state: v.string() }), { state: "", a: 1 }, pay, {
     state: "paid",
     a: 1,

@@ -6,6 +6,8 @@ import * as mini from "zod/mini";
 import { z as z3 } from "zod/v3";
 import { connect, SILENT, topic } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
+import { inputShapeOf } from "../model/schema/json_input.ts";
+import { declaredPartOf, isPartOf } from "./declared_part.ts";
 
 const ID = { id: "1" };
 const ROW = { id: "1", password: "the hash" };
@@ -127,4 +129,16 @@ test("a strict object still refuses an undeclared key", async () => {
   for (const schema of [User.strict(), v.strictObject(VUser.entries)]) {
     await assert.rejects(sent(schema, ROW), { status: "invalid_argument" });
   }
+});
+
+test("a schema that changes a date is no part of its input", () => {
+  assert.equal(isPartOf({ at: new Date(1) }, { at: new Date(1), more: 1 }), true);
+  assert.equal(isPartOf({ at: new Date(2) }, { at: new Date(1), more: 1 }), false);
+});
+
+test("a declared cycle is left to the codec, and a null stays", async () => {
+  const root = { id: "1", children: [] };
+  root.children.push(root);
+  assert.equal(declaredPartOf(root, inputShapeOf(Tree)), root);
+  assert.deepEqual(await sent(z.object({ user: User.nullable() }), { user: null, more: 1 }), { user: null });
 });

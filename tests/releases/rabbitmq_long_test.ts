@@ -16,10 +16,11 @@ for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrS
   testExternalLetter("rabbitmq", {
     old,
     skip,
+    upgrade: (topicUrl) => `${topicUrl}&bind=true`,
     async createTopic() {
       await using client = await foreignClient(url);
       await client.assertExchange("company", "topic");
-      return `${url}?exchange=company&bind=true`;
+      return `${url}?exchange=company`;
     },
   });
   const rabbitmq = `rabbitmq://${address}`;

@@ -19,6 +19,7 @@ test("a value fits if it has all that the caller's type promises", () => {
       [z.array(z.union([Paid, Open])), [{ kind: "open" }, { kind: "paid", cents: 1 }]],
       [z.record(z.string(), z.boolean()), { a: true }],
       [z.object({ a: z.int() }).optional(), undefined],
+      [z.tuple([z.number(), z.number(), z.instanceof(Uint8Array)]), [0.5, 2n ** 60n, "AQ=="]],
     ]
   ) assert.equal(misfit(schema, value), undefined, JSON.stringify(Object.keys(value ?? {})));
 });
@@ -29,6 +30,7 @@ test("a missing field, another type or an unlisted value is named", () => {
       [z.object({ blocked: z.boolean() }), { isBlocked: true }, "output.blocked is missing"],
       [z.object({ blocked: z.boolean().default(false) }), {}, "output.blocked is missing"],
       [z.object({ blocked: z.boolean() }), { blocked: "no" }, "output.blocked has another type"],
+      [z.object({ n: z.int() }), { n: true }, "output.n has another type"],
       [z.object({ a: z.object({ b: z.int() }) }), { a: null }, "output.a has another type"],
       [z.object({ a: z.object({ b: z.int() }) }), { a: [] }, "output.a has another type"],
       [z.array(z.union([Paid, Open])), [{ kind: "open" }, { kind: "paid" }], "output.1.cents is missing"],

@@ -21,23 +21,29 @@ const QUEUE = "Printer";
 export interface ExternalLetterOptions extends Pick<LiveOptions, "old" | "skip"> {
   /** Creates a topic as its owner would, and returns its URL for `--external_topics`. */
   createTopic(topic: string): Promise<string>;
+  /** Returns that URL after the changelog's steps. @default {it stays} */
+  readonly upgrade?: (url: string) => string;
 }
 
 /**
  * Tests that the current code lists a release's dead letter, and delivers it again with the id, time and headers of its
  * record. Releases without external topics get no test.
  */
-export function testExternalLetter(name: string, { old, skip, createTopic }: ExternalLetterOptions): void {
+export function testExternalLetter(
+  name: string,
+  { old, skip, createTopic, upgrade = (url) => url }: ExternalLetterOptions,
+): void {
   if (!releasesSince("fca51196").includes(old.commit)) return;
   test(
     `external topic on ${name}: opens a dead letter of ${old.commit}`,
     { skip: old.skip || skip },
     async () => {
       using _ = keepAlive();
-      const own = { broker: "memory", externalTopics: { [TOPIC]: await createTopic(TOPIC) } };
+      const url = await createTopic(TOPIC);
       const received: string[] = [];
       const startPrinter = async (checkout: string, result: unknown) => {
         const muon = await releaseIn(checkout);
+        const own = { broker: "memory", externalTopics: { [TOPIC]: checkout === ROOT ? upgrade(url) : url } };
         const handle = (event: unknown, { uniqueEventId, eventTime, eventHeaders }: Context): unknown => {
           received.push(JSON.stringify([event, uniqueEventId, eventTime, eventHeaders?.Team]));
           return result;
