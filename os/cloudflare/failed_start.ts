@@ -12,7 +12,7 @@ import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import { redactError } from "../../runtime/system/redact.ts";
+import { redact } from "../../runtime/system/redact.ts";
 import { bindingsOf, missingQueueError, OWN_QUEUE_BINDING, type QueueBinding } from "./bindings.ts";
 import { eventsObjectClient, storeDeadLetter } from "./stored_events.ts";
 import { leaveInQueue, type QueueMessage } from "./mailbox.ts";
@@ -59,7 +59,7 @@ async function postponeMessage(
   const queuedEvent = decodeQueuedEvent(queueMessage.body);
   const { namespace, topic, message: { id }, to: queue, attempt = 1 } = queuedEvent;
   if (await requeueUntilDeployment(queueMessage, environment, system.clock.wall())) return;
-  const reason = `the Worker cannot start: ${redactError(messageOf(error))}`;
+  const reason = `the Worker cannot start: ${redact(messageOf(error))}`;
   const kv = new ObjectStore(eventsObjectClient(environment, namespace, log), system.clock);
   await storeDeadLetter(kv, { parcel: queuedEvent, queue, attempts: attempt - 1, reason }, system);
   log.error("event became a dead letter", { topic, queue, id, reason });

@@ -486,8 +486,7 @@ export class BucketCore implements Bucket<unknown> {
     const parsedValue = typeOf(schema)?.restore?.(stored) ??
       valueOfResult(
         parseStored(schema, { value: stored, again: () => parseEntryValue(key, value) }),
-        `value of ${key}`,
-        "internal",
+        { what: `value of ${key}`, status: "internal", value: stored },
       );
     const entry = (value: unknown) => ({ key: key.slice(name.length + 1), value, revision });
     return isPromise(parsedValue) ? parsedValue.then(entry) : entry(parsedValue);

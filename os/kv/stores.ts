@@ -13,7 +13,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { localStore } from "../../runtime/service/local_store.ts";
 import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
-import { redact } from "../../runtime/system/log.ts";
+import { redactCredentials } from "../../runtime/system/redact.ts";
 import { TimerWheel, WheelTimer } from "../../runtime/util/timer_wheel.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -175,7 +175,7 @@ export class Store {
     this.#kind = kind;
     this.#context = context;
     this.#urlWithPassword = url;
-    this.url = redact(url);
+    this.url = redactCredentials(url);
     this.isBilled = context.isolate !== undefined && BILLED_STORE_URLS.test(url);
     this.keyMutexes = new KeyMutexes(context.system, () => this.#kv?.can.durable === true, context.isolate);
     this.loop = new FairLoop(context.system.platform);

@@ -5,7 +5,7 @@
  */
 
 import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { redact } from "../../runtime/system/log.ts";
+import { redactCredentials } from "../../runtime/system/redact.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 
 /**
@@ -31,7 +31,7 @@ export function parseStoreUrls(
       // Do not quote the part if the setting may contain a password: after a comma in a password, the part would be a
       // piece of that password.
       const mayHavePassword = /[@?]|password/i.test(setting!);
-      const partLabel = mayHavePassword ? `its part ${index + 1}` : `"${redact(part)}"`;
+      const partLabel = mayHavePassword ? `its part ${index + 1}` : `"${redactCredentials(part)}"`;
       const hint = mayHavePassword ? '. Write "," in a password as %2C' : "";
       const problem = url === "" ? "has no URL" : "is set twice";
       throw new TypeError(

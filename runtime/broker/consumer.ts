@@ -36,7 +36,7 @@
  * @module
  */
 
-import { redactError } from "../system/redact.ts";
+import { redact } from "../system/redact.ts";
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { type RetryPolicy, retryPolicyOf } from "../model/policy.ts";
 import { traceOfEvent } from "../model/trace.ts";
@@ -439,7 +439,7 @@ export class Consumer implements Subscription {
     const reserved: InternalReserved = held.reserved;
     const { message, attempt } = reserved;
     const attemptCount = Math.min(attempt, this.#retryPolicy.attempts);
-    const reason = redactError(rawReason).slice(0, MAX_REASON_LENGTH).toWellFormed();
+    const reason = redact(rawReason).slice(0, MAX_REASON_LENGTH).toWellFormed();
     const logFields = {
       ...this.#logFields,
       id: message.id,

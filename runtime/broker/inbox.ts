@@ -5,7 +5,7 @@
  */
 
 import { MAX_DELAY, type Timer } from "../system/clock.ts";
-import { redactError } from "../system/redact.ts";
+import { redact } from "../system/redact.ts";
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { retryPolicyOf } from "../model/policy.ts";
 import { isPostponement, type Message, type QueueState, verdictOf } from "./broker.ts";
@@ -408,7 +408,7 @@ export class Inbox {
     entry.over = true;
     if (closed) this.#left++;
     dead.add(
-      { topic, queue: subscribe.queue, message, attempts: attempt - 1, reason: redactError(reason) },
+      { topic, queue: subscribe.queue, message, attempts: attempt - 1, reason: redact(reason) },
       { again: () => this.#again(message), keepAll: closed },
     );
   }

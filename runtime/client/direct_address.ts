@@ -6,7 +6,7 @@
 
 import { MuonError } from "../model/errors.ts";
 import { isHostPort } from "../system/host_port.ts";
-import { redact } from "../system/log.ts";
+import { redactCredentials } from "../system/redact.ts";
 import { AUTHORITY, UNLISTED } from "../model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 import type { Pick } from "../selector/selector.ts";
@@ -87,7 +87,7 @@ export function pickOfAddress(given: string, transport?: string, authority?: str
       : "";
     throw invalid(
       `Address must be host:port, or a URL as https://greeter.example.com: current value is ${
-        JSON.stringify(redact(given))
+        JSON.stringify(redactCredentials(given))
       }${advice}`,
     );
   }

@@ -8,7 +8,7 @@ import { verdictOf } from "../broker/broker.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { Peer, Protocol } from "../system/host.ts";
-import { redactError } from "../system/redact.ts";
+import { redact } from "../system/redact.ts";
 import { readBody } from "../util/body.ts";
 import { fromBase64, text } from "../util/bytes.ts";
 import type { EdgeSubscription } from "./events.ts";
@@ -99,7 +99,7 @@ async function deliverPushedEvent(
       ? { result: "retry", delay: verdict.retry, counted: verdict.counted }
       : { result: "dead_letter", reason: verdict.deadLetter };
   } catch (error) {
-    return { result: "failed", reason: redactError(messageOf(error)) };
+    return { result: "failed", reason: redact(messageOf(error)) };
   }
 }
 

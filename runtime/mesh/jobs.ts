@@ -14,7 +14,7 @@ import type { SpanEnd } from "../model/span.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import type { RunInContext, System } from "../system/platform.ts";
-import { redactError } from "../system/redact.ts";
+import { redact } from "../system/redact.ts";
 import { untilAborted } from "../util/async.ts";
 import { byStatus, counter, gauge } from "../util/metrics_text.ts";
 import type { MeshCore } from "./mesh_core.ts";
@@ -198,7 +198,7 @@ function createJobRunner(
     span?.end(spanEnd, thrownError);
     ended?.({
       status: spanEnd.status ?? "ok",
-      detail: spanEnd.detail && redactError(spanEnd.detail),
+      detail: spanEnd.detail && redact(spanEnd.detail),
       trace: call.traceId,
     });
     return spanEnd.status ?? "ok";

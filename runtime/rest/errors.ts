@@ -53,6 +53,13 @@ export function restErrorJson(error: MuonError): string {
   }
 }
 
+/** Returns the error to send for a thrown value. The text of anything but a {@link MuonError} is hidden. */
+export function errorForCaller(thrown: unknown): MuonError {
+  return thrown instanceof MuonError
+    ? thrown
+    : new MuonError("internal", "internal error", { id: REST_ERROR_ID, cause: thrown });
+}
+
 /** Creates the error with which the REST protocol refuses a request. The error states that no handler ran. */
 export function refusal(status: Status, detail: string): MuonError {
   return new MuonError(status, detail, { id: REST_ERROR_ID, notProcessed: true });

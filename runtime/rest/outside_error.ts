@@ -13,6 +13,7 @@ import { withoutAddresses } from "./without_addresses.ts";
 const GENERIC_TEXTS: Partial<Record<Status, string>> = {
   unavailable: "is not available now",
   deadline_exceeded: "did not respond in time",
+  canceled: "was called, but the call was canceled",
   resource_exhausted: "has too many calls now",
 };
 
@@ -53,7 +54,7 @@ export function errorForOutside(
   const { status, id, code } = error;
   const isAnswered = isReply || error.answered;
   const isInternal = status === "internal" || status === "unknown" || status === "data_loss";
-  if (isAnswered && !isInternal || status === "canceled") {
+  if (isAnswered && !isInternal) {
     return redactedError(withoutAddresses(error, service));
   }
   const detail = isInternal ? "internal error" : `${service} ${GENERIC_TEXTS[status] ?? "cannot be called"}`;

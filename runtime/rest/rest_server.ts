@@ -6,7 +6,6 @@
 
 import { TYPED_CALL_HEADER } from "../model/call.ts";
 import { isEndless } from "../model/endless.ts";
-import { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
 import { Shape } from "../model/schema/json_shape.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
@@ -30,7 +29,7 @@ import {
   type SharedBodyRequest,
 } from "./body.ts";
 import { DownloadCall } from "./download.ts";
-import { refusal, restErrorJson, restStatusOf } from "./errors.ts";
+import { errorForCaller, refusal, restErrorJson, restStatusOf } from "./errors.ts";
 import { fieldsOrJsonOf, type InputTarget } from "./input.ts";
 import { finalizeRouteResponse, type OutputTarget } from "./route_response.ts";
 import type { RouteMatch } from "./route_table.ts";
@@ -314,7 +313,7 @@ export class RestServer<T extends RestTarget> {
     try {
       this.#options.accept(call, target);
     } catch (error) {
-      call.fail(MuonError.from(error));
+      call.fail(errorForCaller(error));
     }
     return call.answer;
   }
@@ -344,12 +343,6 @@ export function refuseRestRequest(
 function refuseCall(call: HttpCall, thrown: unknown): void {
   const error = errorForCaller(thrown);
   call.refuse(error, restStatusOf(error));
-}
-
-function errorForCaller(thrown: unknown): MuonError {
-  return thrown instanceof MuonError
-    ? thrown
-    : new MuonError("internal", "internal error", { id: "muon.rest" });
 }
 
 /** Removes the metadata that must not enter or leave the mesh, and the keys in `without`. */

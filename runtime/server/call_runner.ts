@@ -27,6 +27,7 @@ import { joinSpan, spanOf } from "./call_span.ts";
 import type { FoundEndpoint } from "./endpoint_lookup.ts";
 import { reportHandlerStart } from "./handler_start.ts";
 import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
+import { withoutForeignText } from "./foreign_error.ts";
 import { asReply, attachDetailTypes, isOfInnerCall } from "./reply_error.ts";
 import type { RunningStream, RunningStreams } from "./running_streams.ts";
 import { type Carrier, ServerCall, type ServerCallHost } from "./server_call.ts";
@@ -249,7 +250,7 @@ export class CallRunner {
     const errorId = isHidden ? uuid(entropy) : undefined;
     const reply = isHidden
       ? new MuonError("internal", `internal error ${errorId}`, { id: service, cause: error })
-      : failure;
+      : withoutForeignText(failure, error);
     if (failure.status === "unauthenticated" && context !== undefined) reportHandlerStart(context);
     if (context !== undefined) this.#outcomes.beforeAnswer(call, context);
     this.#outcomes.failed(call, entry, { error, started, context, failure, errorId });

@@ -6,7 +6,7 @@
 
 import type { ServiceOptions } from "../config/options.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
-import { redact } from "../system/log.ts";
+import { redactCredentials } from "../system/redact.ts";
 import type { ServiceRuntime } from "./service_runtime.ts";
 
 /** Contents of the banner. */
@@ -84,7 +84,7 @@ export function bannerOf(parts: ServiceRuntime, options: ServiceOptions): string
 }
 
 function withAddress(name: string, address: string | undefined): string {
-  return address === undefined ? name : redact(`${name}:${address}`).replace(":", " ");
+  return address === undefined ? name : redactCredentials(`${name}:${address}`).replace(":", " ");
 }
 
 const KINDS = { unary: "", server: "server stream", client: "client stream", bidi: "both stream" } as const;

@@ -7,7 +7,7 @@
 import { until } from "../mesh/phases.ts";
 import { RunningChecks } from "../mesh/running_checks.ts";
 import { readableCheckReason } from "../model/record/readiness.ts";
-import { redactError } from "../system/redact.ts";
+import { redact } from "../system/redact.ts";
 import { CHECK_TIMEOUT, type OpsOptions, runChecks } from "../server/ops.ts";
 import { captureContext } from "../system/async_context.ts";
 import { savesStatements } from "../system/poll_tick.ts";
@@ -182,7 +182,7 @@ export class Readiness {
     if (this.#failureReasonsByCheck === undefined) {
       const reasons = Object.entries(failing).map((
         [name, reason],
-      ) => [name, redactError(readableCheckReason(reason))]);
+      ) => [name, redact(readableCheckReason(reason))]);
       this.#options.log.warn("this node is not ready; nodes that are ready get its work", {
         failing: Object.fromEntries(reasons),
       });

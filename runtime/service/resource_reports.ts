@@ -7,7 +7,7 @@
 import { textOf } from "../model/errors.ts";
 import type { AnyResource, ResourceFact, ResourceReport } from "../model/resource.ts";
 import type { Clock } from "../system/clock.ts";
-import { isSecret, redact, REDACTED } from "../system/redact.ts";
+import { isSecret, redactCredentials, REDACTED } from "../system/redact.ts";
 import { CHECK_TIMEOUT } from "../server/ops.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
 import { reasonOf, type Resources } from "../mesh/resources.ts";
@@ -78,7 +78,7 @@ async function factsOf(resource: AnyResource, resources: Resources): Promise<rea
 }
 
 function redactAndTruncate(value: unknown): string {
-  const redactedText = redact(textOf(value));
+  const redactedText = redactCredentials(textOf(value));
   return redactedText.length <= REPORT_LIMITS.characters
     ? redactedText
     : `${redactedText.slice(0, REPORT_LIMITS.characters)}…`;

@@ -5,14 +5,8 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import {
-  formatFor,
-  LOG_FORMATS,
-  type LogFormat,
-  machineLogger,
-  noteInLogFile,
-  redact,
-} from "../system/log.ts";
+import { formatFor, LOG_FORMATS, type LogFormat, machineLogger, noteInLogFile } from "../system/log.ts";
+import { redactCredentials } from "../system/redact.ts";
 import type { Platform, System } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
 import { UsageError } from "../config/usage_error.ts";
@@ -55,7 +49,7 @@ export function giveUp(
   const { platform } = system;
   const message = error instanceof MuonError ? error.detail : (error as Error).message;
   if (formatFor(platform, format) === "json") machineLogger(system, { format: "json" }).error(message);
-  else platform.writeError(`${redact(message)}\n`);
+  else platform.writeError(`${redactCredentials(message)}\n`);
   noteInLogFile(system, message, file);
   platform.exit(code);
 }

@@ -12,7 +12,7 @@ import type { ServiceDefinition, SubscriptionDefinition } from "../model/definit
 import { MuonError } from "../model/errors.ts";
 import { type ListedQueue, sumOfQueues } from "../model/event.ts";
 import type { Timer } from "../system/clock.ts";
-import { redact } from "../system/redact.ts";
+import { redactCredentials } from "../system/redact.ts";
 import { SubscriptionStats } from "../events/event_stats.ts";
 import { eventHandler } from "../events/event_handler.ts";
 import { withoutPostponing } from "../events/postponing.ts";
@@ -323,10 +323,10 @@ function nameOf({ stats }: OpenSubscription): string {
 }
 
 function warningsOf({ subscription }: OpenSubscription): readonly string[] {
-  return subscription.warnings?.map((warning) => redact(warning)) ?? [];
+  return subscription.warnings?.map((warning) => redactCredentials(warning)) ?? [];
 }
 
 function problemOf({ subscription, endError }: OpenSubscription): string | undefined {
   const problem = endError ?? subscription.problem;
-  return problem === undefined ? undefined : redact(MuonError.from(problem).detail);
+  return problem === undefined ? undefined : redactCredentials(MuonError.from(problem).detail);
 }

@@ -5,7 +5,7 @@
  */
 
 import { isError, messageOf, MuonError } from "../model/errors.ts";
-import { redactError } from "./redact.ts";
+import { redact } from "./redact.ts";
 
 /** Maximum length of the chain of causes that is followed. The limit is needed because an error may be its own cause. */
 const MAX_CAUSES = 8;
@@ -31,7 +31,7 @@ export function withCauses(text: string, error: unknown): string {
   if (messages.length === 1) return text;
   const shownMessages = messages.length > 3 ? [...messages.slice(0, 2), messages.at(-1)!] : messages;
   // Redact before shortening, because a truncated secret may no longer be recognized.
-  return shownMessages.map((message) => truncate(redactError(message))).join("; caused by: ");
+  return shownMessages.map((message) => truncate(redact(message))).join("; caused by: ");
 }
 
 /**

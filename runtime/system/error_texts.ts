@@ -20,6 +20,7 @@ const DRIZZLE_PARAMS_PREFIX = "\nparams: ";
 
 /** Hides the value of each parameter in the queries of URLs. */
 export function hideQueryValues(text: string): string {
+  if (!text.includes("=")) return text;
   return text.replaceAll(
     QUERY_VALUE,
     (_, name: string, value: string) => name + REDACTED + AFTER_URL.exec(value)![0],

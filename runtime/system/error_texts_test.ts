@@ -7,7 +7,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { withCauses } from "./causes.ts";
 import { jsonLogger, lineLogger, redactFields } from "./log.ts";
 import { seeded } from "./random.ts";
-import { redact, redactError, redactForCaller } from "./redact.ts";
+import { redact, redactForCaller } from "./redact.ts";
 
 const SECRET = "Zq7sample2Xy";
 const URL_WITH_KEY = `https://maps.example/geocode?key=${SECRET}`;
@@ -40,14 +40,14 @@ test("an error keeps the names in a URL's query and the text around the URL, but
   ) {
     const hidden = text.replaceAll("X", "[redacted]");
     for (const value of [SECRET, "a%2Fb+c==", "1;b=2", "it's.a:b", "https://b.example/?c=d#e"]) {
-      assert.equal(redactError(text.replaceAll("X", value)), hidden);
+      assert.equal(redact(text.replaceAll("X", value)), hidden);
     }
-    assert.equal(redactError(hidden), hidden);
+    assert.equal(redact(hidden), hidden);
   }
   for (
     const advice of ["add ?wait=1 to the address", "TLS (?tls=true)", "?a=1", "Is it up? x=1", "a && b=1"]
   ) {
-    assert.equal(redactError(advice), advice);
+    assert.equal(redact(advice), advice);
   }
 });
 
@@ -72,7 +72,7 @@ test("Drizzle's statement, frames and cause stay, whatever its parameters contai
       assert.match(line, /values \(\$1, \$2\)\\nparams \[redacted\]\\n +at .*error_texts_test/);
     }
     assert.equal(
-      redactError(withCauses(error.message, error)),
+      redact(withCauses(error.message, error)),
       `Failed query: ${STATEMENT}\nparams [redacted]; caused by: duplicate key value`,
     );
   }
@@ -107,16 +107,11 @@ test("the log hides these values in every form in which it gets an error", () =>
   for (const line of linesOf(`failed: ${drizzleError()}`)) assert.ok(!line.includes(SECRET), line);
 });
 
-test("a text that is no error keeps its query, and a caller reads all as before", () => {
-  const fields = {
-    url: "/orders?page=2",
-    request: { message: "/orders?page=2" },
-    query: "q",
-    params: [1, null],
-  };
-  assert.deepEqual(redactFields(fields), fields);
+test("each text of the log loses the values of its queries, and a caller reads all as before", () => {
+  const fieldsWith = (url) => ({ url, request: { message: url }, query: "q", params: [1, null] });
+  assert.deepEqual(redactFields(fieldsWith("/orders?page=2")), fieldsWith("/orders?page=[redacted]"));
   for (const line of linesOf("GET /orders?page=2", { url: "/orders?page=3" })) {
-    assert.match(line, /page=2.*page=3/);
+    assert.match(line, /page=\[redacted\].*page=\[redacted\]/);
   }
   for (const line of linesOf("failed", Object.assign(new Error("no"), { params: [7] }))) {
     assert.match(line, /\[7\]/);
@@ -128,7 +123,7 @@ test("long texts of any shape are searched to their end", () => {
   // A search that began again at each character would need hours.
   for (const unit of ["a?", "a?b", "?a=", "&", "a&b=", ")", ":1", "1", "Failed query: "]) {
     const text = `/?k=${unit.repeat(1_000_000 / unit.length)} /?k=${SECRET}`;
-    assert.ok(!redactError(text).includes(SECRET), unit);
+    assert.ok(!redact(text).includes(SECRET), unit);
   }
 });
 

@@ -27,8 +27,6 @@ import {
   redact,
   REDACTED,
   redactedPair,
-  redactError,
-  redactField,
   stackOf,
   stringify,
 } from "./redact.ts";
@@ -265,7 +263,7 @@ function textLine({ level, message, fields }: LogLine, options: LoggerOptions): 
   let line = `${time}${level.padEnd(5)} ${messageText(message)}`;
   for (const [key, value] of Object.entries(fields)) {
     const shown = redactedPair(key, value) ?? value;
-    if (value !== undefined) line += ` ${key}=${isSecretField(key, value) ? REDACTED : show(shown, key)}`;
+    if (value !== undefined) line += ` ${key}=${isSecretField(key, value) ? REDACTED : show(shown)}`;
   }
   return `${line.replaceAll(UNPRINTABLE, " ")}\n`;
 }
@@ -315,15 +313,15 @@ export function messageText(message: unknown): string {
 
 function stacksOf(error: Error): string {
   const texts = [error, ...innerErrors(error) ?? []].map((one) => isError(one) ? stackOf(one) : show(one));
-  return texts.map(redactError).join("\nincludes: ");
+  return texts.map(redact).join("\nincludes: ");
 }
 
-function show(value: unknown, key = ""): string {
+function show(value: unknown): string {
   if (isError(value)) return JSON.stringify(stacksOf(value));
   if (typeof value === "string") {
-    const shown = redactField(key, value);
+    const shown = redact(value);
     return BARE.test(shown) ? shown : JSON.stringify(shown);
   }
   if (typeof value === "bigint") return value.toString();
-  return stringify(value) ?? redactField(key, textOf(value));
+  return stringify(value) ?? redact(textOf(value));
 }

@@ -14,7 +14,7 @@ import {
   writes,
 } from "./log.ts";
 import { seeded } from "./random.ts";
-import { redactForCaller } from "./redact.ts";
+import { redactCredentials, redactForCaller } from "./redact.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 
 function line(message: string, fields?: LogFields): string {
@@ -194,8 +194,8 @@ test("secrets that can be recognized in a text are redacted", () => {
     ["cut -----BEGIN PRIVATE KEY-----\nMHcC", "cut [redacted]"],
   ];
   for (const [text, left] of found) {
-    assert.equal(redact(text), left);
-    assert.equal(redact(left), left, "once more");
+    assert.equal(redactCredentials(text), left);
+    assert.equal(redactCredentials(left), left, "once more");
   }
   for (
     const harmless of [
@@ -442,8 +442,8 @@ test("a form's first field, a password with a slash, and headers in a text are r
     ],
   ];
   for (const [text, left] of found) {
-    assert.equal(redact(text), left);
-    assert.equal(redact(left), left, "once more");
+    assert.equal(redactCredentials(text), left);
+    assert.equal(redactCredentials(left), left, "once more");
   }
   const harmless = [
     "grant_type=code&scope=read",

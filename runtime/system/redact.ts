@@ -85,13 +85,10 @@ const PRIVATE_KEY =
 const MAY_HOLD_SECRETS =
   /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|&$|"\s*:|\["|(?:x|api)-|cookie:|bearer|basic|authorization|PRIVATE KEY/i;
 
-/** A text in a log field with one of these names is redacted like the text of an error. */
-const ERROR_FIELDS: ReadonlySet<string> = new Set(["error", "err", "cause", "detail", "reason", "stack"]);
-
 export { REDACTED };
 
 /**
- * Removes secrets from a text: passwords and tokens in addresses, query parameters, headers and JSON strings whose names look like secrets,
+ * Removes secrets from a text: passwords and tokens in addresses, all values in the queries of URLs, headers and JSON strings whose names look like secrets,
  * cookies, `Bearer` and `Basic` credentials, private keys in PEM, and the parameters of a statement in Drizzle's errors.
  *
  * @example
@@ -100,6 +97,14 @@ export { REDACTED };
  * ```
  */
 export function redact(text: string): string {
+  return hideQueryValues(redactCredentials(text));
+}
+
+/**
+ * Like {@link redact}, but keeps the values of a query whose names are no secrets. It is for the addresses of muon's
+ * own settings, whose queries are options.
+ */
+export function redactCredentials(text: string): string {
   const textWithoutParameters = hideStatementParameters(text);
   return withoutSecrets(
     textWithoutParameters,
@@ -108,23 +113,7 @@ export function redact(text: string): string {
 }
 
 /**
- * Like {@link redact}, but for the text of an error that is logged or stored. It also hides all values in the queries
- * of URLs.
- */
-export function redactError(text: string): string {
-  return hideQueryValues(redact(text));
-}
-
-/**
- * Removes the secrets from the text of a log field. The field's name decides whether the text is redacted like the text
- * of an error.
- */
-export function redactField(key: string, text: string): string {
-  return ERROR_FIELDS.has(key) ? redactError(text) : redact(text);
-}
-
-/**
- * Like {@link redact}, but for an error text that is sent to a caller. A plain word after `Basic` or `Bearer` is kept,
+ * Like {@link redactCredentials}, but for an error text that is sent to a caller. A plain word after `Basic` or `Bearer` is kept,
  * unless it is the value of an `authorization` header. The patterns of {@link replaceFields} are not applied either.
  */
 export function redactForCaller(text: string): string {
@@ -202,7 +191,7 @@ function replaceFields(text: string): string {
 
 /** Removes the login and other secrets from a text that is meant as an address, but may be malformed. */
 export function redactAddress(address: string): string {
-  return redact(
+  return redactCredentials(
     address.replace(
       /^((?:[a-z]+:)*\/+)?.*@(?=.)/s,
       (match, scheme = "") => match === "@" ? match : `${scheme}${REDACTED}@`,
@@ -241,7 +230,7 @@ export function redactFields(fields: LogFields): Record<string, unknown> {
   return JSON.parse(stringify(fields) ?? stringify(flat({ ...mergeFields({}, fields), toJSON: undefined }))!);
 }
 
-/** Returns an error's stack, or its message if the stack is missing or cannot be read. Pass it to {@link redactError}. */
+/** Returns an error's stack, or its message if the stack is missing or cannot be read. Pass it to {@link redact}. */
 export function stackOf(error: Error): string {
   try {
     return withHiddenParameters(textOf(error.stack ?? error.message), error.message);
@@ -266,34 +255,23 @@ export function stringify(value: unknown): string | undefined {
   // Track the maps, sets and errors that were already copied. Because they are copied, JSON.stringify would not detect
   // a cycle through them, such as an error that is its own cause, and would continue until the stack overflows.
   const copied = new Set<unknown>();
-  /**
-   * The objects that represent errors, and the objects nested in them. Every string in these objects is redacted like
-   * the text of an error.
-   */
-  const errorObjects = new Set<unknown>();
-  const markAsError = (data: unknown): unknown => (errorObjects.add(data), data);
   try {
     return JSON.stringify(value, function (this: Record<string, unknown>, key, inner) {
       if (key !== "" && isSecretField(key, inner)) return REDACTED;
       const pair = redactedPair(key, inner);
       if (pair !== undefined) return pair;
-      if (typeof inner === "string") {
-        return errorObjects.has(this) ? redactError(inner) : redactField(key, inner);
-      }
+      if (typeof inner === "string") return redact(inner);
       if (typeof inner === "bigint") return inner.toString();
       if (typeof inner !== "object" || inner === null) return inner;
       if (!(inner instanceof Map || inner instanceof Set || isError(inner))) {
         // Look in the parent to see whether this value was an error: `toJSON` has already run, so only the parent still
         // holds the original.
-        if (hasErrorProperty(inner) && isError(this[key])) {
-          return markAsError(withoutHttpErrorProperties(inner));
-        }
-        return errorObjects.has(this) ? markAsError(inner) : inner;
+        return hasErrorProperty(inner) && isError(this[key]) ? withoutHttpErrorProperties(inner) : inner;
       }
-      if (copied.has(inner)) return redactError(messageOf(inner));
+      if (copied.has(inner)) return redact(messageOf(inner));
       copied.add(inner);
       if (inner instanceof Map) return Object.fromEntries(inner);
-      return inner instanceof Set ? [...inner] : markAsError(errorFields(inner as Error));
+      return inner instanceof Set ? [...inner] : errorFields(inner as Error);
     });
   } catch {
     return undefined;

@@ -4,12 +4,9 @@
  * @module
  */
 
-import { isSecret, isSecretField, redact, REDACTED } from "../system/redact.ts";
+import { redactText, shownItem, shownMember } from "./redacted_values.ts";
 
 const MAX_DEPTH = 32;
-const JWT_PATTERN = /\beyJ[\w-]{8,}\.[\w.-]*/g;
-/** The fields that may hold the name of a sibling field `value`, as in a list of headers or in protobuf's `oneof`. */
-const NAME_FIELDS = ["name", "key", "case"];
 
 /** Collects the values of one direction of a call: a single value, or the items of a stream. */
 export class PayloadText {
@@ -66,7 +63,7 @@ export class PayloadText {
     // unredacted.
     const start = value.slice(0, 2 * this.#maxLength);
     if (start.length < value.length) this.isCut = true;
-    this.#append(JSON.stringify(redact(start).replaceAll(JWT_PATTERN, REDACTED)));
+    this.#append(JSON.stringify(redactText(start)));
   }
 
   #writeList(items: Iterable<unknown>, depth: number): void {
@@ -74,8 +71,7 @@ export class PayloadText {
     this.#append("[");
     for (const item of items) {
       this.#append(separator);
-      const isSecretPair = Array.isArray(item) && item.length === 2 && isSecretName(item[0]);
-      this.#writeValue(isSecretPair ? [item[0], REDACTED] : item, depth + 1);
+      this.#writeValue(shownItem(item), depth + 1);
       separator = ",";
     }
     this.#append("]");
@@ -89,15 +85,9 @@ export class PayloadText {
       this.#append(separator);
       this.#writeString(key);
       this.#append(":");
-      const isHidden = isSecretField(key, member) ||
-        key === "value" && NAME_FIELDS.some((name) => isSecretName(members[name]));
-      this.#writeValue(isHidden ? REDACTED : member, depth + 1);
+      this.#writeValue(shownMember(members, key), depth + 1);
       separator = ",";
     }
     this.#append("}");
   }
-}
-
-function isSecretName(name: unknown): boolean {
-  return typeof name === "string" && /^[\w.-]{1,100}$/.test(name) && isSecret(name);
 }

@@ -23,7 +23,7 @@ import { sleep } from "../system/clock.ts";
 import { jsonLine, type Logger, type LogLine, messageText } from "../system/log.ts";
 import { hasTelemetry } from "../system/packages.ts";
 import type { System } from "../system/platform.ts";
-import { redactError, stackOf } from "../system/redact.ts";
+import { redact, stackOf } from "../system/redact.ts";
 import { untilAborted } from "../util/async.ts";
 import { toHex } from "../util/bytes.ts";
 import { RingBuffer } from "../util/ring.ts";
@@ -375,9 +375,7 @@ function toSpan(span: Span | EndedSpan): Span {
 
 function withRedactedDetail<T extends SpanEnd>(spanEnd: T): T {
   const { detail } = spanEnd;
-  return detail === undefined
-    ? spanEnd
-    : { ...spanEnd, detail: redactError(detail).slice(0, MAX_LENGTH.detail) };
+  return detail === undefined ? spanEnd : { ...spanEnd, detail: redact(detail).slice(0, MAX_LENGTH.detail) };
 }
 
 function shortenedLine(text: string): string {
@@ -408,7 +406,7 @@ function shortenedStack(stack: string): string {
 /** Returns the stack of a thrown error, redacted and shortened as in a recorded log line. */
 function redactedStackOf(thrown: unknown): string | undefined {
   if (!isError(thrown)) return undefined;
-  const stack = redactError(stackOf(thrown));
+  const stack = redact(stackOf(thrown));
   return stack.length > MAX_LENGTH.line ? shortenedStack(stack) : stack;
 }
 

@@ -10,6 +10,8 @@ import type { CommandLine } from "../process/command_line.ts";
 import { httpStatus, MuonError } from "../../mod.ts";
 import { recordsOf } from "../../os/nodes/registered_nodes.ts";
 import type { OperatorRequest } from "../../os/workflow/inspect/messages.ts";
+import { isSecret, REDACTED } from "../../runtime/system/redact.ts";
+import { redactValue } from "../../runtime/tracing/redacted_values.ts";
 import { recordedValuesOf } from "../../os/workflow/inspect/values.ts";
 import { readBody } from "../../runtime/util/body.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
@@ -204,16 +206,25 @@ async function forwardRunsRequest(line: CommandLine, body: unknown, signal: Abor
     await findService(await line.registry(), String(service), signal),
     String(workflow),
   );
+  if (request.action === "export") {
+    throw new MuonError("permission_denied", "An export has secrets, so run muon workflows in a terminal", {
+      id: "muon.web",
+    });
+  }
   if (request.action !== "values") {
     return jsonResponse(await nodes.sendRequest(foundWorkflow, request as unknown as OperatorRequest));
   }
   const values = recordedValuesOf(await nodes.sendRequest(foundWorkflow, { ...request, action: "export" }));
   // Send the values as text, because a browser would round large integers when it parses JSON.
   return jsonResponse(
-    values.map(({ value, ...rest }) => ({
-      ...rest,
-      text: value === undefined ? undefined : jsonText(value),
-    })),
+    values.map(({ value, ...rest }) => {
+      // Judge a bare text by the name of its signal or step, because it has no field name.
+      const isHidden = typeof value === "string" && isSecret(rest.signal ?? rest.name ?? "");
+      return {
+        ...rest,
+        text: value === undefined ? undefined : jsonText(isHidden ? REDACTED : redactValue(value)),
+      };
+    }),
   );
 }
 

@@ -13,7 +13,7 @@
  */
 
 import { eventCredentials } from "../../runtime/events/event_credentials.ts";
-import { redact } from "../../runtime/system/redact.ts";
+import { redactCredentials } from "../../runtime/system/redact.ts";
 import type { CommandService } from "../process/command_line.ts";
 import { MuonError, type Peer, SILENT } from "../../mod.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
@@ -413,11 +413,11 @@ function checkSidecarAccess({ account, key, needsRules }: Caller): void {
  */
 function errorForClient(error: unknown): MuonError {
   if (error instanceof CommandError) {
-    return new MuonError(error.status, redact(`${error.message} (${error.next})`), ERROR_OPTIONS);
+    return new MuonError(error.status, redactCredentials(`${error.message} (${error.next})`), ERROR_OPTIONS);
   }
   const isInvalidValue = error instanceof TypeError || error instanceof RangeError ||
     error instanceof URIError;
   return isInvalidValue
-    ? new MuonError("invalid_argument", redact(error.message), ERROR_OPTIONS)
+    ? new MuonError("invalid_argument", redactCredentials(error.message), ERROR_OPTIONS)
     : redactedError(error);
 }

@@ -10,7 +10,7 @@ import { KV_STORE_KIND, type StoreKind } from "../../os/kv/kinds.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { normalizeStoreUrl } from "../../os/kv/urls.ts";
 import type { Kv } from "../../os/store/kv.ts";
-import { redact } from "../../runtime/system/redact.ts";
+import { redactCredentials } from "../../runtime/system/redact.ts";
 import type { TargetStore } from "./workflows.ts";
 
 /** The facts about a store that can be learned without creating or changing it. */
@@ -105,5 +105,5 @@ function kindOf(url: string, namespace: string): StoreKind {
 }
 
 function displayUrl(url: string, namespace: string): string {
-  return namespace === "" ? redact(url) : `${redact(url)} (namespace ${namespace})`;
+  return namespace === "" ? redactCredentials(url) : `${redactCredentials(url)} (namespace ${namespace})`;
 }

@@ -9,7 +9,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { TYPED_OUTPUT_MARK } from "../../runtime/model/call.ts";
 import type { SocketNotice } from "../../runtime/model/typed_socket.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
-import { refusal, restErrorJson } from "../../runtime/rest/errors.ts";
+import { errorForCaller, refusal, restErrorJson } from "../../runtime/rest/errors.ts";
 import { type InputTarget, restInputOf } from "../../runtime/rest/input.ts";
 import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
@@ -137,8 +137,8 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
     socket.close(1000);
   };
   options.admitted.then(
-    (admitted) => run(admitted).catch((error) => endWithError(MuonError.from(error))),
-    (error) => endWithError(MuonError.from(error), POLICY_VIOLATION),
+    (admitted) => run(admitted).catch((error) => endWithError(errorForCaller(error))),
+    (error) => endWithError(errorForCaller(error), POLICY_VIOLATION),
   );
 }
 

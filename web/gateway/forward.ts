@@ -236,8 +236,9 @@ function logAndHideError(
   if (isEndlessStreamStop(thrown)) return endlessStreamStoppedError();
   const error = MuonError.from(thrown);
   const publicError = errorForOutside(error, service, { details });
-  // Do not log an exceeded deadline, which the caller may have set itself, or an input that this process has refused.
-  if (publicError !== error && error.status !== "deadline_exceeded" && publicError.id !== "muon.rest") {
+  // Do not log what the caller may have caused itself: a deadline, a cancellation, or an input that was refused here.
+  const isEndedEarly = error.status === "deadline_exceeded" || error.status === "canceled";
+  if (publicError !== error && !isEndedEarly && publicError.id !== "muon.rest") {
     log.warn("a call from outside failed", { service, method: member, error });
     ALREADY_LOGGED_ERRORS.add(publicError);
   }

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { errorForCaller } from "../../runtime/rest/errors.ts";
 import { MuonError, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { CallQueue } from "../../runtime/server/overload/call_queue.ts";
@@ -41,7 +42,7 @@ export function withCallQueue(
           forward(call, target, responded);
         } catch (error) {
           responded();
-          call.fail(MuonError.from(error));
+          call.fail(errorForCaller(error));
         }
       },
     });

@@ -16,7 +16,7 @@ import {
 } from "../../../runtime/model/errors.ts";
 import { isObject } from "../../../runtime/model/record/record.ts";
 import { withCauses } from "../../../runtime/system/causes.ts";
-import { redactError, redactForCaller, stringify } from "../../../runtime/system/redact.ts";
+import { redact, redactForCaller, stringify } from "../../../runtime/system/redact.ts";
 import type { ChildRun, TaskType } from "../flow.ts";
 import type { RunExplanation } from "./explanation.ts";
 
@@ -208,7 +208,7 @@ export function decodeError(bytes: Uint8Array): MuonError {
 
 /** Describes an error and its causes for people, without secrets. */
 export function reasonTextOf(error: unknown): string {
-  return truncateReason(redactError(describeError(error)));
+  return truncateReason(redact(describeError(error)));
 }
 
 /** Returns an error in a form for the log: unchanged, or as a truncated text if it is very long. */

@@ -101,7 +101,11 @@ export class StoredValueValidator {
       (first) =>
         isValid(first) || !this.#addsDate(original, candidate) ? first : validateConverted(candidate.again()),
     );
-    return valueOfResult(result, this.#valueLabel, "invalid_argument");
+    return valueOfResult(result, {
+      what: this.#valueLabel,
+      status: "invalid_argument",
+      value: candidate.value,
+    });
   }
 
   #addsDate(original: Decoded, candidate: Decoded): boolean {
@@ -129,7 +133,11 @@ function hasNewPart(before: unknown, current: unknown, isWanted: (part: unknown)
 
 /** Like `validate`, but with the conversions that the JSON input of a call gets, such as strings to dates. */
 export function validateEvent(schema: AnySchema, event: Decoded, valueLabel: string): unknown {
-  return valueOfResult(validateThenConvert(schema, event, EVENT_CONVERSION), valueLabel, "invalid_argument");
+  return valueOfResult(validateThenConvert(schema, event, EVENT_CONVERSION), {
+    what: valueLabel,
+    status: "invalid_argument",
+    value: event.value,
+  });
 }
 
 /**

@@ -7,6 +7,7 @@
 import { messageOf, MuonError, textOf } from "../errors.ts";
 import { ownError } from "../own_errors.ts";
 import { isPromise } from "../../util/async.ts";
+import { messageWithoutSecret } from "./issue_messages.ts";
 import { MAX_ISSUES, runBounded } from "./large_values.ts";
 import { runSchema } from "./rejections.ts";
 import { markingChecks } from "./text_checks.ts";
@@ -124,7 +125,7 @@ export function validate(
   status: "invalid_argument" | "internal" = "invalid_argument",
 ): unknown {
   const result = status === "internal" ? runSchema(schema, value) : runBounded(schema, value);
-  return valueOfResult(result, what, status);
+  return valueOfResult(result, { what, status, value });
 }
 
 /** Whether a schema accepts a value. False if the schema throws or is asynchronous. */
@@ -148,15 +149,25 @@ export function expectsDate(issue: object): boolean {
   return expected === "date" || expected === "Date";
 }
 
+/** The validation that a result comes from. */
+export interface Validation {
+  /** The name of the value, for the error. */
+  readonly what: string;
+  /** The status of the error. */
+  readonly status: "invalid_argument" | "internal";
+  /** The value that was validated. */
+  readonly value: unknown;
+}
+
 /** Returns the parsed value in the result of a schema, or throws as {@link validate} does. */
 export function valueOfResult(
   result: StandardResult<unknown> | Promise<StandardResult<unknown>>,
-  what: string,
-  status: "invalid_argument" | "internal",
+  validation: Validation,
 ): unknown {
+  const { what, status, value } = validation;
   // Convert it to a real promise first: another `then` may return something else, which would count as a valid value.
   if (isPromise(result)) {
-    return Promise.resolve(result).then((settled) => valueOfResult(settled, what, status));
+    return Promise.resolve(result).then((settled) => valueOfResult(settled, validation));
   }
   if (typeof result !== "object" || result === null) throw noResult(what, result);
   if (result.issues === undefined) {
@@ -165,7 +176,10 @@ export function valueOfResult(
   }
   if (!Array.isArray(result.issues)) throw noResult(what, result);
   const { length } = result.issues;
-  const issues = result.issues.slice(0, 50).map((issue) => ({ path: pathOf(issue), message: issue.message }));
+  const issues = result.issues.slice(0, 50).map((issue) => ({
+    path: pathOf(issue),
+    message: messageWithoutSecret(issue, value),
+  }));
   const shown = issues.slice(0, 5).map(({ path, message }) => `${path === "" ? "(root)" : path}: ${message}`);
   const more = length > MAX_ISSUES ? "; and many more" : length > 5 ? `; and ${length - 5} more` : "";
   const hint = status === "invalid_argument" && result.issues.slice(0, 5).some(expectsDate) ? DATE_HINT : "";

@@ -5,7 +5,8 @@
  */
 
 import type { DenoKvEntry, DenoKvStore } from "../../system/kv_store.ts";
-import { type Logger, redact, SILENT } from "../../system/log.ts";
+import { type Logger, SILENT } from "../../system/log.ts";
+import { redactCredentials } from "../../system/redact.ts";
 import type { Inodes, System } from "../../system/platform.ts";
 import { PrivateDirectory } from "../private_directory.ts";
 import type { StoredValue } from "../stored/record_store.ts";
@@ -67,7 +68,7 @@ export function accessOf(
       }
       : { store: kv }),
   });
-  return { address: redact(address), access };
+  return { address: redactCredentials(address), access };
 }
 
 /** Returns the address of the store, and what must be done before the store is opened. */
