@@ -30,7 +30,7 @@ import { machineEntropy, machineRandom } from "./random.ts";
 import { machineClock } from "./clock.ts";
 import { logFileWriter, standardOutputAt } from "./log_file.ts";
 import { outputWriter, surviveLostOutput } from "./output_writer.ts";
-import { ownAddress } from "../net/own_address.ts";
+import { interfaceAddresses, ownAddress } from "../net/own_address.ts";
 import { machineProcesses, type ProcFiles } from "./processes.ts";
 import { stateDirectory } from "./state_directory.ts";
 import { PARENT_TERMINAL } from "../../runtime/system/log.ts";
@@ -191,6 +191,7 @@ function machinePlatform(
     envNames: own.envNames ?? (() => Object.keys(process.env)),
     tlsFaults,
     ownAddress,
+    interfaceAddresses,
     write,
     importModule: async (specifier) => {
       const { importModule } = await import("./import_module.ts");

@@ -6,6 +6,7 @@
 
 import { networkInterfaces } from "node:os";
 import process from "node:process";
+import { PRIVATE_ADDRESS } from "../../runtime/system/private_network.ts";
 
 /** An address of one of the machine's network interfaces. */
 export interface InterfaceAddress {
@@ -19,9 +20,6 @@ export interface InterfaceAddress {
   readonly internal: boolean;
 }
 
-/** Private networks, including the shared address space of carriers and clouds. Source: Go Micro, `util/addr`. */
-const PRIVATE_ADDRESS =
-  /^(?:10\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.|100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7])\.|f[cd])/i;
 /** Link-local addresses. IPv6 ones are useless without the name of an interface. */
 const LINK_LOCAL = /^(?:169\.254\.|fe[89ab])/i;
 /** Networks for containers and virtual machines on this host. */
@@ -65,11 +63,22 @@ export function chooseAddress(
  * @throws {Error} If there is no permission to read the network interfaces.
  */
 export function ownAddress(listensOn: string): string | undefined {
-  const addresses = Object.entries(networkInterfaces()).flatMap(([name, interfaceAddresses]) =>
-    (interfaceAddresses ?? []).map(({ address, family, internal }) => ({ name, address, family, internal }))
+  const addresses = Object.entries(networkInterfaces()).flatMap(([name, ofInterface]) =>
+    (ofInterface ?? []).map(({ address, family, internal }) => ({ name, address, family, internal }))
   );
   if (addresses.some(({ address }) => address === listensOn)) return listensOn;
   return chooseAddress(addresses, { listensOn, defaultRoute: defaultRoute() });
+}
+
+/**
+ * Returns the addresses of all network interfaces.
+ *
+ * @throws {Error} If there is no permission to read them.
+ */
+export function interfaceAddresses(): readonly string[] {
+  return Object.values(networkInterfaces()).flatMap((addresses = []) =>
+    addresses.map(({ address }) => address)
+  );
 }
 
 /** Returns the interface of the default route, on Linux. */

@@ -63,6 +63,7 @@ const TYPES: Readonly<
   maxConcurrentCalls: "number",
   overloadQueue: "boolean",
   insecure: "boolean",
+  allowPublicPeers: "boolean",
   publicReusePort: "boolean",
   ops: "boolean",
   grpc: "boolean",

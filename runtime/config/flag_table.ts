@@ -343,6 +343,13 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: "Listen beyond loopback without TLS",
     initial: "false",
   },
+  allow_public_peers: {
+    sets: "allowPublicPeers",
+    yields: true,
+    kind: "boolean",
+    help: "On 0.0.0.0, also serve callers with public addresses",
+    initial: "false",
+  },
   log_level: {
     sets: "logLevel",
     kind: LOG_LEVELS,

@@ -98,6 +98,7 @@ const OPTIONS: Readonly<Record<string, readonly [text: string, option: string, v
   wait_timeout: ["1m", "waitTimeout", 60_000],
   enable_grpc: ["true", "grpc", true],
   insecure: ["true", "insecure", true],
+  allow_public_peers: ["true", "allowPublicPeers", true],
   accept_data_loss: ["true", "acceptDataLoss", true],
   log_level: ["debug", "logLevel", "debug"],
   log_format: ["json", "logFormat", "json"],

@@ -312,6 +312,13 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    * @default {false}
    */
   readonly insecure?: boolean;
+  /**
+   * Lets the service's own port serve callers with public addresses, although it listens on a wildcard address without
+   * client certificates. Everyone who reaches the port can then call every method.
+   *
+   * @default {false}
+   */
+  readonly allowPublicPeers?: boolean;
   /** Time after which a record expires unless it is renewed, in ms. @default {60000} */
   readonly registerTtl?: number;
   /**
@@ -471,6 +478,7 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   publicReusePort: true,
   cors: true,
   insecure: true,
+  allowPublicPeers: true,
   registerTtl: true,
   registerInterval: true,
   stopTimeout: true,

@@ -19,6 +19,7 @@ import { drainAll, until } from "../mesh/phases.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { routeProcess } from "../mesh/mesh_internals.ts";
 import type { FetchDoor } from "./fetch_door.ts";
+import { forPrivatePeers } from "./private_port.ts";
 import { servePublic } from "./public_port.ts";
 import { createRoutes, routesFirst } from "./routes.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
@@ -189,7 +190,10 @@ export class Ports {
       });
       this.#host = await until(signal, serve, dispose);
       closeLater(this.#host);
-      for (const protocol of mountedProtocols.flatMap((candidate) => routesFirst(candidate, appProtocol))) {
+      const protocols = mountedProtocols.flatMap((candidate) => routesFirst(candidate, appProtocol));
+      for (
+        const protocol of forPrivatePeers(protocols, { hostname: listen.hostname, tls, options, system, log })
+      ) {
         this.#host.mount(protocol);
       }
     }

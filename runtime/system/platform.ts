@@ -306,6 +306,13 @@ export interface Platform {
    */
   ownAddress?(listensOn: string): string | undefined;
   /**
+   * Returns the IP addresses of the machine's network interfaces.
+   *
+   * @throws {Error} If the runtime does not permit the lookup.
+   * @default {they are not known}
+   */
+  interfaceAddresses?(): readonly string[];
+  /**
    * Captures the current async context, which holds the program's `AsyncLocalStorage` values.
    *
    * @default {there are no async contexts}

@@ -12,7 +12,8 @@ import { seeded } from "../../runtime/system/random.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { authorizeBy } from "./authorize.ts";
-import { ipOf, networkOf } from "./client_address.ts";
+import { networkOf } from "../../runtime/system/private_network.ts";
+import { ipOf } from "./client_address.ts";
 import { type GatewayOptions } from "../gateway/gateway.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 

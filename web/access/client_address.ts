@@ -41,16 +41,3 @@ export function forwardedAddress(
     : headers.get("x-forwarded-for")?.split(",").at(-trustedProxies);
   return reportedAddress ? ipOf(reportedAddress.trim()) : undefined;
 }
-
-/**
- * Returns the network that counts as one client, for an address from {@link ipOf}. For IPv6 this is the /64, because
- * one host can use every address in it.
- */
-export function networkOf(ip: string): string {
-  if (!ip.includes(":")) return ip;
-  const [leadingGroups = [], trailingGroups = []] = ip.split("::").map((part) =>
-    part === "" ? [] : part.split(":")
-  );
-  const zeroGroups = Array.from({ length: 8 - leadingGroups.length - trailingGroups.length }, () => "0");
-  return `${[...leadingGroups, ...zeroGroups, ...trailingGroups].slice(0, 4).join(":")}::/64`;
-}

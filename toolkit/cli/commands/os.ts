@@ -9,6 +9,9 @@ import { withoutOwnRecord } from "../own_record.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
+/** Callers such as Workers have public addresses. Beyond loopback, `checkSettings` insists on `--auth` for them. */
+const OWN_PORT_OPTIONS = { allowPublicPeers: true } as const;
+
 export default defineCommand({
   summary: "Runs the services of the OS: store, locks, settings, discovery and more",
   usage: "[PART...]",
@@ -48,7 +51,9 @@ export default defineCommand({
     const osParts = commandLine.words.length === 0 ? OS_PARTS : [...new Set(commandLine.words)] as OsPart[];
     const { read_only: readOnly } = commandLine.flags;
     if (readOnly) checkReadOnlyFlag(commandLine, osParts);
-    const service = readOnly ? await createDiscoveryReader(commandLine) : await commandLine.service({});
+    const service = readOnly
+      ? await createDiscoveryReader(commandLine)
+      : await commandLine.service(OWN_PORT_OPTIONS);
     if (!readOnly) await checked(() => serveOs(service, osParts), "muon help os");
     checkSettings(commandLine, readOnly ? [] : osParts);
     io.setExitTimeout?.((commandLine.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
@@ -78,7 +83,7 @@ async function createDiscoveryReader(
 ): Promise<Service> {
   const sourceRegistry = await commandLine.registry();
   return serveDiscoveryReader(
-    await commandLine.service({ registry: withoutOwnRecord(sourceRegistry) }),
+    await commandLine.service({ ...OWN_PORT_OPTIONS, registry: withoutOwnRecord(sourceRegistry) }),
     sourceRegistry,
   );
 }

@@ -68,6 +68,7 @@ export default defineCommand({
     "stop_timeout",
     "enable_tls",
     "insecure",
+    "allow_public_peers",
     "tls_client_ca_file",
   ],
   logLevel: "warn",

@@ -14,7 +14,7 @@ export default defineCommand({
     queue: { type: "string", help: "Take events from this queue, instead of a copy of each" },
     first: { type: "number", help: "End after so many events" },
   },
-  serviceFlags: ["server_address", "server_advertise", "insecure"],
+  serviceFlags: ["server_address", "server_advertise", "insecure", "allow_public_peers"],
   details: "With the http broker, publishers on other machines need an address to send to: --server_address.",
   needs: "mesh",
   changes: ({ queue }) => queue !== undefined,
