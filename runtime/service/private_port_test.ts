@@ -129,8 +129,14 @@ test("a protocol keeps what the host chooses it by, and gains nothing", () => {
     name: "b",
     subprotocol: "s",
     text: true,
+    notFoundHint: "h",
     socket,
   }], port);
   assert.deepEqual(Object.keys(plain), ["name", "matches"]);
-  assert.deepEqual([sockets.name, sockets.subprotocol, sockets.text], ["b", "s", true]);
+  assert.deepEqual([sockets.name, sockets.subprotocol, sockets.text, sockets.notFoundHint], [
+    "b",
+    "s",
+    true,
+    "h",
+  ]);
 });

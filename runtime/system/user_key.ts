@@ -6,7 +6,7 @@
  */
 
 import { messageOf, MuonError } from "../model/errors.ts";
-import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
+import { fromBase64, text, toBase64, toHex, utf8 } from "../util/bytes.ts";
 import { outsideOfTime } from "./clock.ts";
 import type { FileInfo, FollowsLinks, System } from "./platform.ts";
 import { checkFormat, formatMarkerIn } from "../model/stored_format.ts";
@@ -57,11 +57,23 @@ export class UserKey {
    */
   async proofFor(node: string): Promise<string> {
     const signedAt = String(Math.round(this.#system.clock.wall()));
+    return `${signedAt}.${toBase64(await this.#sign(messageOfProof(this.#purpose, node, signedAt)))}`;
+  }
+
+  /**
+   * Returns a secret for the purpose, as 32 hex digits. It stays the same as long as the key does, and reveals nothing
+   * about the key.
+   *
+   * @throws {MuonError} `failed_precondition`, if the key file cannot be used.
+   */
+  async secret(): Promise<string> {
+    return toHex((await this.#sign(messageOfProof(this.#purpose, "", ""))).subarray(0, 16));
+  }
+
+  async #sign(message: Uint8Array<ArrayBuffer>): Promise<Uint8Array> {
     const key = await this.#readKey() ?? await this.#createKey();
-    const message = messageOfProof(this.#purpose, node, signedAt);
     const pendingSignature = importHmacKey(key).then((key) => subtleCrypto().sign("HMAC", key, message));
-    const mac = await outsideOfTime(this.#system.clock, pendingSignature);
-    return `${signedAt}.${toBase64(new Uint8Array(mac))}`;
+    return new Uint8Array(await outsideOfTime(this.#system.clock, pendingSignature));
   }
 
   /**

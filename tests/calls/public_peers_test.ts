@@ -55,7 +55,7 @@ for (const allowPublicPeers of [undefined, true]) {
     ]);
     assert.deepEqual([await statusOf("/healthz"), await statusOf("/readyz")], [200, 200]);
     const result = (await cluster.connect()).call("shop", "Shop.Customers", undefined, {
-      retry: { attempts: 1 },
+      retries: 0,
     });
     if (allowPublicPeers) assert.equal(await result, "ada");
     else await assert.rejects(result, /only its private network/);

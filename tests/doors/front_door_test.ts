@@ -348,16 +348,17 @@ test("a password in an error leaves by no server, and by no dead letter", async 
   await using detailed = await serve("api --api_address :0 --expose shop --api_details");
   await using sidecar = await serve("sidecar --sidecar_address :0");
   await using mcp = await serve("mcp --mcp_address 127.0.0.1:0 --expose shop");
-  await using web = await serve("web --web_address :0");
+  await using web = await serve("web --web_address :0 --web_token 0123456789abcdef");
+  const signedIn = { authorization: "Bearer 0123456789abcdef" };
   const shown = [];
   for (const [method, endpoint] of [["crash", "Shop.Crash"], ["refuse", "Shop.Refuse"]]) {
     shown.push(
       ...await Promise.all([api, detailed, sidecar].map(({ post }) => post(`/shop/${method}`))),
       await sidecar.post("/-/command", {}, { args: ["call", "shop", method, "--json"] }),
       await mcp.post("/mcp", {}, toolCall(`shop_${method}`)),
-      await web.post("/-/call", {}, { service: "shop", endpoint }),
-      await web.post("/-/rpc", {}, { service: "shop", method: endpoint }),
-      await web.post("/-/command", {}, { text: `shop ${method}` }),
+      await web.post("/-/call", signedIn, { service: "shop", endpoint }),
+      await web.post("/-/rpc", signedIn, { service: "shop", method: endpoint }),
+      await web.post("/-/command", signedIn, { text: `shop ${method}` }),
     );
   }
   await service.publish("broken", { password: "s3cret" });

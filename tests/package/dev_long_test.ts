@@ -61,7 +61,7 @@ test(
   async () => {
     await using browser = await launchChromium();
     const page = await browser.newPage();
-    await page.goto(`${(await dev.ready(/web +(\S+)/))[1]}/#/services/hello/hello`);
+    await page.goto(`${(await dev.ready(/web +(\S+)/))[1]}#/services/hello/hello`);
     await (await page.waitForSelector("#field-input-name"))!.type("Ada\n");
     await page.waitForFunction(() => document.body.innerText.includes("Hello Ada"));
     report(`${since(began)} ms from an empty folder to a call on the page`);

@@ -85,6 +85,7 @@ test("Deno runs, checks and tests a project that links a clone, and serves muon'
   await using web = project.start(
     `${/"muon": "(.*)"/.exec(config)![1]} web --web_address 127.0.0.1:0 --json`,
   );
-  const [, url] = await web.ready(/"url":"(.*?)"/);
-  assert.equal((await fetch(`${url}/packages/preact/hooks.js`)).status, 200);
+  const [, url, token] = await web.ready(/"url":"(.*?)".*token=(\w+)/);
+  const headers = { authorization: `Bearer ${token}` };
+  assert.equal((await fetch(`${url}/packages/preact/hooks.js`, { headers })).status, 200);
 });

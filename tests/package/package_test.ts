@@ -226,11 +226,10 @@ describe("the installed package", () => {
     const args = ["web", "--web_address", "127.0.0.1:0", "--json"];
     await using web = spawnOn(runtime, join(app, "node_modules", ".bin", "muon"), { args, cwd: app, env });
     await web.ready(/"url"/);
-    const { url } = JSON.parse(web.stdout);
-    const script = await (await fetch(`${url}/main.js`)).text();
+    const script = await (await askDashboard(web, "/main.js")).text();
     assert.match(script, /muon/);
     assert.doesNotMatch(script, /from"\/packages/);
-    assert.equal((await fetch(`${url}/preact.js`)).status, 404);
+    assert.equal((await askDashboard(web, "/preact.js")).status, 404);
   });
 
   test("starts muon by the package's name", async () => {
@@ -259,9 +258,9 @@ describe("the installed package", () => {
       assertGolden("real/new_by_binary", `$ muon new hello --json\n${created.stderr}${created.stdout}`);
       await using web = muon("web", "--web_address", "127.0.0.1:0", "--json");
       await web.ready(/"url"/);
-      const script = await (await fetch(`${JSON.parse(web.stdout).url}/main.js`)).text();
+      const script = await (await askDashboard(web, "/main.js")).text();
       const [, imported] = /from"\.(\/\w+\.js)"/.exec(script);
-      assert.match(await (await fetch(JSON.parse(web.stdout).url + imported)).text(), /export\{/);
+      assert.match(await (await askDashboard(web, imported)).text(), /export\{/);
     });
   }
 
@@ -318,5 +317,13 @@ if (runtime === "node") {
         await run(out, ".js");
       });
     }
+  });
+}
+
+/** Requests a path of a running `muon web --json`, with the token of its link. */
+function askDashboard({ stdout }, path) {
+  const { url, link } = JSON.parse(stdout);
+  return fetch(url + path, {
+    headers: { authorization: `Bearer ${new URL(link).searchParams.get("token")}` },
   });
 }

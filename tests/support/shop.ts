@@ -57,9 +57,14 @@ export async function startShop(): Promise<Shop> {
 /**
  * Runs `muon web` in this process.
  *
- * @returns Where it is; disposing it ends the command.
+ * @returns Where it is, the link that signs a browser in, and the headers with its token. Disposing it ends the command.
  */
-export async function startWeb(code: MeshOptions): Promise<{ readonly url: string } & AsyncDisposable> {
+export async function startWeb(code: MeshOptions): Promise<
+  { readonly url: string; readonly link: string; readonly headers: Record<string, string> } & AsyncDisposable
+> {
   const muon = startMuon("web --web_address :0", { code });
-  return { url: await muon.printed(/http:\S+/), [Symbol.asyncDispose]: muon[Symbol.asyncDispose] };
+  const link = await muon.printed(/http:\S+/);
+  const { origin, searchParams } = new URL(link);
+  const headers = { authorization: `Bearer ${searchParams.get("token")}` };
+  return { url: origin, link, headers, [Symbol.asyncDispose]: muon[Symbol.asyncDispose] };
 }

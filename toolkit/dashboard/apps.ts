@@ -31,6 +31,8 @@ export interface WebAppProxyOptions extends Pick<GuardOptions, "name" | "token">
   readonly namespace: string;
   /** Origins whose pages may call the apps. */
   readonly origins: readonly string[];
+  /** The token of the dashboard, which apps never see. Apps need only a token that the user has set. */
+  readonly dashboardToken: string | undefined;
   /** Counts the requests. */
   readonly ops: ServerMonitoring;
 }
@@ -57,7 +59,7 @@ const APP_HEADERS = { "content-security-policy": "frame-ancestors 'self'", "refe
 
 /** Opens the port for the pages of apps. */
 export async function serveWebApps(line: CommandLine, options: WebAppProxyOptions): Promise<WebAppProxy> {
-  const { namespace, origins, hosts, token } = options;
+  const { namespace, origins, hosts, token, dashboardToken } = options;
   const { log, system: { clock } } = line;
   const proxyToApp = proxy({
     exposure: exposureOf("*"),
@@ -68,7 +70,7 @@ export async function serveWebApps(line: CommandLine, options: WebAppProxyOption
   });
   const handler: GatewayHandler = async (unrouted) => {
     const admitRequest = async (name: string) =>
-      withoutToken(await unrouted.admit(name), { ...unrouted, token });
+      withoutToken(await unrouted.admit(name), { ...unrouted, token: dashboardToken });
     const response = await proxyToApp({ ...unrouted, admit: admitRequest });
     if (response !== undefined) return { ...response, headers: { ...APP_HEADERS, ...response.headers } };
     const service = goMicroServiceOf(unrouted.path, namespace).slice(0, 200);
@@ -103,6 +105,7 @@ export async function serveWebApps(line: CommandLine, options: WebAppProxyOption
     url,
     section: {
       ...appHandlers,
+      token,
       matches: ({ path }) =>
         APP_PATH.test(path) &&
         gateway.catalog.recordsOf(goMicroServiceOf(path.split("?", 1)[0]!, namespace)).length > 0,

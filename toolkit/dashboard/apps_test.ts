@@ -44,11 +44,13 @@ after(() => opened.disposeAsync());
 
 async function web(flags: string) {
   const muon = opened.use(startMuon(`web --web_address :0 --web_cors ${site} ${flags}`, { code }));
-  return { url: await muon.printed(/muon web on (\S+)/), apps: await muon.printed(/pages on (\S+)/) };
+  const { origin, searchParams } = new URL(await muon.printed(/muon web on (\S+)/));
+  const headers = { authorization: `Bearer ${searchParams.get("token")}` };
+  return { url: origin, headers, apps: await muon.printed(/pages on (\S+)/) };
 }
 
 test("--web_namespace passes requests and WebSockets on to its apps, and to nothing else", async () => {
-  const { url, apps } = await web("--web_namespace acme.web");
+  const { url, apps, headers } = await web("--web_namespace acme.web");
   for (const base of [url, apps]) {
     const response = await fetch(`${base}/shop/cart?id=1`, { method: "PUT", body: "a" });
     assert.deepEqual(await response.json(), { method: "PUT", url: "/cart?id=1", base: "/shop" });
@@ -56,12 +58,17 @@ test("--web_namespace passes requests and WebSockets on to its apps, and to noth
     assert.equal(String(await once(socket, "message").then(([data]) => data)), "/live");
     socket.terminate();
     for (const path of ["/other", "/blog"]) {
-      const missing = await fetch(base + path);
+      const missing = await fetch(base + path, { headers });
       assert.deepEqual([missing.status, (await missing.json()).status], [404, "not_found"]);
     }
   }
-  assert.match(await (await fetch(`${url}/main.js`)).text(), /import/);
-  assert.ok((await (await fetch(`${url}/-/registry`)).json()).services.length > 0);
+  assert.match(await (await fetch(`${url}/main.js`, { headers })).text(), /import/);
+  assert.ok((await (await fetch(`${url}/-/registry`, { headers })).json()).services.length > 0);
+  assert.deepEqual(await (await fetch(`${url}/shop/a`, { headers })).json(), {
+    method: "GET",
+    url: "/a",
+    base: "/shop",
+  });
   assert.match(await runMuon("web --web_cors shop.example/a", { code }), /--web_cors[^]*exit 2/);
 });
 

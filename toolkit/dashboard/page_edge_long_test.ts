@@ -75,7 +75,7 @@ test(
     const shows = (text) =>
       page.waitForFunction((wanted) => document.querySelector("main")?.innerText.includes(wanted), {}, text);
     const open = (path) => page.evaluate((hash) => void (location.hash = hash), path);
-    await page.goto(web.url);
+    await page.goto(web.link);
     await shows("mailer");
 
     const trace = "ab".repeat(16);

@@ -48,7 +48,7 @@ describe("the page of muon web", { skip }, () => {
       if (!request.url().startsWith(web.url) && !request.url().startsWith("data:")) wrong.push(request.url());
     });
     await page.setViewport(DESKTOP);
-    await page.goto(web.url);
+    await page.goto(web.link);
   });
   after(async () => {
     await browser?.close();

@@ -54,7 +54,7 @@ test(
     await using browser = await launchChromium();
     const page = await browser.newPage();
     await page.setViewport({ width: 1100, height: 600 });
-    await page.goto(`${dashboard.url}#/requests`);
+    await page.goto(`${dashboard.link}#/requests`);
     const rows = () =>
       page.$$eval(
         ".requests tbody tr",
@@ -72,7 +72,8 @@ test(
     ];
     await shows([`GET /me|204|${MARKUP}|shop me`, ...failed, "GET /about|200||"]);
     assert.equal(await page.$(".requests img"), null);
-    const sent = await (await fetch(new URL("/-/requests", dashboard.url))).text();
+    const sent = await (await fetch(new URL("/-/requests", dashboard.url), { headers: dashboard.headers }))
+      .text();
     assert.ok(!sent.includes("hunter") && !sent.includes(token));
 
     await page.click(".requests .choice button:last-child");
@@ -94,7 +95,7 @@ test(
     await using browser = await launchChromium();
     const page = await browser.newPage();
     await page.setViewport({ width: 1100, height: 600 });
-    await page.goto(dashboard.url);
+    await page.goto(dashboard.link);
     const textOf = (selector) => page.$$eval(selector, (all) => all.map((one) => one.textContent).join());
     await until(async () => {
       await site.send("GET /me");

@@ -18,7 +18,7 @@ after(async () => {
 /** The updates of a page, put together, until one has what is wanted. */
 async function look(wanted: (state: Update) => boolean): Promise<Update> {
   const leave = new AbortController();
-  const response = await fetch(`${web.url}/-/live`, { signal: leave.signal });
+  const response = await ask("/-/live", { signal: leave.signal });
   let state = {} as Update;
   let rest = "";
   for await (const chunk of response.body!.pipeThrough(new TextDecoderStream())) {
@@ -31,9 +31,13 @@ async function look(wanted: (state: Update) => boolean): Promise<Update> {
   return state;
 }
 
+function ask(path: string, init: RequestInit = {}): Promise<Response> {
+  return fetch(web.url + path, { ...init, headers: { ...web.headers, ...init.headers } });
+}
+
 function post(path: string, body: unknown): Promise<Response> {
   const headers = { "content-type": "application/json" };
-  return fetch(`${web.url}${path}`, { method: "POST", headers, body: JSON.stringify(body) });
+  return ask(path, { method: "POST", headers, body: JSON.stringify(body) });
 }
 
 describe("muon web", () => {
@@ -113,7 +117,7 @@ describe("muon web", () => {
   });
 
   test("describes the methods of a service with their schemas", async () => {
-    const [version] = await (await fetch(`${web.url}/-/service?name=shop.orders`)).json();
+    const [version] = await (await ask("/-/service?name=shop.orders")).json();
     const [place, track] = version.methods;
     assert.deepEqual([place.member, place.takes], [
       "place",
@@ -121,7 +125,7 @@ describe("muon web", () => {
     ]);
     assert.equal(place.input.properties.quantity.maximum, 9);
     assert.equal(track.kind, "server");
-    assert.deepEqual(await (await fetch(`${web.url}/-/service?name=nobody`)).json(), []);
+    assert.deepEqual(await (await ask("/-/service?name=nobody")).json(), []);
   });
 
   test("shows dead letters, and delivers them again", async () => {
@@ -136,19 +140,19 @@ describe("muon web", () => {
   });
 
   test("answers Go Micro's /registry and /rpc below /-/", async () => {
-    const { services } = await (await fetch(`${web.url}/-/registry?service=shop.users`)).json();
+    const { services } = await (await ask("/-/registry?service=shop.users")).json();
     assert.equal(services[0].nodes.length, 1);
-    assert.equal((await (await fetch(`${web.url}/-/registry`)).json()).services.length, 5);
+    assert.equal((await (await ask("/-/registry")).json()).services.length, 5);
     const user = { service: "shop.users", method: "Users.Get", request: `{"id":"u1"}` };
     assert.deepEqual(await (await post("/-/rpc", user)).json(), { id: "u1", name: "Grace", plan: "pro" });
     assert.equal((await post("/-/rpc", { service: "shop.users" })).status, 400);
   });
 
   test("serves the page's files and nothing else", async () => {
-    assert.match(await (await fetch(web.url)).text(), /<title>muon<\/title>/);
-    assert.match(await (await fetch(`${web.url}/preact.js`)).text(), /from "\.\/packages\/preact\.js"/);
+    assert.match(await (await ask("/")).text(), /<title>muon<\/title>/);
+    assert.match(await (await ask("/preact.js")).text(), /from "\.\/packages\/preact\.js"/);
     for (const path of ["/packages/zod.js", "/page.ts", "/..%2fserver.ts", "/page/main.js"]) {
-      assert.equal((await fetch(web.url + path)).status, 404, path);
+      assert.equal((await ask(path)).status, 404, path);
     }
   });
 });

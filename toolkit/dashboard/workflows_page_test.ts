@@ -54,7 +54,7 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     page = await browser.newPage();
     page.setDefaultTimeout(20_000);
     page.on("pageerror", (error) => errors.push(String(error)));
-    await page.goto(web.url);
+    await page.goto(web.link);
   });
   after(() => opened.disposeAsync());
 

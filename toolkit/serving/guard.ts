@@ -304,7 +304,7 @@ export class Guard {
 const SIGN_IN_PAGE = `<!doctype html><html lang="en"><meta charset="utf-8"><title>muon</title>
 <meta name="viewport" content="width=device-width"><meta name="color-scheme" content="light dark">
 <h1>muon</h1><form><label>Token <input name="token" type="password" required autofocus></label> <button>Sign in</button></form>
-<p>It is the one that this server was started with.</p></html>`;
+<p>It is in the link that the command has printed, unless you have set it yourself.</p></html>`;
 
 /** Returns the host name and port that a request was sent to. */
 function hostOf({ headers, url }: GuardedRequest): URL | undefined {

@@ -58,11 +58,10 @@ export interface GuardedHandlers extends Pick<SiteProtocol, "hasApp" | "native">
 }
 
 /**
- * A group of a server's paths that has its own handlers, allowed origins and content types. The server's host names and
- * token still apply.
+ * A group of a server's paths that has its own handlers, allowed origins and content types, and may have its own token. The server's host names still apply.
  */
 export interface ServerSection
-  extends GuardedHandlers, Pick<GuardOptions, "origins" | "types" | "preflights"> {
+  extends GuardedHandlers, Pick<GuardOptions, "origins" | "types" | "preflights" | "token"> {
   /** Whether a request belongs to this section. */
   readonly matches: (head: RequestHead) => boolean;
 }

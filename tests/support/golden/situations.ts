@@ -66,6 +66,8 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   "time passes": (run) => run.meanwhile = () => run.printed(/\n/, 10),
   "MUON_AUTH_TOKEN is wrong": (run) =>
     run.options = run.shop.options({ seed: 99, env: { MUON_AUTH_TOKEN: "wrong" } }),
+  "MUON_WEB_TOKEN is empty": (run) =>
+    run.options = run.shop.options({ seed: 99, env: { MUON_WEB_TOKEN: "" } }),
   "MUON_API_STATIC is set": (run) =>
     run.options = run.shop.options({ seed: 99, env: { MUON_API_STATIC: "dist" } }),
   "the environment is staging": (run) =>

@@ -3,6 +3,7 @@ import { relative } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import { dashboardAccess, WEB_TOKEN_FLAG } from "../../dashboard/token.ts";
 import { checked, defineCommand, type Io, untilInterrupted, wrongUse } from "../command.ts";
 import { findEntries, NAME_ENTRIES_ADVICE, requireEntries } from "../dev/entries.ts";
 import type { DevServers } from "../dev/servers.ts";
@@ -32,6 +33,7 @@ export default defineCommand({
   flags: {
     no_web: { type: "boolean", help: "Serve neither the page nor the API" },
     web_address: { type: "string", help: "Address of the page, on loopback", default: "127.0.0.1:8082" },
+    ...WEB_TOKEN_FLAG,
     ...API_FLAGS,
     api_address: { type: "string", help: "Address of the API, on loopback", default: "127.0.0.1:8080" },
   },
@@ -57,6 +59,9 @@ export default defineCommand({
         );
       }
     }
+    const webAccess = commandLine.flags.no_web
+      ? undefined
+      : await dashboardAccess(commandLine, commandLine.flags.web_token);
     const registry = await commandLine.registry();
     if (registry.name === "memory") {
       throw wrongUse(
@@ -95,10 +100,11 @@ export default defineCommand({
     ]);
     io.signal.throwIfAborted();
     // Load the dashboard and the gateway only after the services have started, because the services matter most.
-    await using servers = commandLine.flags.no_web
+    await using servers = webAccess === undefined
       ? undefined
       : await (await import("../dev/servers.ts")).startDevServers(commandLine, {
         web: addressByServer.web,
+        webToken: webAccess.token,
         runtimes: fileRuntimes,
         warn: (noticeText) => writeNote(io, noticeText),
         writeSiteOutput: (outputText) => io.json ? io.err(outputText) : io.out(outputText),
@@ -111,7 +117,7 @@ export default defineCommand({
         untilInterrupted(io),
       ]);
     }
-    if (servers !== undefined) reportServers(io, servers);
+    if (servers !== undefined) reportServers(io, servers, webAccess!.linkTo(servers.web));
     for (let changedFiles: readonly string[] = [];;) {
       try {
         if (changedFiles.length === 0) changedFiles = await watcher.next(io.signal);
@@ -140,13 +146,18 @@ export default defineCommand({
 });
 
 /** Prints the URLs of the dashboard and the API. */
-function reportServers(io: Io, { web: dashboardUrl, api: apiUrl, servedRoutes }: DevServers): void {
+function reportServers(
+  io: Io,
+  { web: dashboardUrl, api: apiUrl, servedRoutes }: DevServers,
+  link: string,
+): void {
   if (io.json) {
     return io.out(
       `${
         jsonLine({
           event: "serving",
           web: dashboardUrl,
+          link,
           api: apiUrl,
           ...servedRoutes && { paths: servedRoutes },
         })
@@ -156,7 +167,7 @@ function reportServers(io: Io, { web: dashboardUrl, api: apiUrl, servedRoutes }:
   const { bold, dim } = styleOf(io);
   const allMethodsNote = servedRoutes === undefined ? "every method, " : "";
   io.out(
-    `web  ${bold(dashboardUrl)}      api  ${bold(apiUrl)}  ${dim(`(${allMethodsNote}this machine only)`)}\n`,
+    `web  ${bold(link)}\napi  ${bold(apiUrl)}  ${dim(`(${allMethodsNote}this machine only)`)}\n`,
   );
   for (const path of servedRoutes ?? []) io.out(`  ${dim(sanitize(path))}\n`);
 }

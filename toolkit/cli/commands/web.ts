@@ -4,6 +4,7 @@ import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { MeshMonitor } from "../../dashboard/monitor.ts";
 import { createDashboardHandler } from "../../dashboard/server.ts";
+import { dashboardAccess, WEB_TOKEN_FLAG } from "../../dashboard/token.ts";
 import { checked, defineCommand, listOf, untilInterrupted, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
@@ -24,12 +25,12 @@ export default defineCommand({
     "web --web_address 0.0.0.0:8082 --web_token $TOKEN --insecure",
   ],
   details:
-    "It asks each node once a second while a page is open, and none otherwise. Beyond this machine it needs a token or\n" +
-    "client certificates, and TLS.",
+    "It asks each node once a second while a page is open, and none otherwise. Beyond this machine it needs --web_token\n" +
+    "or client certificates, and TLS.",
   flags: {
     web_address: { type: "string", help: "host:port to listen on", default: DEFAULT_ADDRESS },
     web_host: { type: "string", help: "Host name that browsers use, behind a proxy" },
-    web_token: { type: "string", help: "Secret that browsers must show once" },
+    ...WEB_TOKEN_FLAG,
     web_namespace: { type: "string", help: "Serve the web app NAMESPACE.shop at /shop" },
     web_cors: { type: "string", help: "Origins whose pages may call web apps, separated by commas" },
     web_apps_address: { type: "string", help: "host:port for the pages of web apps (default: a free port)" },
@@ -55,6 +56,7 @@ export default defineCommand({
     if (namespace?.split(".").includes("")) {
       throw wrongUse(`--web_namespace has an empty part: ${namespace}`, "--web_namespace go.micro.web");
     }
+    const access = await dashboardAccess(commandLine, token);
     await checkListening(commandLine, listenOptions);
     await using monitor = new MeshMonitor(commandLine);
     await using opsEndpoints = await openOps(commandLine, { mesh: await commandLine.mesh() });
@@ -65,19 +67,21 @@ export default defineCommand({
         address: webAppsAddress ?? `${address.replace(/:\d*$/, "")}:0`,
         namespace: namespace ?? DEFAULT_WEB_NAMESPACE,
         origins: corsOrigins,
+        dashboardToken: access.token,
         ops: opsEndpoints,
       });
     await using server = await serveGuarded(commandLine, {
       ...listenOptions,
+      token: access.token,
       isDashboard: true,
       fetch: createDashboardHandler({ line: commandLine, monitor }),
       section: webAppsServer?.section,
       ops: opsEndpoints,
     });
     const { url } = server;
-    if (io.json) io.out(`${jsonLine({ url, apps: webAppsServer?.url })}\n`);
+    if (io.json) io.out(`${jsonLine({ url, link: access.linkTo(url), apps: webAppsServer?.url })}\n`);
     else {
-      io.out(`muon web on ${styleOf(io).bold(url)}\n`);
+      io.out(`muon web on ${styleOf(io).bold(access.linkTo(url))}\n`);
       if (webAppsServer !== undefined) {
         io.out(
           `  ${url}/NAME is the web app ${

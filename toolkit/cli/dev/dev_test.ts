@@ -58,7 +58,9 @@ test("muon dev replaces a service without losing a call, keeps it if the new one
   assert.deepEqual([first.event, first.file], ["ready", "hello.ts"], muon.stderr);
   const serving = await next();
   assert.equal(serving.event, "serving", muon.stderr);
-  const page = await fetch(serving.web);
+  assert.match(await (await fetch(serving.web)).text(), /needs its token/);
+  const authorization = `Bearer ${new URL(serving.link).searchParams.get("token")}`;
+  const page = await fetch(serving.web, { headers: { authorization } });
   assert.match(await page.text(), /<title>/);
   const called = await fetch(`${serving.api}/hello/version`, {
     method: "POST",

@@ -261,9 +261,10 @@ test("the dashboard gets the requests of the gateway, with and without a site", 
     const { muon, post } = await devWithApi(t, site, { files: { "web.ts": web } });
     await until(async () => (await post("/shop/secret?access_token=hunter2")).status === 204);
     await post("/nothing");
-    const [, page] = /^web +(http\S+)/m.exec(muon.stdout);
+    const [, page, token] = /^web +(http\S+)\/\?token=(\w+)/m.exec(muon.stdout);
+    const headers = { authorization: `Bearer ${token}` };
     const [missing, called] = await until(async () => {
-      const requests = await (await fetch(`${page}/-/requests`)).json();
+      const requests = await (await fetch(`${page}/-/requests`, { headers })).json();
       return requests[0]?.path === "/nothing" && requests;
     });
     assert.deepEqual([missing.status, missing.service], [404, undefined]);

@@ -36,6 +36,8 @@ export interface DevServersOptions
   extends Pick<SiteProcessOptions, "writeSiteOutput" | "report" | "runtimes"> {
   /** The address on which the dashboard listens. */
   readonly web: string;
+  /** The token that the dashboard asks for. */
+  readonly webToken: string | undefined;
   /** Warns the user about a setting that is ignored. */
   readonly warn: (warningText: string) => void;
 }
@@ -70,7 +72,13 @@ export async function startDevServers(
       await serveWithPortFallback(
         options.web,
         (address) =>
-          serveGuarded(commandLine, { name: "web", address, authFlag: null, fetch: dashboardHandler }),
+          serveGuarded(commandLine, {
+            name: "web",
+            address,
+            token: options.webToken,
+            authFlag: null,
+            fetch: dashboardHandler,
+          }),
       ),
     );
     return url;
