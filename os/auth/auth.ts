@@ -16,10 +16,15 @@ export interface Account {
   readonly scopes: readonly string[];
   /** All claims of the token, such as `email`. */
   readonly claims: Readonly<Record<string, unknown>>;
+  /**
+   * The token's issuer, if several are accepted. Accounts with the same id and different issuers are different people.
+   * @default {the id alone identifies the account}
+   */
+  readonly issuer?: string;
 }
 
 /** The account that a new token is for. */
-export type NewAccount = Pick<Account, "id"> & Partial<Account>;
+export type NewAccount = Pick<Account, "id"> & Partial<Omit<Account, "issuer">>;
 
 /** Options of a new token. */
 export interface IssueOptions {

@@ -45,8 +45,8 @@ export interface Auth {
    */
   verify(token: string): Promise<Account>;
   /**
-   * Signs a token with the key in the store. Every issued token counts as a login and passes `allow("*")`, so do not
-   * use a token in an invitation link or a confirmation link.
+   * Signs a token with the key in the store. The token is a login, unless `claims.aud` gives it another audience than
+   * that of `--auth_audience`.
    *
    * @throws {MuonError} `unimplemented` if `--auth` names an OpenID provider.
    */

@@ -64,11 +64,6 @@ export function isIdToken(claims: Claims): boolean {
 }
 
 function checkAudience(claims: Claims, { audiences, audienceClaims }: ClaimRules): void {
-  // Refuse ID tokens only if `--auth_audience_claims` is set. Without that setting, the only Cognito tokens with an
-  // audience are ID tokens, and programs rely on them.
-  if (audienceClaims !== undefined && isIdToken(claims)) {
-    throw invalidToken("it is an ID token; send the access token");
-  }
   if (audiences === undefined) return;
   const claimNames = audienceClaims ?? ["aud"];
   const name = claimNames.find((item) => claimAt(claims, item) !== undefined);

@@ -30,7 +30,11 @@ async function withoutTls(settings = {}) {
 
 test("a service and the gateway accept the tokens of the issuer or key set at that origin", async () => {
   for (const source of [ORIGIN, `jwks:${ORIGIN}/keys`]) {
-    await using w = await withoutTls({ auth: source, auth_http_origin: "HTTP://Login.example:8080/" });
+    await using w = await withoutTls({
+      auth: source,
+      ...source !== ORIGIN && { auth_issuer: ORIGIN },
+      auth_http_origin: "HTTP://Login.example:8080/",
+    });
     assert.equal((await w.verify(w.token)).id, "ada");
     const { system, settings } = w.options;
     const setting = (name) => settings[name];

@@ -121,7 +121,7 @@ test("a check of readiness fetches no keys that are known", async () => {
   assert.deepEqual([await node.call("shop", "Debug.Ready"), w.fetches()], [{ failing: {} }, 1]);
 });
 
-test("with the URL of a key set, the gateway needs no metadata, and takes any issuer", async () => {
+test("with the URL of a key set, the gateway needs no metadata", async () => {
   await using w = await openId();
   const open = (path) =>
     identifyBy(`jwks:${LOGIN}${path}`, {
@@ -129,6 +129,7 @@ test("with the URL of a key set, the gateway needs no metadata, and takes any is
       mesh: w.mesh,
       log: jsonLogger((line) => w.world.lines.push(line)),
       audience: "any",
+      issuer: "anybody",
       setting() {},
     });
   const { metadata } = bearer(await w.sign({ iss: "anybody", aud: "anything", scope: "read" }));

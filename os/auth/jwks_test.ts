@@ -1,11 +1,10 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Service } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
-import { allow, auth, osCredentials, Workflow } from "../mod.ts";
+import { auth, osCredentials } from "../mod.ts";
 
 const ISSUER = "https://login.example";
 
@@ -30,19 +29,19 @@ test("--auth jwks:URL checks the signature, the issuer and the audience", async 
   await assert.rejects(verify(sign({ aud: "bank" })), /another audience/);
   await assert.rejects(verify(sign({ aud: "shop", iss: "tenant" })), /another issuer/);
   await assert.rejects(verify(signElsewhere({ aud: "shop", iss: ISSUER })), /signature/);
-  assert.deepEqual(world.logged(/all tenants/), []);
 });
 
-test("without --auth_issuer, a key set accepts any issuer and warns", async () => {
+test("a key set without --auth_issuer fails the start", async () => {
   await using world = new AuthWorld();
-  const { sign, verify } = await withKeySet(world);
-  assert.equal((await verify(sign({ aud: "muon", iss: "tenant" }))).id, "ada");
-  assert.equal(world.logged(/all tenants.*--auth_issuer/).length, 1);
+  await assert.rejects(
+    world.serve(() => {}, { name: "shop", uses: [auth], settings: { auth: `jwks:${ISSUER}/keys` } }),
+    /name the claim iss of your tokens with --auth_issuer/,
+  );
 });
 
 test("a service cannot log in at a key set", async () => {
   await using world = new AuthWorld();
-  const { mesh } = await withKeySet(world, { auth_id: "orders", auth_secret: "s" });
+  const { mesh } = await withKeySet(world, { auth_issuer: ISSUER, auth_id: "orders", auth_secret: "s" });
   await assert.rejects(mesh.use(osCredentials)({ service: "shop" }), /no token endpoint/);
 });
 
@@ -52,28 +51,4 @@ test("a program's own plugin named jwks wins", async () => {
   const plugins = [definePlugin({ kind: "auth", name: "jwks", create })];
   const mesh = await world.mesh({ plugins, settings: { auth: "jwks:own" } });
   assert.equal((await mesh.use(auth).verify("a")).id, "own");
-});
-
-test("the start warns of perAccount only if there are several issuers", async () => {
-  const several = `${ISSUER},https://other.example`;
-  for (
-    const [settings, perAccount, warnings] of [
-      [{ auth: several }, true, 1],
-      [{ auth: `jwks:${ISSUER}/keys`, auth_issuer: several }, true, 1],
-      [{ auth: several }, false, 0],
-      [{ auth: ISSUER }, true, 0],
-      [{ auth: `jwks:${ISSUER}/keys`, auth_issuer: ISSUER }, true, 0],
-    ]
-  ) {
-    @Service("exports")
-    class Exports {
-      @Workflow({ perAccount, interceptors: [allow("*")] })
-      monthly() {}
-    }
-    await using world = new AuthWorld();
-    const issuers = new Issuers(world.clock);
-    for (const url of several.split(",")) await issuers.add(url);
-    await world.serve((service) => service.handle(Exports), { system: issuers.system(), settings });
-    assert.equal(world.logged(/perAccount.*exports.*monthly/).length, warnings, JSON.stringify(settings));
-  }
 });

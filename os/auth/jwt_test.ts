@@ -56,7 +56,6 @@ test("a token needs a subject, and one of the audiences", async () => {
       [{ aud: "a", typ: "ID" }, /an ID token/],
     ]
   ) await assert.rejects(w.verify(w.sign(claims)), refused(why));
-  assert.deepEqual(w.world.logged(/an ID token was accepted/), []);
 });
 
 test("a list of audiences without an item does not admit every audience", async () => {

@@ -19,10 +19,12 @@ export const AUTH_BUCKET = "muon.auth";
 export const RULES_PREFIX = `${AUTH_BUCKET}/rules/`;
 /** The key prefix of the public keys, which are stored by id. */
 export const PUBLIC_KEYS_PREFIX = `${AUTH_BUCKET}/keys/`;
-/** The key prefix of the revoked values of the claims `jti` and `sid`. */
+/** The key prefix of the revoked values of the claims `jti` and `sid`, and of recent logouts from everywhere. */
 export const REVOKED_PREFIX = `${AUTH_BUCKET}/revoked/`;
 /** The key prefix of the sessions, which are stored by the hash of their account's id and by their claim `sid`. */
 export const SESSIONS_PREFIX = `${AUTH_BUCKET}/sessions/`;
+/** The key prefix of the last logout from everywhere of each account, which is stored by the hash of its id. */
+export const LOGOUTS_PREFIX = `${AUTH_BUCKET}/logouts/`;
 
 /** The key prefix of the secrets. A process that only verifies tokens never reads them. */
 export const SECRETS_PREFIX = `${AUTH_BUCKET}/secrets/`;

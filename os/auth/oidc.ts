@@ -5,8 +5,6 @@
  * @module
  */
 
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
@@ -33,7 +31,7 @@ const DEFAULT_TOKEN_LIFETIME = 60;
 export interface OidcOptions extends ClaimRules, Omit<IssuerOptions, "requiresMatchingIssuer"> {
   /** The URL of a key set, or the URLs of issuers, separated by commas. */
   readonly address: string | undefined;
-  /** The accepted values of a token's claim `iss`. @default {the URL of its issuer; for a key set, any} */
+  /** The accepted values of a token's claim `iss`. A key set needs them. @default {the URL of its issuer} */
   readonly issuers: readonly string[] | undefined;
 }
 
@@ -41,7 +39,6 @@ export interface OidcOptions extends ClaimRules, Omit<IssuerOptions, "requiresMa
 export class OidcAuth implements AuthProvider {
   readonly #options: OidcOptions;
   readonly #issuers: readonly Issuer[];
-  #hasWarnedOfIdToken = false;
   #hasWarnedOfIssuer = false;
 
   /** @throws {TypeError} If a URL is not secure, or it is unclear which keys belong to which issuer. */
@@ -55,32 +52,10 @@ export class OidcAuth implements AuthProvider {
     this.#issuers = urls.map((url) =>
       new Issuer(url, { ...options, requiresMatchingIssuer: issuers === undefined })
     );
-  }
-
-  /** Warns if a key set is configured without a list of issuers, because tokens with any `iss` are then accepted. */
-  warnOfAnyIssuer(): void {
-    const { isKeySet, issuers, flags, log } = this.#options;
     if (isKeySet && issuers === undefined) {
-      log.warn(`tokens of all tenants that share these keys are accepted; name yours with ${flags.issuer}`);
-    }
-  }
-
-  /**
-   * If several issuers are accepted, warns about each workflow with `perAccount`. Its runs belong to an account's id,
-   * and two issuers may give out the same id.
-   */
-  warnOfSharedRuns(services: readonly ServiceDefinition[]): void {
-    const { issuers = this.#issuers, log } = this.#options;
-    if (issuers.length < 2) return;
-    for (const { name: service, jobs = [] } of services) {
-      for (
-        const { member } of jobs.filter(({ workflow }) => workflow !== undefined && "perAccount" in workflow)
-      ) {
-        log.warn(
-          "perAccount ignores the issuer, so users of two issuers who have the same sub share their runs; make the subjects differ",
-          { service, workflow: member },
-        );
-      }
+      throw new TypeError(
+        `Several tenants may share a key set, so name the claim iss of your tokens with ${flags.issuer}`,
+      );
     }
   }
 
@@ -118,26 +93,22 @@ export class OidcAuth implements AuthProvider {
       ? metadata.issuer === undefined || metadata.issuer === claims.iss
       : foreignKey === undefined;
     if (!isFromThisIssuer) throw this.#wrongIssuerError(claims.iss, foreignKey?.issuer ?? metadata.issuer);
-    const account = this.accountOf(claims);
-    if (isIdToken(claims) && !this.#hasWarnedOfIdToken) {
-      this.#hasWarnedOfIdToken = true;
-      this.#options.log.warn(
-        "an ID token was accepted; to take only access tokens, set --auth_audience_claims",
-      );
-    }
+    if (isIdToken(claims)) throw invalidToken("it is an ID token; send the access token");
     return {
-      account,
+      account: this.accountOf(claims),
       expires: Number(claims.exp) * 1_000,
       isCurrent: () => issuer.cachedKeys?.keys === keys,
     };
   }
 
   accountOf(claims: Account["claims"]): Account {
-    const { issuers, isKeySet } = this.#options;
+    const { issuers } = this.#options;
     const isAccepted = issuers?.some((name) => matchesIssuer(name, claims)) ??
-      (isKeySet || this.#issuers.some((issuer) => issuer.is(claims.iss)));
+      this.#issuers.some((issuer) => issuer.is(claims.iss));
     if (!isAccepted) throw this.#wrongIssuerError(claims.iss);
-    return accountFromClaims(claims, this.#options);
+    const account = accountFromClaims(claims, this.#options);
+    const hasSeveralIssuers = (issuers ?? this.#issuers).length > 1 || issuers?.[0]!.includes(ANY_TENANT);
+    return hasSeveralIssuers ? { ...account, issuer: String(claims.iss) } : account;
   }
 
   /** Returns the configured issuer that a token names. Each issuer's keys are valid only for its own tokens. */
@@ -249,11 +220,6 @@ const oidcSettings: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers" | "h
   }),
 };
 
-const ownServices: Resource<readonly ServiceDefinition[]> = {
-  name: "auth services",
-  open: (context) => meshInternalsOf(context).services ?? [],
-};
-
 /** Creates the provider that `--auth` and its flags describe. */
 export function createOidcProvider(
   { address, caller, system, log, resources }: PluginContext<Record<never, never>, "auth">,
@@ -261,7 +227,7 @@ export function createOidcProvider(
 ): AuthProvider {
   const flagNames = { url: "--auth", issuer: "--auth_issuer" };
   const isolate = resources?.isolate;
-  const provider = new OidcAuth({
+  return new OidcAuth({
     ...caller.use(oidcSettings),
     address,
     isKeySet,
@@ -270,13 +236,6 @@ export function createOidcProvider(
     log,
     isolate,
   });
-  // Warn only once per isolate, because the edge creates a provider for each request.
-  if (!isolate?.memory.has(createOidcProvider)) {
-    provider.warnOfAnyIssuer();
-    provider.warnOfSharedRuns(caller.use(ownServices));
-  }
-  isolate?.memory.set(createOidcProvider, true);
-  return provider;
 }
 
 export default definePlugin({

@@ -86,8 +86,8 @@ test("roles count as scopes, and client_id as audience, only by a setting", asyn
       [{ client_id: "app", token_use: "access" }, refused, []],
       [{ client_id: "other" }, refused, refused],
       [{ aud: "other", client_id: "app" }, refused, refused],
-      [{ aud: "app", token_use: "id" }, [], refused],
-      [{ aud: "app", typ: "ID" }, [], refused],
+      [{ aud: "app", token_use: "id" }, refused, refused],
+      [{ aud: "app", typ: "ID" }, refused, refused],
       [{ aud: "app", iss: `${LOGIN}/` }, refused, refused],
       [{ aud: "app", sub: "" }, refused, refused],
       [{ aud: "app", exp: 1 }, refused, refused],
@@ -100,7 +100,6 @@ test("roles count as scopes, and client_id as audience, only by a setting", asyn
       JSON.stringify(claims),
     );
   }
-  assert.equal(world.logged(/an ID token was accepted/).length, 1);
 });
 
 test("of several issuers, each signs only its own tokens", async () => {

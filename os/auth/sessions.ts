@@ -29,7 +29,7 @@ export interface ExtendOptions {
 
 /** Options of {@link Sessions.endAll}. */
 export interface EndAllOptions extends AuthorOptions {
-  /** A token whose session is not ended. @default {all sessions end} */
+  /** A token that stays valid, together with its session. @default {all sessions end} */
   readonly except?: string | undefined;
 }
 
@@ -48,7 +48,7 @@ export interface Sessions {
    * token from `auth.issue` is revoked, and any other value is ignored.
    */
   end(token: string | undefined, options?: AuthorOptions): Promise<void>;
-  /** Ends all sessions of the account with this id. Tokens of `auth.issue` belong to no session, and stay valid. */
+  /** Ends all sessions of the account with this id, and the tokens that `auth.issue` has made for it so far. */
   endAll(id: string, options?: EndAllOptions): Promise<void>;
 }
 
@@ -110,6 +110,9 @@ class StoreSessions implements Sessions {
       throw new TypeError(`endAll needs the id of an account: current value is ${valueText(id)}`);
     }
     const signer = await this.#getSigner();
+    // Spare only a token that is still valid, so that a token which an earlier logout has ended stays ended.
+    const sparedToken = except === undefined ? undefined : await signer.inspect(except);
+    await signer.logouts.add(id, sparedToken?.account.claims.jti);
     const exceptedSid = (await signer.signedAccount(except))?.claims.sid;
     for await (const session of signer.sessions.of(id)) {
       if (session.sid !== exceptedSid) await signer.endSession(session, { author });

@@ -135,7 +135,7 @@ test("endAll ends every session of one account, and a new login works at once", 
   const others = [await w.logins.start({ id: "ada/2" }), await w.tokens.issue(ADA)];
   await w.logins.endAll("ada", { except: kept });
   assert.deepEqual(new Set(await w.statuses(...many)), new Set([REFUSED]));
-  assert.deepEqual(await w.statuses(kept, ...others), ["ok", "ok", "ok"]);
+  assert.deepEqual(await w.statuses(kept, ...others), ["ok", "ok", REFUSED]);
   await w.logins.endAll("ada");
   assert.deepEqual(await w.statuses(kept, await w.logins.start(ADA)), [REFUSED, "ok"]);
   for (const id of [ADA, ""]) await assert.rejects(w.logins.endAll(id), /needs the id of an account/);
@@ -206,17 +206,12 @@ test("an identity provider keeps its sessions itself", async () => {
   await assert.rejects(mesh.use(sessions).endAll("ada"), { status: "unimplemented" });
 });
 
-test("a claim aud that is ignored gets one warning, and the token's own audience gets none", async () => {
-  await using world = await start();
-  const { logins, tokens } = world;
-  await logins.extend(await logins.start(ADA));
-  await tokens.issue(await tokens.verify(await tokens.issue(ADA)));
-  await tokens.issue({ ...ADA, claims: { aud: ["muon"] } });
-  assert.deepEqual(world.logged(/claim aud/), []);
-  const invitation = { ...ADA, claims: { aud: "invitation" } };
-  assert.deepEqual(await world.statuses(await tokens.issue(invitation), await tokens.issue(invitation)), [
-    "ok",
-    "ok",
-  ]);
-  assert.equal(world.logged(/claim aud.*is a login/).length, 1);
+test("a token keeps the audience that it was given, and can be revoked", async () => {
+  await using world = await start({ auth_audience: "invitation" });
+  const { tokens } = world;
+  const invitation = await tokens.issue({ ...ADA, claims: { aud: "invitation" } });
+  assert.equal(await statusOf(tokens.verify(invitation)), REFUSED);
+  assert.deepEqual(await world.statuses(invitation, await tokens.issue(ADA)), ["ok", REFUSED]);
+  await tokens.revoke(invitation);
+  assert.deepEqual(await world.statuses(invitation), [REFUSED]);
 });

@@ -46,13 +46,9 @@ import {
   SECRETS_PREFIX,
   SIGNING_KEY,
 } from "./layout.ts";
+import { LOGOUT_CLAIM, Logouts } from "./logouts.ts";
 import { type Session, sessionOf, SessionRecords } from "./session_records.ts";
 import { addToBoundedCache } from "./token_cache.ts";
-
-const IGNORED_AUDIENCE_WARNING = {
-  message:
-    "the claim aud is ignored, and every issued token is a login; for a link, keep a random code in a bucket",
-};
 
 type Context = PluginContext<Record<never, never>, "auth">;
 
@@ -74,6 +70,8 @@ export class StoreAuth implements AuthProvider {
   readonly issuer: string | undefined;
   /** The records of sessions. */
   readonly sessions: SessionRecords;
+  /** The logouts that end the tokens without a session. */
+  readonly logouts: Logouts;
   readonly #context: Context;
   readonly #audience: string;
   readonly #secrets: JsonDocuments<Jwk>;
@@ -81,12 +79,11 @@ export class StoreAuth implements AuthProvider {
   readonly #revocations: JsonDocuments<true>;
   readonly #changeRecorder: ChangeRecorder;
   readonly #publicKeyMirror: Mirror<Jwk>;
-  readonly #revocationMirror: Mirror<true>;
+  readonly #revocationMirror: Mirror<unknown>;
   /** On the edge, caches the tokens whose signature and time claims earlier requests have verified. */
   readonly #verifiedSignatures: Map<string, SignedToken> | undefined;
   /** Counts the changes to public keys and revocations, so that a cached token is checked again only after a change. */
   #changeCount = 0;
-  readonly #loggedWarnings = new Map<object, unknown>();
 
   constructor(context: Context) {
     const { address, caller } = context;
@@ -112,9 +109,10 @@ export class StoreAuth implements AuthProvider {
     this.#revocationMirror = new Mirror(context, {
       store,
       prefix: REVOKED_PREFIX,
-      parse: () => true,
+      parse: (value) => value,
       changed: onChange,
     });
+    this.logouts = new Logouts(store, this.#revocationMirror, context.system.clock);
   }
 
   async ready(): Promise<void> {
@@ -125,19 +123,26 @@ export class StoreAuth implements AuthProvider {
   async verify(token: string): Promise<VerifiedToken> {
     const verifiedToken = await this.#verifyToken(token, { atAnyTime: false });
     return sessionOf(verifiedToken.account) === undefined
-      ? verifiedToken
+      ? await this.#checkLogouts(verifiedToken)
       : this.#currentUntil(verifiedToken, verifiedToken.expires);
   }
 
   async verifyExpired(token: string): Promise<VerifiedToken> {
     const verifiedToken = await this.#verifyToken(token, { atAnyTime: true });
     const session = sessionOf(verifiedToken.account);
-    if (session === undefined) return verifiedToken;
+    if (session === undefined) return await this.#checkLogouts(verifiedToken);
     // End the stream when its session expires. Otherwise the stream would outlive the session record, through which a
     // logout of the account finds the session.
     const expiresAt = await this.sessions.expiryOf(session);
     if (expiresAt <= this.#context.system.clock.wall()) throw invalidToken("its session has expired");
     return this.#currentUntil(verifiedToken, expiresAt);
+  }
+
+  /** Checks a token without a session against the logouts that are no longer watched. */
+  async #checkLogouts(verifiedToken: VerifiedToken): Promise<VerifiedToken> {
+    const watchedUntil = await this.logouts.watchedUntil(verifiedToken.account);
+    if (watchedUntil === undefined) throw invalidToken("it was revoked");
+    return this.#currentUntil(verifiedToken, watchedUntil);
   }
 
   /**
@@ -155,7 +160,10 @@ export class StoreAuth implements AuthProvider {
     const { keyId, claims } = await this.#verifySignature(token, atAnyTime);
     const account = this.accountOf(claims);
     const isRevoked = () =>
-      [claims.jti, claims.sid].some((id) => typeof id === "string" && this.#revocationMirror.entries.has(id));
+      [claims.jti, claims.sid].some((id) =>
+        typeof id === "string" && this.#revocationMirror.entries.has(id)
+      ) ||
+      sessionOf(account) === undefined && this.logouts.hasEndedRecently(account);
     if (isRevoked()) throw invalidToken("it was revoked");
     let checkedAtChangeCount = -1;
     return {
@@ -213,7 +221,6 @@ export class StoreAuth implements AuthProvider {
       );
     }
     checkScopes(scopes);
-    this.#warnOfAudience(claims?.aud);
     const { caller, system: { clock, entropy, platform } } = this.#context;
     // On the edge with the store `muon.kv`, let `muon.auth` sign the token. `muon.kv` gives the signing key only to the
     // user who runs it, and the edge has no key file to prove that.
@@ -222,33 +229,25 @@ export class StoreAuth implements AuthProvider {
       const options = { credentials: caller.use(osCredentials) };
       return (await caller.call<{ token: string }>("muon.auth", "Token.Issue", input, options)).token;
     }
-    const key = await this.#signingKey();
+    const hasSession = sessionOf({ id, scopes, claims: claims ?? {} }) !== undefined;
+    const [key, lastLogout] = await Promise.all([
+      this.#signingKey(),
+      hasSession ? undefined : this.logouts.lastTimeOf(id),
+    ]);
     const iat = Math.floor(clock.wall() / 1_000);
     const standardClaims = {
       sub: id,
-      aud: this.#audience,
+      aud: claims?.aud ?? this.#audience,
       scope: scopes.join(" "),
       iat,
       exp: iat + Math.ceil(ttl / 1_000),
       jti: uuid(entropy),
+      [LOGOUT_CLAIM]: lastLogout,
     };
     return await outsideOfTime(
       clock,
       signJwt({ iss: this.issuer ?? "muon", ...claims, ...standardClaims }, key),
     );
-  }
-
-  /**
-   * Warns once if a program sets its own claim `aud`, which is ignored. Such a program expects that the token is valid
-   * for no other purpose.
-   */
-  #warnOfAudience(aud: unknown): void {
-    if ([aud ?? []].flat().every((name) => name === this.#audience)) return;
-    // On the edge, remember the warning in the isolate, because each request gets a new provider.
-    const loggedWarnings = this.#context.resources?.isolate?.memory ?? this.#loggedWarnings;
-    if (loggedWarnings.has(IGNORED_AUDIENCE_WARNING)) return;
-    loggedWarnings.set(IGNORED_AUDIENCE_WARNING, true);
-    this.#context.log.warn(IGNORED_AUDIENCE_WARNING.message);
   }
 
   /** Like {@link StoreAuth.verify}, but returns `undefined` for a token that is not valid. */
@@ -257,10 +256,15 @@ export class StoreAuth implements AuthProvider {
   }
 
   async revoke(token: string, { author }: AuthorOptions = {}): Promise<void> {
-    // Revoke an expired token too, because it may still have open streams.
-    const verifiedToken = await this.#verifyToken(token, { atAnyTime: true }).catch(ignoreInvalid);
-    if (verifiedToken === undefined) return;
-    const { account: { id, claims: { jti } }, expires } = verifiedToken;
+    await checkJose(this.#context.system.clock);
+    await Promise.all([this.#publicKeyMirror.load(), this.#revocationMirror.load()]);
+    // Revoke an expired token too, because it may still have open streams, and a token of any audience.
+    const signedToken = await this.#verifySignature(token, true).catch(ignoreInvalid);
+    if (signedToken === undefined || this.#revocationMirror.entries.has(String(signedToken.claims.jti))) {
+      return;
+    }
+    const { sub: id = "", jti, exp } = signedToken.claims;
+    const expires = Number(exp) * 1_000;
     const step = this.#revocationStep(String(jti), Math.max(0, expires - this.#context.system.clock.wall()));
     await this.#changeRecorder.commit(step, { action: "token.revoked", id, author, before: { jti } });
     this.#revocationMirror.written(String(jti), true);

@@ -39,7 +39,7 @@ function withStore(methods) {
 test("a token has the standard header and claims, which the account's own claims cannot replace", async () => {
   await using world = new AuthWorld();
   const mesh = await world.mesh();
-  const claims = { email: "a@b", sub: "root", aud: "other", scope: "admin", exp: 1, jti: "mine" };
+  const claims = { email: "a@b", sub: "root", scope: "admin", exp: 1, jti: "mine" };
   const token = await mesh.use(auth).issue({ id: "ada", scopes: ["a", "b"], claims }, { ttl: 1_001 });
   const { jti, ...rest } = decodeJwt(token);
   const iat = Math.floor(world.clock.wall() / 1_000);

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { ACCOUNT } from "../../runtime/model/authorization.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Invocation } from "../../runtime/model/interceptor.ts";
@@ -26,7 +27,7 @@ export function limitKeyOf(call: Invocation, by: LimitKeyFunction | undefined): 
   if (call.context === undefined) {
     throw new TypeError("limit belongs into interceptors, not callInterceptors");
   }
-  const normalizeKey = (key: unknown): string => withoutPort(textOfKey(key), call.context!);
+  const normalizeKey = (key: unknown): string => withIssuer(withoutPort(textOfKey(key), call.context!), call);
   try {
     const key = by?.(call.context, call.input as never);
     return isPromise(key)
@@ -35,6 +36,12 @@ export function limitKeyOf(call: Invocation, by: LimitKeyFunction | undefined): 
   } catch (error) {
     return keyAfterFailure(call, error);
   }
+}
+
+/** Adds the issuer to a key that is the id of the caller's account, if another issuer may give out the same id. */
+function withIssuer(key: string, { values }: Invocation): string {
+  const account = values.get(ACCOUNT);
+  return account?.issuer !== undefined && key === account.id ? `${key} ${account.issuer}` : key;
 }
 
 /**

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { issuerOf } from "../../runtime/model/authorization.ts";
 import type { Context, Topic } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import { messageOf, valueText } from "../../runtime/model/errors.ts";
@@ -229,8 +230,7 @@ class Cache {
     const context = call.context!;
     const callerKey = await awaitOptionResult("by", this.#callerKeyOf(context));
     if (callerKey === undefined) return await handler(call);
-    // The fourth value is part of each stored key.
-    const key = exactDigest(ENTRY_FORMAT_VERSION, this.#version, callerKey, undefined, call.input);
+    const key = exactDigest(ENTRY_FORMAT_VERSION, this.#version, callerKey, issuerOf(context), call.input);
     const result = await this.#findOrLoad(key, call, handler);
     if ("output" in result) return result.output;
     if ("error" in result) throw result.error;

@@ -45,6 +45,10 @@ export interface KeyClaimRequest {
   readonly key: string;
   /** Digest of the method and the input. */
   readonly input: string;
+  /** Digest of the issuer of the caller's account. @default {it is not known} */
+  readonly issuer?: string | undefined;
+  /** Whether a caller of another issuer may have the same key. @default {false} */
+  readonly hasSeveralIssuers?: boolean;
   /** Whether the option `by` has named the caller, so that no other caller has this key. */
   readonly isKeyOfCaller: boolean;
   /** Digest of the result of the option `compare`; `undefined` if there is none. */
@@ -87,6 +91,8 @@ interface KeyEntry {
   readonly request?: string;
   /** The digest of the result of the option `compare`. It is stored once the handler has ended. */
   readonly compared?: string;
+  /** Digest of the issuer of the first caller. Absent up to 0.1.0. */
+  readonly issuer?: string;
   /** The id of the claim, while the handler runs. */
   readonly claim?: string;
   /** When the node that holds the claim is presumed dead, in ms since the epoch. */
@@ -122,13 +128,17 @@ export class IdempotencyKeyStore {
     const attempt = {
       ...claimRequest,
       ttl,
-      key: `${ONCE_ID}/${claimRequest.key}`,
+      key: claimRequest.hasSeveralIssuers
+        ? await this.#keyForIssuer(context, claimRequest)
+        : `${ONCE_ID}/${claimRequest.key}`,
       context,
       id: uuid(entropy),
     };
     for (let delay: number = POLL_DELAY.first;; delay = Math.min(2 * delay, POLL_DELAY.longest)) {
       const { entry, revision } = await this.#readEntry(attempt, context);
       if (entry?.claim === attempt.id) return await this.#confirmClaim(attempt, revision, entry.until!);
+      // Choose the key again if a caller of another issuer has just claimed this one.
+      if (isOfOtherIssuer(entry, claimRequest)) return await this.claim(context, claimRequest);
       if (entry !== undefined) checkRepeat(entry, claimRequest);
       else if (claimRequest.mayBeForgotten && !claimRequest.mayRerun) {
         throw refusedRepeatError("aborted", FORGOTTEN_KEY_DETAIL);
@@ -177,8 +187,21 @@ export class IdempotencyKeyStore {
     timer.cancel();
   }
 
+  /**
+   * Returns the stored key for a caller of one of several issuers. The first caller gets the plain key, which every
+   * release reads. A caller of another issuer gets a key with that issuer, and keeps it after the plain one has expired.
+   */
+  async #keyForIssuer(context: Context, claimRequest: KeyClaimRequest): Promise<string> {
+    const plainKey = `${ONCE_ID}/${claimRequest.key}`;
+    const ownKey = `${plainKey}-${claimRequest.issuer}`;
+    const [plain, own] = await Promise.all(
+      [plainKey, ownKey].map((key) => this.#readEntry({ key }, context)),
+    );
+    return own!.entry !== undefined || isOfOtherIssuer(plain!.entry, claimRequest) ? ownKey : plainKey;
+  }
+
   async #readEntry(
-    { key }: KeyClaimAttempt,
+    { key }: Pick<KeyClaimAttempt, "key">,
     call?: StoreCall,
   ): Promise<{ entry: KeyEntry | undefined; revision: number }> {
     const storedEntry = await this.store.use((kv) => kv.get(key), call, `get ${ONCE_ID}`);
@@ -207,9 +230,11 @@ export class IdempotencyKeyStore {
     revision: number,
     expiresAt: number,
   ): Promise<number | undefined> {
-    const { input, id, context, timeout } = attempt;
+    const { input, issuer, id, context, timeout } = attempt;
     const claimDuration = Math.ceil(timeout) + CLAIM_GRACE_PERIOD;
-    const value = encodeStoredValue({ input, claim: id, until: expiresAt } satisfies KeyEntry);
+    const value = encodeStoredValue(
+      { input, ...issuer && { issuer }, claim: id, until: expiresAt } satisfies KeyEntry,
+    );
     try {
       return await this.#writeEntry({ ...attempt, ttl: attempt.ttl + claimDuration }, value, revision);
     } catch (error) {
@@ -238,11 +263,12 @@ export class IdempotencyKeyStore {
 
   /** Returns the encoded entry that replaces a claim, or `null` if the claim is to be deleted. */
   async #encodeOutcome(attempt: KeyClaimAttempt, outcome: HandlerOutcome): Promise<Uint8Array | null> {
-    const { input, compared, lifetime, mayRerun, maxBytes, context } = attempt;
+    const { input, issuer, compared, lifetime, mayRerun, maxBytes, context } = attempt;
     const entryWith = (outcomeFields: Pick<KeyEntry, "response" | "failure">): Uint8Array =>
       encodeStoredValue(
         {
           input,
+          ...issuer && { issuer },
           ...compared !== undefined && { compared },
           ...lifetime !== undefined && { lifetime },
           ...outcomeFields,
@@ -330,6 +356,13 @@ function checkRepeat(entry: KeyEntry, { input, compared }: KeyClaimRequest): voi
   if (compared !== undefined && entry.compared !== undefined && entry.compared !== compared) {
     throw keyReusedError("the result of the option compare of once()");
   }
+}
+
+function isOfOtherIssuer(
+  entry: KeyEntry | undefined,
+  { issuer, hasSeveralIssuers }: KeyClaimRequest,
+): boolean {
+  return hasSeveralIssuers === true && entry?.issuer !== undefined && entry.issuer !== issuer;
 }
 
 /** Whether a call is known to come from the caller of a first call that has ended. */

@@ -5,7 +5,7 @@
  */
 
 import type { Detachment } from "../../runtime/client/detachment.ts";
-import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
+import { ACCOUNT, issuerOf } from "../../runtime/model/authorization.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { isOfCall, MuonError, valueText } from "../../runtime/model/errors.ts";
 import { isRaisedByMuon } from "../../runtime/model/own_errors.ts";
@@ -132,6 +132,9 @@ export function once(options: OnceOptions = {}): Interceptor {
         key: `${call.service}/${digest(ownerOf(context, callerKey), key)}`,
         // The third value is part of each stored digest.
         input: digest(name, call.input, undefined),
+        // Record the issuer even if it is the only one, because the program may accept a second one tomorrow.
+        issuer: issuerDigestOf(issuerOf(context) ?? context.values.get(ACCOUNT)?.claims?.iss),
+        hasSeveralIssuers: issuerOf(context) !== undefined,
         isKeyOfCaller: callerKey !== undefined,
         compared: comparedValue === undefined ? undefined : digest(key, comparedValue),
         timeout: Math.min(handlerTimeout, ONCE_DEFAULTS.longest),
@@ -199,6 +202,10 @@ function ownerOf({ values, metadata, peer }: Context, callerKey: string | undefi
   if (callerKey !== undefined) return { by: callerKey };
   const account = values.get(ACCOUNT);
   return account === undefined ? [metadata.get("muon-account"), peer.identity] : { account: account.id };
+}
+
+function issuerDigestOf(issuer: unknown): string | undefined {
+  return typeof issuer === "string" ? digest(issuer).slice(0, 32) : undefined;
 }
 
 function outcomeOfError(

@@ -40,6 +40,7 @@ const STORES_WITH_LAYOUT_MARKER: readonly string[] = ["redis", "etcd", "consul",
 /** The key prefixes of muon's own data, each with its name for error messages. */
 const DATA_NAMES_BY_PREFIX: Readonly<Record<string, string>> = {
   "muon.auth/keys/": "public keys",
+  "muon.auth/logouts/": "logouts",
   "muon.auth/revoked/": "revocations",
   "muon.auth/rules/": "rules",
   "muon.auth/secrets/": "accounts and signing key",

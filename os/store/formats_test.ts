@@ -59,6 +59,7 @@ async function start() {
 const USES: Record<string, (service: Service) => Promise<unknown>> = {
   "muon.auth/keys/": (service) => service.use(auth).issue({ id: "ada" }),
   "muon.auth/secrets/": (service) => service.use(auth).issue({ id: "ada" }),
+  "muon.auth/logouts/": (service) => service.use(auth).issue({ id: "ada" }),
   "muon.auth/revoked/": (service) => service.use(auth).revoke("token"),
   "muon.auth/rules/": (service) => service.use(auth).deleteRule("staff"),
   "muon.config/": (service) => service.use(settings).get(),

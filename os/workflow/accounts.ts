@@ -5,6 +5,7 @@
  */
 
 import { ACCOUNT, decodeAccount } from "../../runtime/events/event_credentials.ts";
+import { ACCOUNT_ISSUER, issuerOf } from "../../runtime/model/authorization.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { CALLER_ACCOUNT_HEADER, RUN_ACCOUNT_HEADER } from "./client.ts";
@@ -28,6 +29,8 @@ export interface LocatedRun {
   readonly id: string;
   /** The account that the call acts for. @default {the caller is anonymous} */
   readonly account: string | undefined;
+  /** The caller's plain id, if `account` also names the issuer. @default {`account` is the plain id} */
+  readonly subject?: string;
 }
 
 /** The scope that allows a caller to act on the runs of any account. */
@@ -68,6 +71,26 @@ export async function locateRun(
       `A caller needs the scope ${ALL_RUNS_SCOPE} for the runs of another account`,
     );
   }
+  const located = await locateRunOfAccount(runs, { id, account }, call);
+  const issuer = issuerOf(call);
+  if (issuer === undefined || account !== callerAccountId) return located;
+  // Of two issuers' users with the same id, the first gets the run that every release finds. The other gets a run whose
+  // account names the issuer, and keeps it after the first run has been deleted.
+  const accountWithIssuer = `${issuer}#${account}`;
+  const own = { id: storedId(id, accountWithIssuer), account: accountWithIssuer, subject: account };
+  const [firstIssuer, ownIssuer] = await Promise.all(
+    [located, own].map((run) => readStarterIssuer(runs, run.id, call)),
+  );
+  if (ownIssuer !== issuer && (firstIssuer ?? issuer) === issuer) return located;
+  if ((ownIssuer ?? issuer) === issuer) return own;
+  throw createRefusal("permission_denied", `The run "${id}" belongs to an account of another issuer`);
+}
+
+async function locateRunOfAccount(
+  runs: RunStore,
+  { id, account }: { readonly id: string; readonly account: string },
+  call: RunCall,
+): Promise<LocatedRun> {
   const idWithAccount = storedId(id, account);
   const [runWithAccount, runWithPlainId] = await Promise.all([
     runs.head(idWithAccount, call),
@@ -84,13 +107,31 @@ export async function locateRun(
 /** Returns the account that started a run. A run of eefecb9 has its account only in the first journal entry. */
 export async function readStarterAccount(
   runs: RunStore,
-  { id, head: runRecord }: StoredRunRecord,
+  run: StoredRunRecord,
   call?: WorkflowStoreCall,
 ): Promise<string | undefined> {
-  if (runRecord.account !== undefined) return runRecord.account;
-  const entry = await runs.get(runs.keys.log(id, runRecord.firstEntry ?? 0), call);
+  if (run.head.account !== undefined) return run.head.account;
+  const start = await readStartEntry(runs, run, call);
+  return start && accountOfStartEntry(start);
+}
+
+/** Returns the issuer of the account that started a run; `undefined` if there is no such run, or it has not recorded one. */
+async function readStarterIssuer(runs: RunStore, id: string, call: RunCall): Promise<unknown> {
+  const run = await runs.head(id, call);
+  const start = run && await readStartEntry(runs, run, call);
+  return start?.account === undefined
+    ? new Map(start?.metadata).get(ACCOUNT_ISSUER)
+    : decodeAccount(start.account)?.claims.iss;
+}
+
+async function readStartEntry(
+  runs: RunStore,
+  { id, head }: StoredRunRecord,
+  call: WorkflowStoreCall | undefined,
+): Promise<JournalStartEntry | undefined> {
+  const entry = await runs.get(runs.keys.log(id, head.firstEntry ?? 0), call);
   const [start] = decode<readonly JournalEntry[] | undefined>(entry?.value) ?? [];
-  return start?.kind === "start" ? accountOfStartEntry(start) : undefined;
+  return start?.kind === "start" ? start : undefined;
 }
 
 /** Returns the id of the verified account in the first journal entry of a run. */

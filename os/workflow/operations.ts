@@ -97,10 +97,11 @@ export class WorkflowOperations {
   /** For guards: returns the account that started the run which a request refers to. */
   async starterOf(request: RunRequest, ctx: Context): Promise<string | undefined> {
     const { runs } = this.#dependencies;
-    const storedRun = await runs.head((await locateRun(this.#dependencies, request.id, ctx)).id, ctx);
+    const { id, subject } = await locateRun(this.#dependencies, request.id, ctx);
+    const storedRun = await runs.head(id, ctx);
     return storedRun === undefined || storedRun.head.deleting
       ? undefined
-      : await readStarterAccount(runs, storedRun, ctx);
+      : subject ?? await readStarterAccount(runs, storedRun, ctx);
   }
 
   /** Stores a signal, and wakes the run if it is waiting. */

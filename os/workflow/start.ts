@@ -5,6 +5,7 @@
  * @module
  */
 
+import { ACCOUNT_ISSUER, issuerOf } from "../../runtime/model/authorization.ts";
 import { ACCOUNT, encodeAccount, isCredential } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -90,11 +91,12 @@ export class RunStarter {
     const verifiedAccount = ctx.values.get(ACCOUNT);
     // If a service starts a run for a user, give the steps the user's account without scopes or claims, so that they do
     // not mistake the service for the user.
-    const account = verifiedAccount === undefined || verifiedAccount.id === locatedRun.account
-      ? verifiedAccount
-      : { id: locatedRun.account!, scopes: [], claims: {} };
+    const account =
+      verifiedAccount === undefined || verifiedAccount.id === (locatedRun.subject ?? locatedRun.account)
+        ? verifiedAccount
+        : { id: locatedRun.account!, scopes: [], claims: {} };
     const trigger = startCauseOf(ctx.metadata) ?? uuid(dependencies.system.entropy);
-    const cause = digest(trigger, locatedRun.account).slice(0, 32);
+    const cause = digest(trigger, locatedRun.subject ?? locatedRun.account).slice(0, 32);
     const startEntry: NewRun["startEntry"] = {
       kind: "start",
       value,
@@ -126,6 +128,11 @@ export class RunStarter {
         await this.#createRun({ ...input, ...located, startEntry, causes, hasNoCause, replacesUndone }, ctx)
       ) return;
       const storedRun = await runs.head(id, ctx);
+      if (issuerOf(ctx) !== undefined) {
+        // Look again, because a user of another issuer may just have started this run.
+        located = await locateRun(this.#dependencies, givenId, ctx);
+        if (located.id !== id) return CONFLICT;
+      }
       if (storedRun !== undefined && !storedRun.head.deleting) {
         const { head: runRecord } = storedRun;
         const earlierCauses = runRecord.causes ?? [];
@@ -226,13 +233,13 @@ function cannotStartError(id: string, reason: string): MuonError {
 }
 
 /**
- * Returns the metadata that the steps inherit. muon's own keys, except the caller's name, are left out: they are proofs
+ * Returns the metadata that the steps inherit. muon's own keys, except the caller's name and issuer, are left out: they are proofs
  * and fences, which are valid only for this call.
  */
 function inheritedMetadataOf(ctx: StoreCall): JournalStartEntry["metadata"] {
   const traceparent = (ctx.forwarded ?? ctx.metadata).get(TRACEPARENT)!;
   return [...ctx.metadata.with({ [TRACEPARENT]: traceparent })].filter(([key]) =>
-    key === CALLER_ACCOUNT_HEADER ||
+    key === CALLER_ACCOUNT_HEADER || key === ACCOUNT_ISSUER ||
     (!isCredential(key) && !key.startsWith("muon-") && key !== IDEMPOTENCY_KEY)
   );
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type ValueKey, valueKey } from "./context.ts";
+import { type Context, type ValueKey, valueKey } from "./context.ts";
 
 /** An account whose token was verified. */
 export interface VerifiedAccount {
@@ -14,10 +14,24 @@ export interface VerifiedAccount {
   readonly scopes: readonly string[];
   /** The claims of the account's token. */
   readonly claims: Readonly<Record<string, unknown>>;
+  /** The token's issuer, if several are accepted. @default {the id alone identifies the account} */
+  readonly issuer?: string;
 }
 
 /** The key of the context value that holds the account which a guard has verified for a call or an event. */
 export const ACCOUNT: ValueKey<VerifiedAccount | undefined> = /* @__PURE__ */ valueKey("account", undefined);
+
+/** The metadata key in which a gateway with several issuers names the issuer of the account in `muon-account`. */
+export const ACCOUNT_ISSUER = "muon-account-issuer";
+
+/**
+ * Returns the issuer of a call's account, if accounts of several issuers may have its id. With one issuer the result is
+ * `undefined`, so that a provider keeps its users' data when it moves to another address.
+ */
+export function issuerOf({ values, metadata }: Pick<Context, "values" | "metadata">): string | undefined {
+  const account = values.get(ACCOUNT);
+  return account === undefined ? metadata.get(ACCOUNT_ISSUER) : account.issuer;
+}
 
 /**
  * The name of the cookie that holds a token. With the prefix `__Host-`, browsers do not let other subdomains set the

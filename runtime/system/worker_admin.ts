@@ -14,11 +14,6 @@ export const ADMIN_SECRET = "admin_secret";
  * headers.
  */
 export const ADMIN_PROOF = "muon-admin-token";
-/**
- * The subject that an admin proof is signed for. A constant is used instead of the Worker's address, because `wrangler
- * dev` may replace the host of a request.
- */
-export const ADMIN_SUBJECT = "admin";
 /** The prefix of the admin paths, whose inputs and outputs are CBOR. Calls of service methods keep their usual paths. */
 export const ADMIN_PATH = "/.muon/admin/";
 /** The header that distinguishes the responses of `withAdmin` from the responses of a site or a proxy. */

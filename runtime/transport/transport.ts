@@ -310,8 +310,10 @@ export interface DialOptions {
   readonly signal?: AbortSignal | undefined;
   /** Handles the calls that the other side makes over this connection. @default {they fail with `unimplemented`} */
   readonly accept?: CallHandler | undefined;
-  /** Returns headers for each HTTP request to the node. Transports that make none ignore it. @default {none} */
-  readonly headers?: (() => Promise<Readonly<Record<string, string>>>) | undefined;
+  /** Returns headers for each HTTP request to the node. It gets the request, if the transport sends it with `fetch`. Transports that make none ignore it. @default {none} */
+  readonly headers?:
+    | ((request?: RequestInit & { readonly url: string }) => Promise<Readonly<Record<string, string>>>)
+    | undefined;
   /** Set if the connection is opened because of the {@link Connection.load | load} of another. @default {it is the first} */
   readonly extra?: ExtraDial | undefined;
 }

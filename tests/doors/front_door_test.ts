@@ -185,7 +185,7 @@ test("an event has the account that the sidecar has verified, or that of MUON_AU
   await using provider = await startProvider();
   await using sidecar = await serve(
     `sidecar --sidecar_address :0 --sidecar_auth jwks:http://${provider.address}/.well-known/jwks.json ` +
-      "--sidecar_audience muon --allow_changes",
+      "--sidecar_audience muon --sidecar_issuer muon --allow_changes",
     { settings: { kv: "memory:" } },
   );
   accounts.length = 0;
@@ -299,7 +299,10 @@ test("muon api warns of flags that cannot work", async () => {
       ["--api_auth None", /did you mean none/],
       ["--api_auth login.example.com", /did you mean https:\/\/login.example.com/],
       ["--auth store:", /everyone may call.*--api_auth auth:/],
-      [`--api_auth jwks:http://${provider.address}/none --api_audience shop`, /keys cannot be fetched.*404/],
+      [
+        `--api_auth jwks:http://${provider.address}/none --api_audience shop --api_issuer muon`,
+        /keys cannot be fetched.*404/,
+      ],
     ]
   ) {
     const logged: string[] = [];

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { ACCOUNT_ISSUER } from "../../runtime/model/authorization.ts";
 import type { Logger, Peer } from "../../mod.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../plugin.ts";
@@ -130,7 +131,11 @@ export class Admission {
 
   #acceptCaller(address: string, caller?: Account, recheck?: Recheck): Passed {
     const account = caller === ANONYMOUS ? undefined : caller;
-    this.#rateLimit?.take(account === undefined ? networkOf(address) : `account ${account.name}`);
+    this.#rateLimit?.take(
+      account === undefined
+        ? networkOf(address)
+        : `account ${account.name}\n${account.metadata?.[ACCOUNT_ISSUER]}`,
+    );
     return {
       address,
       without: [...this.#untrustedHeaders, ...account?.secrets ?? []],

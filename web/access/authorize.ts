@@ -5,6 +5,7 @@
  * @module
  */
 
+import { ACCOUNT_ISSUER } from "../../runtime/model/authorization.ts";
 import { statSync } from "node:fs";
 import { type Mesh, MuonError } from "../../mod.ts";
 import { invalidToken } from "../../os/auth/auth.ts";
@@ -120,7 +121,7 @@ export function exposureFor(caller: Pick<Caller, "refusal">, exposure: Exposure)
  */
 export function metadataOf({ account }: Caller, authorization: string | null): Record<string, string> {
   return {
-    ...account !== ANONYMOUS && { "muon-account": account.name },
+    ...account !== ANONYMOUS && { ...account.metadata, "muon-account": account.name },
     ...authorization !== null && !account.secrets?.includes("authorization") && { authorization },
   };
 }
@@ -273,7 +274,7 @@ function identifyByCredentials({ scheme, findKey, verify, optional }: {
       ...keyAsBearer ? ["authorization"] : [],
     ];
     if (verify !== undefined && bearerToken !== undefined && keyAsBearer === undefined) {
-      const { id: name, scopes, claims } = admitted?.claims === undefined
+      const { id: name, scopes, claims, issuer } = admitted?.claims === undefined
         ? await verify.authenticate(authorization!)
         : await verify.recheck(authorization!, {
           id: admitted.name,
@@ -281,7 +282,13 @@ function identifyByCredentials({ scheme, findKey, verify, optional }: {
           claims: admitted.claims,
         });
       if (!isMetadataValue(name)) throw invalidToken("its subject (sub) has a control character");
-      return callerLimitedByKey(key, { name, scopes, claims, secrets: secretHeaderNames });
+      return callerLimitedByKey(key, {
+        name,
+        scopes,
+        claims,
+        secrets: secretHeaderNames,
+        ...issuer !== undefined && { metadata: { [ACCOUNT_ISSUER]: issuer } },
+      });
     }
     if (key !== undefined) {
       return callerLimitedByKey(key, { name: key.name, scopes: key.scopes, secrets: secretHeaderNames });

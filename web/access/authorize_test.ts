@@ -161,9 +161,7 @@ test("with jwks:, a token must have one of its keys, the issuer and the audience
   const down = await by({ issuer: "ours" }, "https://login.example/none");
   assert.equal(await resultOf(down, await token()), "unavailable");
   assert.equal(await resultOf(down, { authorization: "Bearer a-wrong-key" }), "unauthenticated");
-  assert.doesNotMatch(warned.join(), /--api_issuer/);
-  assert.equal(await resultOf(await by({}), await token({ iss: "theirs" })), "ada");
-  assert.match(warned.join(), /--api_issuer/);
+  await assert.rejects(by({}), /name the claim iss of your tokens with --api_issuer/);
 });
 
 test("a service can decide who may call", async () => {

@@ -33,7 +33,7 @@ export interface TokenOptions {
   readonly audience?: string | undefined;
   /**
    * The issuer that a token must have.
-   * @default {the setting `auth_issuer`; else its issuer's URL, and with `jwks:` anyone}
+   * @default {the setting `auth_issuer`; else its issuer's URL}
    */
   readonly issuer?: string | undefined;
 }
@@ -101,7 +101,6 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
       `--${server}_audience shop, the claim aud; or --${server}_audience any`,
     );
   }
-  provider.warnOfAnyIssuer();
   await (isKeySet ? checkJose() : awaitReady(provider));
   // Only warn if the key set cannot be fetched, because its keys may appear after the start. Use a second verifier for
   // this attempt, because a verifier pauses after a failure.

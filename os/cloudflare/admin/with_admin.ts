@@ -14,14 +14,18 @@ import {
   ADMIN_PROOF,
   ADMIN_RESPONSE,
   ADMIN_SECRET,
-  ADMIN_SUBJECT,
   adminKey,
+  MAX_ADMIN_REQUEST,
 } from "../../../runtime/system/worker_admin.ts";
+import { provenBody } from "../../../runtime/system/admin_proof.ts";
+import { readBody } from "../../../runtime/util/body.ts";
 import { encodeCbor, failureFieldsOf } from "../object_client.ts";
 import { createDurableObjectClass } from "../object.ts";
 import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "../worker_types.ts";
 import { respondToAdmin } from "./endpoints.ts";
 import { createAdminOperations } from "./operations.ts";
+
+const RESPONSE_HEADERS = { [ADMIN_RESPONSE]: "1", "cache-control": "no-store" };
 
 /**
  * Lets the `muon` command and scripts reach a Worker by its URL, with `--worker` or the option `worker` of `connect`.
@@ -59,17 +63,22 @@ export function withAdmin(app: CloudflareWorker): CloudflareWorker {
         settings.setting(ADMIN_SECRET)?.value,
         (settings.options.system ?? system()).clock,
       );
-      if (key === undefined || await key.problemOf(proof, ADMIN_SUBJECT) !== undefined) {
-        return permissionDeniedResponse();
-      }
+      const reading = { limit: MAX_ADMIN_REQUEST, what: "input", id: "muon.cloudflare" } as const;
+      const proven = key && await provenBody(key, { request, proof }, () => readBody(request, reading))
+        .catch((error) =>
+          new Response(encodeCbor(failureFieldsOf(error)), { status: 500, headers: RESPONSE_HEADERS })
+        );
+      if (proven === undefined) return permissionDeniedResponse();
+      if (proven instanceof Response) return proven;
 
-      if (!isAdminEndpoint) return await app.internal.fetch(withoutProof(request), rawEnvironment, context);
-      const { body, status } = await respondToAdmin(request, {
+      const provenRequest = withoutProof(request, proven.body);
+      if (!isAdminEndpoint) return await app.internal.fetch(provenRequest, rawEnvironment, context);
+      const { body, status } = await respondToAdmin(provenRequest, {
         settings,
         environment,
         start: () => internals.startInvocation(rawEnvironment, context),
       }).catch((error) => new Response(encodeCbor(failureFieldsOf(error)), { status: 500 }));
-      return new Response(body, { status, headers: { [ADMIN_RESPONSE]: "1", "cache-control": "no-store" } });
+      return new Response(body, { status, headers: RESPONSE_HEADERS });
     };
   return {
     ...app,
@@ -85,7 +94,7 @@ export function withAdmin(app: CloudflareWorker): CloudflareWorker {
  */
 function permissionDeniedResponse(): Response {
   const message = "The Worker and its caller need the same MUON_ADMIN_SECRET, of at least 16 characters, " +
-    "and clocks that differ by less than 5 minutes";
+    "clocks that differ by less than 5 minutes, and muon 0.2.0 or later";
   return Response.json({ code: "permission_denied", message }, {
     status: 403,
     headers: { [ADMIN_RESPONSE]: "1" },
@@ -96,8 +105,8 @@ function permissionDeniedResponse(): Response {
  * Copies a request without the header that proves the admin secret, because handlers and middleware may log or forward
  * their headers.
  */
-function withoutProof(request: Request): Request {
-  const copy = new Request(request);
+function withoutProof(request: Request, body: BodyInit | null): Request {
+  const copy = new Request(request, { body, duplex: "half" } as RequestInit);
   copy.headers.delete(ADMIN_PROOF);
   return copy;
 }

@@ -8,6 +8,7 @@ import * as z from "zod";
 import { connect, Method, Service, Subscribe, topic } from "../../../mod.ts";
 import { definePlugin } from "../../../plugin.ts";
 import { createMemoryRegistry } from "../../../runtime/registry/memory.ts";
+import { adminProofFor } from "../../../runtime/system/admin_proof.ts";
 import { EdgeKey } from "../../../runtime/system/edge_key.ts";
 import { runMuon } from "../../../tests/support/command.ts";
 import { OPERATOR_TOKEN } from "../../../tests/support/fakes/played_cloudflare.ts";
@@ -47,13 +48,17 @@ class Shop {
 
 const ENDPOINTS = ["settings", "records", "publish", "cancel", "store?operation=dump", "other"];
 const proofOf = (secret, clock, subject = "admin") => new EdgeKey(secret, clock).proofFor(subject);
+const proofFor = (path, body, clock, secret = SECRET) =>
+  adminProofFor(new EdgeKey(secret, clock), { method: "POST", url: WORKER + path }, body);
 
 function post({ played }, path, { headers = {}, entry = played.app, body = encodeCbor("") } = {}) {
   return entry.fetch(new Request(WORKER + path, { method: "POST", headers, body }), played.environment);
 }
 
-async function asOwner(world, endpoint, body) {
-  const headers = { "muon-admin-token": await proofOf(SECRET, world.played.clock) };
+async function asOwner(world, endpoint, body = encodeCbor("")) {
+  const headers = {
+    "muon-admin-token": await proofFor(`/.muon/admin/${endpoint}`, body, world.played.clock),
+  };
   return decodeCbor(await (await post(world, `/.muon/admin/${endpoint}`, { headers, body })).arrayBuffer());
 }
 
@@ -64,10 +69,13 @@ test("without the secret each endpoint refuses, also at internal, and with every
   const wrong = [
     "",
     SECRET,
-    await proofOf(OPERATOR_TOKEN, clock),
-    await proofOf(edgeSecret, clock),
+    await proofOf(SECRET, clock),
+    await proofFor("/.muon/admin/settings", encodeCbor(""), clock, OPERATOR_TOKEN),
+    await proofFor("/.muon/admin/settings", encodeCbor(""), clock, edgeSecret),
+    await proofFor("/.muon/admin/settings", encodeCbor("another body"), clock),
+    await proofFor("/.muon/admin/store?operation=get", encodeCbor(""), clock),
     await proofOf(SECRET, clock, "shop.example:443"),
-    await proofOf(SECRET, { wall: () => clock.wall() - 301_000 }),
+    await proofFor("/.muon/admin/settings", encodeCbor(""), { wall: () => clock.wall() - 301_000 }),
   ].map((proof) => ({ "muon-admin-token": proof }));
   const older = [{}, { authorization: `Bearer ${OPERATOR_TOKEN}` }, {
     "muon-edge-proof": await proofOf(edgeSecret, clock, "shop.example:443"),
@@ -108,7 +116,7 @@ test("a Worker needs both withAdmin and a good secret", async () => {
   using plain = await adminWorld(Shop, {}, (app) => app);
   assert.match(await plain.muon("list"), /HTTP 40\d: .*withAdmin[^]*exit 1/);
   const headers = {
-    "muon-admin-token": await proofOf(SECRET, plain.played.clock),
+    "muon-admin-token": await proofFor("/shop.Shop/Metadata", "null", plain.played.clock),
     "content-type": "application/json",
   };
   assert.equal((await post(plain, "/shop.Shop/Metadata", { headers, body: "null" })).status, 403);

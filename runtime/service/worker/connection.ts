@@ -10,6 +10,7 @@ import { UsageError } from "../../config/usage_error.ts";
 import { MuonError, type Status } from "../../model/errors.ts";
 import { ownError } from "../../model/own_errors.ts";
 import { backoff } from "../../model/policy.ts";
+import { adminProofFor } from "../../system/admin_proof.ts";
 import { sleep } from "../../system/clock.ts";
 import type { EdgeKey } from "../../system/edge_key.ts";
 import { fetchOf, whyFetchFailed } from "../../system/fetch.ts";
@@ -19,7 +20,6 @@ import {
   ADMIN_PATH,
   ADMIN_PROOF,
   ADMIN_RESPONSE,
-  ADMIN_SUBJECT,
   adminKey,
   MAX_ADMIN_REQUEST,
 } from "../../system/worker_admin.ts";
@@ -73,9 +73,11 @@ export class WorkerConnection {
     this.#fetch = fetchOf(system.platform, tls);
   }
 
-  /** Returns the header that proves knowledge of the admin secret. The proof is valid for a few minutes. */
-  async headers(): Promise<Record<string, string>> {
-    return { [ADMIN_PROOF]: await this.#key.proofFor(ADMIN_SUBJECT) };
+  /** Returns the header that proves knowledge of the admin secret, for one request and a few minutes. */
+  async headers(
+    { url, method = "GET", body }: RequestInit & { readonly url: string },
+  ): Promise<Record<string, string>> {
+    return { [ADMIN_PROOF]: await adminProofFor(this.#key, { method, url }, body) };
   }
 
   /**
@@ -94,9 +96,10 @@ export class WorkerConnection {
       () => timeout.abort(new Error(`${REQUEST_TIMEOUT} ms have passed`)),
     );
     try {
-      const response = await this.#fetch(this.url.origin + ADMIN_PATH + path, {
+      const url = this.url.origin + ADMIN_PATH + path;
+      const response = await this.#fetch(url, {
         method: "POST",
-        headers: await this.headers(),
+        headers: await this.headers({ url, method: "POST", body }),
         body: this.#system.platform.runtime === "deno" ? unrepeatable(body) : body,
         redirect: "manual",
         signal: signal === undefined ? timeout.signal : AbortSignal.any([signal, timeout.signal]),

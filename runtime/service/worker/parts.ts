@@ -75,7 +75,15 @@ function withAdminProofs(http: Transport, worker: WorkerConnection): Transport {
     ...http,
     dial(node, options) {
       const isWorker = node.address === address && (node.metadata.secure === "true") === secure;
-      return http.dial(node, isWorker ? { ...options, headers: () => worker.headers() } : options);
+      return http.dial(
+        node,
+        isWorker
+          ? {
+            ...options,
+            headers: async (request) => request === undefined ? {} : await worker.headers(request),
+          }
+          : options,
+      );
     },
   };
 }

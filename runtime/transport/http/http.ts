@@ -100,7 +100,9 @@ export function createHttpTransport(options: HttpOptions): Transport {
           `The fetch of this client cannot send the Host ${host} to another address: call ${host} itself`;
         throw unprocessed("unimplemented", detail);
       }
-      const headers = host === undefined ? more : async () => ({ ...await more?.(), host });
+      const headers: DialOptions["headers"] = host === undefined
+        ? more
+        : async (request) => ({ ...await more?.(request), host });
       const scheme = node.metadata.secure === "true" ? "https" : "http";
       const tls = tlsFor(node, options.tls);
       const own = separates && extra !== undefined ? extraRoom(extra) : undefined;
@@ -138,7 +140,10 @@ function withHeaders(
   more: NonNullable<DialOptions["headers"]>,
 ): typeof globalThis.fetch {
   return async (url, init) => {
-    const headers = { ...Object.fromEntries(new Headers(init?.headers)), ...await more() };
+    const headers = {
+      ...Object.fromEntries(new Headers(init?.headers)),
+      ...await more({ ...init, url: String(url) }),
+    };
     return await fetch(url, { ...init, headers });
   };
 }
