@@ -205,7 +205,7 @@ test("secrets that can be recognized in a text are redacted", () => {
       "-----BEGIN CERTIFICATE-----\nA",
     ]
   ) {
-    assert.equal(redact(harmless), harmless);
+    assert.equal(redactCredentials(harmless), harmless);
   }
   for (const harmless of ["127.0.0.1:8080", "http://host:80/a@b", "a bearer of news", "file:///tmp/x"]) {
     assert.equal(redact(harmless), harmless);
@@ -459,7 +459,7 @@ test("a form's first field, a password with a slash, and headers in a text are r
     "x-request-id: 7",
     '["token","user"]',
   ];
-  for (const text of harmless) assert.equal(redact(text), text);
+  for (const text of harmless) assert.equal(redactCredentials(text), text);
   assert.equal(redact("x-api-key: plainword"), "x-api-key: [redacted]");
 });
 
