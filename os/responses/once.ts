@@ -132,8 +132,7 @@ export function once(options: OnceOptions = {}): Interceptor {
         key: `${call.service}/${digest(ownerOf(context, callerKey), key)}`,
         // The third value is part of each stored digest.
         input: digest(name, call.input, undefined),
-        // Record the issuer even if it is the only one, because the program may accept a second one tomorrow.
-        issuer: issuerDigestOf(issuerOf(context) ?? context.values.get(ACCOUNT)?.claims?.iss),
+        issuer: issuerDigestOf(context),
         hasSeveralIssuers: issuerOf(context) !== undefined,
         isKeyOfCaller: callerKey !== undefined,
         compared: comparedValue === undefined ? undefined : digest(key, comparedValue),
@@ -204,8 +203,14 @@ function ownerOf({ values, metadata, peer }: Context, callerKey: string | undefi
   return account === undefined ? [metadata.get("muon-account"), peer.identity] : { account: account.id };
 }
 
-function issuerDigestOf(issuer: unknown): string | undefined {
-  return typeof issuer === "string" ? digest(issuer).slice(0, 32) : undefined;
+/**
+ * Returns the digest of the caller's issuer. An identity provider counts even while it is the only one, because the
+ * program may accept a second one tomorrow. muon's own tokens have no URL as their issuer, and are never one of several.
+ */
+function issuerDigestOf(context: Context): string | undefined {
+  const named = context.values.get(ACCOUNT)?.claims?.iss;
+  const issuer = issuerOf(context) ?? (URL.canParse(String(named)) ? named : undefined);
+  return issuer === undefined ? undefined : digest(issuer).slice(0, 32);
 }
 
 function outcomeOfError(
