@@ -50,18 +50,21 @@ export class Logouts {
   /** Ends the tokens that an account has got so far, except the one with the claim `jti`. */
   async add(id: string, except: unknown): Promise<void> {
     const key = keyOf(id);
-    let logout: Logout;
-    for (let isStored = false; !isStored;) {
-      const last = await this.#records.get(key);
-      logout = { time: Math.max(Math.floor(this.#clock.wall()), (last?.value.time ?? 0) + 1), except };
-      isStored = await this.#records.write(key, logout, { revision: last?.revision ?? 0 });
-    }
+    const logout = await this.#record(key, except);
     for (;;) {
       const copy = await this.#copies.get(key);
       // Never replace the copy of a later logout, which another process has just made.
-      if (copy !== undefined && copy.value.time > logout!.time) return;
+      if (copy !== undefined && copy.value.time > logout.time) return;
       const conditions = { revision: copy?.revision ?? 0, ttl: WATCHED_TIME + EXPIRY_MARGIN };
-      if (await this.#copies.write(key, logout!, conditions)) return this.#revocations.written(key, logout!);
+      if (await this.#copies.write(key, logout, conditions)) return this.#revocations.written(key, logout);
+    }
+  }
+
+  async #record(key: string, except: unknown): Promise<Logout> {
+    for (;;) {
+      const last = await this.#records.get(key);
+      const logout = { time: Math.max(Math.floor(this.#clock.wall()), (last?.value.time ?? 0) + 1), except };
+      if (await this.#records.write(key, logout, { revision: last?.revision ?? 0 })) return logout;
     }
   }
 

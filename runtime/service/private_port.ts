@@ -43,10 +43,15 @@ const GRPC_REFUSAL = Object.entries({
 
 /** How a service's own port listens. */
 export interface OwnPort {
+  /** The address that the port is bound to. */
   readonly hostname: string;
+  /** Its certificates; `undefined` without TLS. */
   readonly tls: TlsOptions | undefined;
+  /** The options of the service. */
   readonly options: Pick<ServiceOptions, "allowPublicPeers">;
+  /** Provides the machine's addresses, and the time for which they are remembered. */
   readonly system: Pick<System, "clock" | "platform">;
+  /** Gets the first refusal. */
   readonly log: Logger;
 }
 

@@ -16,7 +16,9 @@ const ANY_LOCAL_HOST = "";
 
 /** The request that a proof is for. */
 export interface AdminRequest {
+  /** The HTTP method. */
   readonly method: string;
+  /** The full URL. */
   readonly url: string;
 }
 

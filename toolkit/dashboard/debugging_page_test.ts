@@ -61,10 +61,10 @@ describe("debugging on the page", { skip: without("chromium") }, () => {
     delete process.env.MUON_TRACE_PAYLOADS;
     for (let at = 1; at <= CHAIN; at++) await stack.use(createService(OPTIONS).handle(link(at))).start();
     mesh = stack.use(await connect(OPTIONS));
-    const { link } = stack.use(await startWeb(OPTIONS));
+    const web = stack.use(await startWeb(OPTIONS));
     page = await stack.use(await launchChromium()).newPage();
     await page.setViewport({ width: 1100, height: 900 });
-    await page.goto(link);
+    await page.goto(web.link);
     await page.waitForSelector("main");
   });
   after(() => stack.disposeAsync());
