@@ -71,13 +71,13 @@ export function ownAddress(listensOn: string): string | undefined {
 }
 
 /**
- * Returns the addresses of all network interfaces.
+ * Returns the addresses of the network interfaces, without those of loopback, which is connected to no network.
  *
  * @throws {Error} If there is no permission to read them.
  */
 export function interfaceAddresses(): readonly string[] {
   return Object.values(networkInterfaces()).flatMap((addresses = []) =>
-    addresses.map(({ address }) => address)
+    addresses.filter(({ internal }) => !internal).map(({ address }) => address)
   );
 }
 

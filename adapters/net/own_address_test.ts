@@ -1,7 +1,8 @@
 // test: every runtime
 import assert from "node:assert/strict";
+import { networkInterfaces } from "node:os";
 import { test } from "node:test";
-import { chooseAddress, type InterfaceAddress } from "./own_address.ts";
+import { chooseAddress, type InterfaceAddress, interfaceAddresses } from "./own_address.ts";
 
 const on = (name: string, address: string): InterfaceAddress => ({
   name,
@@ -35,4 +36,11 @@ test("a port that takes IPv6 too is reached by IPv4 where the machine has it, el
   assert.equal(chooseAddress([...lo, ...v6.slice(0, 2)], { listensOn: "::" }), "2001:db8::5");
   assert.equal(chooseAddress([...lo, ...v6, on("eth0", "10.0.0.5")], { listensOn: "::" }), "10.0.0.5");
   assert.equal(chooseAddress([...lo, on("eth0", "fe80::1")], { listensOn: "::" }), undefined);
+});
+
+test("the addresses of the interfaces are all but those of loopback", () => {
+  const addresses = interfaceAddresses();
+  for (const { address, internal } of Object.values(networkInterfaces()).flat()) {
+    assert.equal(addresses.includes(address), !internal, address);
+  }
 });

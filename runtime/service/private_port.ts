@@ -71,6 +71,7 @@ function createPeerCheck({ system: { clock, platform }, log }: OwnPort): (peer: 
   let ownNetworks: readonly string[] | undefined;
   let readAt = -Infinity;
   let hasWarned = false;
+  // For IPv4, this is only the machine's own address, from which its other processes call if it has no private one.
   const isInOwnNetwork = (ip: string): boolean => {
     if (clock.now() - readAt >= NETWORKS_TTL) {
       readAt = clock.now();

@@ -306,7 +306,7 @@ export interface Platform {
    */
   ownAddress?(listensOn: string): string | undefined;
   /**
-   * Returns the IP addresses of the machine's network interfaces.
+   * Returns the IP addresses of the machine's network interfaces, without loopback.
    *
    * @throws {Error} If the runtime does not permit the lookup.
    * @default {they are not known}
