@@ -22,7 +22,7 @@ import {
 } from "../../runtime/edge/push_wire.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { sleep } from "../../runtime/system/clock.ts";
@@ -71,8 +71,9 @@ export interface EdgePusher extends AsyncDisposable {
 }
 
 /** The resource that pushes events to the edge while `muon.event` runs. */
-export const edgePushes: Resource<EdgePusher> = {
+export const edgePushes: Resource<EdgePusher> & BuiltInResource = {
   name: "pushes to the edge",
+  isBuiltIn: true,
   open(context) {
     const { registry, log, setting, system: { clock, random } } = context;
     const secret = setting(`--${EDGE_SECRET}`, "");

@@ -8,7 +8,7 @@
 import type { Topic } from "../../runtime/model/context.ts";
 import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/model/record/record.ts";
 import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
@@ -58,8 +58,9 @@ type Instance = Omit<ServiceChange, "action" | "time">;
  * The resource that publishes the starts and stops of nodes, beginning after its first read of the registry. Its last
  * events are the stops of the nodes in its own process.
  */
-export const serviceChanges: Resource<AsyncDisposable> = {
+export const serviceChanges: Resource<AsyncDisposable> & BuiltInResource = {
   name: "starts and stops",
+  isBuiltIn: true,
   open(context) {
     const [closingController, closedController] = [new AbortController(), new AbortController()];
     const publishLoop = publishChanges(context, {

@@ -143,9 +143,10 @@ function partitionInMemory(
 function partitionInStore(
   { endpoint }: ShortcutTarget,
   limits: CachePartitionLimits,
-): Resource<CachePartition> {
+): Resource<CachePartition> & BuiltInResource {
   return {
     name: `cache of ${endpoint.name}`,
+    isBuiltIn: true,
     open: ({ use, system }) =>
       new StoreCachePartition(use(stores).of(CACHE_BUCKET), system, { ...limits, method: endpoint.name }),
     // A wrong store setting fails the startup, but an unreachable store does not: calls then run without the cache.

@@ -5,7 +5,12 @@
  */
 
 import type { Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
-import type { Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
+import type {
+  BuiltInResource,
+  Resource,
+  ResourceContext,
+  ResourceFact,
+} from "../../runtime/model/resource.ts";
 import type { Weight } from "../../runtime/model/selection.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { Mirror } from "../kv/mirror.ts";
@@ -106,8 +111,9 @@ function addWeights(call: Invocation, weights: readonly Weight[]): void {
   call.weights = call.weights === undefined ? weights : [...call.weights, ...weights];
 }
 
-const routing: Resource<Routing> = {
+const routing: Resource<Routing> & BuiltInResource = {
   name: "routes",
+  isBuiltIn: true,
   open: (context) => new Routing(context),
   report: (opened) => opened.report(),
 };

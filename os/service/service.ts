@@ -13,7 +13,12 @@ import {
   type ServiceDefinition,
 } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { AnyResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type {
+  AnyResource,
+  BuiltInResource,
+  Resource,
+  ResourceContext,
+} from "../../runtime/model/resource.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 
@@ -88,9 +93,10 @@ export async function* untilCanceled<T>(
 export function backgroundResource(
   name: string,
   work: (context: ResourceContext, signal: AbortSignal) => Promise<void>,
-): Resource<AbortController> {
+): Resource<AbortController> & BuiltInResource {
   return {
     name,
+    isBuiltIn: true,
     open(context) {
       const closeController = new AbortController();
       work(context, closeController.signal).catch((error) =>

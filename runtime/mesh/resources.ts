@@ -32,9 +32,6 @@ const READY_TIMEOUT = 5_000;
 /** How long a shutdown waits for all resources to close, in ms. */
 const CLOSE_TIMEOUT = 5_000;
 
-const UNCHECKED_READY_WARNING =
-  "the ready of a resource is never asked, because uses lists only another resource that has no ready; list this resource, too";
-
 /** Options of {@link Resources}. */
 export interface ResourcesOptions {
   /** Provides the settings and plugins that resources request. */
@@ -73,7 +70,7 @@ export class Resources implements AsyncDisposable {
    * that call's async context, such as its trace.
    */
   readonly #runInMeshContext: RunInContext;
-  /** For each resource without `ready` that was opened during the start, the other resources that it has used. */
+  /** For each resource, the other resources that it has used. */
   readonly #dependenciesByResource = new Map<AnyResource, Set<AnyResource>>();
   #isClosed = false;
   #isStarting = false;
@@ -163,7 +160,6 @@ export class Resources implements AsyncDisposable {
         });
       }
     })).finally(() => this.#isStarting = false);
-    this.#warnOfUncheckedReady(resources);
   }
 
   /**
@@ -206,9 +202,13 @@ export class Resources implements AsyncDisposable {
     );
   }
 
-  /** Resolves if a resource is open and ready. */
-  check(resource: AnyResource): Promise<void> {
-    return this.#runningChecks.run(resource, () => this.#checkReady(this.actual(resource)));
+  /** Resolves if a resource is open and ready, and the resources that it has opened are ready, too. */
+  async check(requested: AnyResource): Promise<void> {
+    const checkOne = (resource: AnyResource): Promise<void> =>
+      this.#runningChecks.run(resource, () => this.#checkReady(resource));
+    const resource = this.actual(requested);
+    await checkOne(resource);
+    await Promise.all(this.#checkedDependenciesOf(resource).map(checkOne));
   }
 
   /** Closes all resources in the reverse order of opening. Waits for 5 seconds at most, and logs failures. */
@@ -270,43 +270,31 @@ export class Resources implements AsyncDisposable {
     return instance;
   }
 
-  /**
-   * Returns the context for opening a resource. During the start, a resource without `ready` gets a `use` that records
-   * its dependencies, even when it is called after an `await`.
-   */
+  /** Returns the context for opening a resource. Its `use` records the dependencies, also when it is called later. */
   #contextFor(resource: AnyResource): ResourceContext {
-    if (!this.#isStarting || resource.ready !== undefined) return this.#context;
-    const dependencies = new Set<AnyResource>();
-    this.#dependenciesByResource.set(resource, dependencies);
-    const use: ResourceContext["use"] = (dependency) => {
-      const instance = this.use(dependency);
-      if (this.#isStarting) dependencies.add(this.actual(dependency));
+    const use: ResourceContext["use"] = (requested) => {
+      const instance = this.use(requested);
+      const dependencies = this.#dependenciesByResource.get(resource) ?? new Set();
+      this.#dependenciesByResource.set(resource, dependencies.add(this.actual(requested)));
       return instance;
     };
     return { ...this.#context, use };
   }
 
-  /**
-   * Warns about resources whose `ready` is never called. `/readyz` checks only the listed resources, so a listed ORM
-   * without `ready` hides the `ready` of the pool that it uses.
-   */
-  #warnOfUncheckedReady(resources: readonly AnyResource[]): void {
-    const listedResources = resources.map((resource) => this.actual(resource));
-    const seenResources = new Set(listedResources);
-    const visitDependencies = (resource: AnyResource, root: AnyResource): void => {
+  /** Returns the resources with a `ready` that a resource has opened, at any depth. */
+  #checkedDependenciesOf(root: AnyResource): readonly AnyResource[] {
+    const found = new Set([root]);
+    const visit = (resource: AnyResource, isBelowBuiltIn: boolean): void => {
       for (const dependency of this.#dependenciesByResource.get(resource) ?? []) {
-        if (seenResources.has(dependency)) continue;
-        seenResources.add(dependency);
-        if (dependency.ready === undefined) visitDependencies(dependency, root);
-        else if (!("isBuiltIn" in dependency)) {
-          this.#options.plugins.log.warn(UNCHECKED_READY_WARNING, {
-            resource: dependency.name,
-            usedBy: root.name,
-          });
-        }
+        const isBuiltIn = "isBuiltIn" in dependency;
+        // A built-in resource knows which of the others it needs. A cache, for example, works without its store.
+        if (found.has(dependency) || isBuiltIn && isBelowBuiltIn) continue;
+        found.add(dependency);
+        visit(dependency, isBuiltIn || isBelowBuiltIn);
       }
     };
-    for (const resource of listedResources) visitDependencies(resource, resource);
+    visit(root, "isBuiltIn" in root);
+    return [...found].filter((resource) => resource !== root && resource.ready !== undefined);
   }
 
   async #checkReady(resource: AnyResource): Promise<void> {

@@ -348,8 +348,8 @@ export interface Resource<T> {
    */
   readonly lasting?: boolean;
   /**
-   * Checks that it works: before a service that lists it in `uses` listens, and for `/readyz`. It fails by throwing, and
-   * may return a promise.
+   * Checks that it works: before a service listens, and for `/readyz`, if the resource is in `uses` or one of those has
+   * opened it. It fails by throwing, and may return a promise.
    *
    * @default {it is ready once it is open}
    */

@@ -32,8 +32,7 @@ export interface ResourceReport {
 export type AnyResource = Resource<any>;
 
 /**
- * Marks a resource with a `ready` check as one of muon's own. At the start, muon warns about a `ready` check that is
- * never called, but only for the program's resources.
+ * Marks a resource as one of muon's own. Its readiness check does not include the other built-in resources that it opens.
  */
 export interface BuiltInResource {
   /** Always `true`. */

@@ -26,24 +26,3 @@ export function readinessResponse(method: string, isReady: boolean): BareAnswer 
   };
   return method === "HEAD" ? responseToHead(response) : response;
 }
-
-/**
- * Offers a readiness probe to the user's program first, because its routes, handlers and fallback page take precedence
- * over muon's response.
- *
- * @param serve Serves the probe like any other request. It calls `unserved` if neither a route nor a handler serves the
- *   request.
- * @param responseIn Extracts the status and the body from the result of `serve`.
- * @returns The program's response; `undefined` if the program has nothing at this path.
- */
-export async function programResponseToProbe<R>(
-  serve: (unserved: () => void) => R | Promise<R>,
-  responseIn: (result: R) => { readonly status: number; readonly body?: unknown },
-): Promise<R | undefined> {
-  let isUnserved = false;
-  const result = await serve(() => isUnserved = true);
-  const { status, body } = responseIn(result);
-  if (!isUnserved || status !== 404) return result;
-  if (body instanceof ReadableStream) body.cancel().catch(() => {});
-  return undefined;
-}

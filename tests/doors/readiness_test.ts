@@ -1,4 +1,4 @@
-/** `/readyz` at a public port and at a gateway: without details, without starting a check, and behind the program's own. */
+/** `/readyz` at a public port and at a gateway: without details, without starting a check, and before the middleware. */
 // test: heavy
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -90,25 +90,40 @@ test("a site responds at its port and at a gateway, by any name, and in place of
   assert.deepEqual(await atPorts({ app: new Hono().notFound((c) => c.text("missing", 404)) }), READY);
 });
 
-test("a site's own route, middleware, handler and fallback page win", async () => {
+test("only a route with exactly that path responds in its place", async () => {
   const own = (status = 200) => (c) => c.text("own", status);
   assert.deepEqual(await atPorts({ app: new Hono().get("/readyz", own(404)) }), [404, "own"]);
-  assert.deepEqual(await atPorts({ app: new Hono().get("/:page", own(404)) }), [404, "own"]);
-  assert.deepEqual(await atPorts({ app: new Hono().use(own(401)) }), [401, "own"]);
-  assert.deepEqual(await atPorts({ app: new Hono().notFound(own()) }), [200, "own"]);
+  for (
+    const app of [
+      new Hono().get("/:page", own()),
+      new Hono().use((c, _next) => c.redirect("/login")),
+      new Hono().notFound(own()),
+      new Hono().post("/readyz", own()).notFound(own()),
+    ]
+  ) assert.deepEqual(await atPorts({ app }), READY);
   const handlers = [staticFiles(folder, { fallback: "index.html" })];
-  assert.deepEqual(await atPorts({ handlers }, { headers: { accept: "text/html" } }), [200, "page"]);
+  assert.deepEqual(await atPorts({ handlers }, { headers: { accept: "text/html" } }), READY);
   await using site = await siteDoors([Shop], defineWeb({ app: new Hono().get("/readyz", own()) }));
   await site.each(async (door, name) => {
     if (name !== "edge") assert.equal((await probe(door, BALANCER))[0], 403);
   });
 });
 
-test("the route of a method wins, also at the default site", async () => {
-  await using links = await publicDoor([Links]);
-  assert.match((await probe(links))[1], /no such link/);
-  await using api = await commandDoor("api");
-  assert.match((await probe(api))[1], /no such link/);
+test("the route of a method responds only if it has exactly that path, also at the default site", async () => {
+  @Service("probes")
+  class Probes {
+    @Method({ http: "GET /readyz" })
+    ready() {
+      return "own";
+    }
+  }
+  for (const [service, expected] of [[Links, READY], [Probes, [200, '"own"']]]) {
+    await using door = await publicDoor([service]);
+    assert.deepEqual(await probe(door), expected);
+    await using api = await commandDoor("api");
+    assert.deepEqual(await probe(api), expected);
+    if (service === Links) assert.deepEqual(await probe(api, BALANCER), READY);
+  }
 });
 
 test("the edge, createGateway and fetchHandler leave the path to the server around them", async () => {

@@ -63,7 +63,7 @@ test("a change with muon config names the services that read the config from ano
   ) {
     const output = await shop.muon(`config ${words}`);
     assert.match(output, /uses the store sqlite, but these services use memory: shop\n +→ .*--kv/);
-    assert.doesNotMatch(output, /^exit/m);
+    assert.match(output, /^exit 1/m);
   }
   for (const words of ["get prices", "set other a=1", "set prices discount=1 --kv memory:"]) {
     assert.doesNotMatch(await shop.muon(`config ${words}`), /This command|^exit/m);

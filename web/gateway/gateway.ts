@@ -4,6 +4,7 @@
  * @module
  */
 
+import { READINESS_PATH } from "../../runtime/rest/readiness_probe.ts";
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
@@ -147,8 +148,11 @@ export interface CommandGatewayOptions {
 export interface CommandGateway extends Gateway {
   /** Like {@link Gateway.fetch}, but it also accepts the connection from the runtime's own server. */
   respond(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response>;
-  /** Whether the gateway has seen all expected services, and is not stopping. */
-  isReady(): boolean;
+  /**
+   * Whether the gateway has seen all expected services, and is not stopping. It is `undefined` if a route responds to
+   * `/readyz`.
+   */
+  isReady(): boolean | undefined;
 }
 
 /** Like {@link createGateway}, with the additional options of a `muon` command. */
@@ -226,7 +230,7 @@ export async function openGateway(
       return site.paths;
     },
     respond: (request, peer, connection) => site.fetch(request, peer, connection),
-    isReady,
+    isReady: () => site.declares(READINESS_PATH) ? undefined : isReady(),
     fetch: (request, { peer = { address: "" } } = {}) => site.fetch(request, peer),
     answer: (request, peer) => site.answer(request, { peer, isReady: readinessCheck }),
     upgrade: (request, peer) => refuseUpgrade(request) ?? site.answer(request, { peer, isUpgrade: true }),

@@ -133,10 +133,7 @@ export class LastHandler implements HonoDispatch {
         cors: middlewareCorsOf(context, passedRequest.headers.get("origin")),
         metadata: this.metadataOf(context),
         hasPassedMiddlewareOf: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
-        unserved() {
-          isUnserved = true;
-          requestContext.unserved?.();
-        },
+        unserved: () => void (isUnserved = true),
         onCall: requestContext.onCall,
       },
     );

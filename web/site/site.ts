@@ -12,12 +12,7 @@ import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/syste
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { pathOf, refuseHost, type ResponseOrPromise, routeMethod } from "../../runtime/rest/entry_checks.ts";
-import {
-  isReadinessProbe,
-  programResponseToProbe,
-  READINESS_PATH,
-  readinessResponse,
-} from "../../runtime/rest/readiness_probe.ts";
+import { isReadinessProbe, READINESS_PATH, readinessResponse } from "../../runtime/rest/readiness_probe.ts";
 import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
@@ -145,17 +140,12 @@ export class Site {
         statusOf,
       );
     this.respond = withMonitoring(
-      (request, requestContext) =>
-        this.#isReadinessProbe(request, requestContext)
-          ? this.#respondToReadiness(request, requestContext)
-          : this.#respond(request, requestContext),
+      (request, requestContext) => this.#respond(request, requestContext),
       ({ response, upgrade }) => (upgrade ?? response).status,
     );
     this.#respondWithoutApp = withMonitoring(
       (request, requestContext): ResponseOrPromise =>
-        this.#isReadinessProbe(request, requestContext)
-          ? this.#respondToReadiness(request, requestContext).then(({ response }) => answerOf(response))
-          : this.#healthResponse(request) ?? dispatcher.answer(request, requestContext),
+        this.#probeResponse(request, requestContext) ?? dispatcher.answer(request, requestContext),
       ({ status }) => status,
     );
   }
@@ -176,12 +166,12 @@ export class Site {
     return [...new Set([...this.#appPaths, ...this.dispatcher.paths, `GET ${HEALTH_PATH}`])];
   }
 
-  /** Whether a route of a method or of the application has exactly this path. */
+  /** Whether a `GET` route of a method or of the application has exactly this path. */
   declares(path: string): boolean {
     const { router } = this.#settings;
     const route = router.routeAt("GET", path)?.target.route;
     return route !== undefined && withPrefix(router.prefix, route.path) === path ||
-      this.#appPaths.some((appPath) => appPath.endsWith(` ${path}`));
+      ["GET", "ALL"].some((method) => this.#appPaths.includes(`${method} ${path}`));
   }
 
   /** Whether a request, or the request that a preflight asks about, is for the route of a method. */
@@ -217,7 +207,7 @@ export class Site {
 
   #respond(request: BareRequest, requestContext: SiteRequestContext): Promise<SiteResponse> {
     const { dispatcher } = this;
-    const bareResponse = this.#healthResponse(request) ??
+    const bareResponse = this.#probeResponse(request, requestContext) ??
       (this.#middleware === undefined
         ? dispatcher.answer(request, requestContext)
         : refuseHost(request, this.#settings));
@@ -269,24 +259,13 @@ export class Site {
   }
 
   /**
-   * Responds to a readiness probe. A load balancer may use any host name, but the probe is offered to the program only
-   * if it has one of the site's names.
+   * Responds to `/healthz` and `/readyz` before the middleware and the host check, because a load balancer has no
+   * credentials and may use any host name. It would also take a fallback page or a redirect for a success.
    */
-  async #respondToReadiness(request: BareRequest, requestContext: SiteRequestContext): Promise<SiteResponse> {
-    const serve = (unserved: () => void): Promise<SiteResponse> =>
-      this.#respond(request, { ...requestContext, unserved });
-    const programResponse = refuseHost(request, this.#settings) === undefined
-      ? await programResponseToProbe(serve, ({ response }) => response)
-      : undefined;
-    return programResponse ??
-      { response: responseOf(readinessResponse(request.method, requestContext.isReady!())) };
-  }
-
-  /**
-   * Responds to `/healthz` before the middleware and the host check, because a load balancer has no credentials and may
-   * use any host name.
-   */
-  #healthResponse(request: BareRequest): BareAnswer | undefined {
+  #probeResponse(request: BareRequest, requestContext: SiteRequestContext): BareAnswer | undefined {
+    if (this.#isReadinessProbe(request, requestContext)) {
+      return readinessResponse(request.method, requestContext.isReady!());
+    }
     if (pathOf(request) !== HEALTH_PATH || this.declares(HEALTH_PATH) || !this.acceptsProbe(request)) {
       return undefined;
     }

@@ -10,7 +10,6 @@ import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
 import { type Limits, limitsOf } from "../../../runtime/model/policy.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
-import { READINESS_PATH } from "../../../runtime/rest/readiness_probe.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
 import { checkNativeServer } from "../../../runtime/system/native_server.ts";
 import { createScopeRunner, scoped, type WithScope } from "../../../runtime/system/scopes.ts";
@@ -217,7 +216,7 @@ async function startGateway(
     ...!usesProxyHandler && { answer: scoped(runInScope, gateway.answer) },
     upgrade: scoped(runInScope, gateway.upgrade),
     ...siteServerRequirements,
-    isReady: () => routeNameOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
+    isReady: () => gateway.isReady(),
     ops: opsEndpoints,
   });
   openedResources.push(server);
