@@ -1,4 +1,4 @@
 // web.ts
 import { defineWeb, docsPage, openApiDocument } from "@muon/muon/web";
 
-export default defineWeb({ server: "native", handlers: [openApiDocument, docsPage] });
+export default defineWeb({ handlers: [openApiDocument, docsPage] });

@@ -147,10 +147,6 @@ export function siteSourceOf(
     }} }), { url: "/" })`,
     "export default defineWeb({",
     ...isForEdge ? [] : [
-      "  // Bun.serve or Deno.serve. Remove `server` and `bun` if no proxy or platform stands between the port and the internet.",
-      '  server: "native",',
-      "  // On Bun, no body may be larger than this. Methods have the lower limit maxMessage on every runtime.",
-      "  bun: { maxRequestBodySize: 16 * 1024 * 1024 },",
       "  // Your domains. Beyond this machine, the site starts only with this list. localhost needs no entry.",
       '  // hosts: ["shop.example"],',
       "  // Methods with an `http` route are public. Name further methods here.",

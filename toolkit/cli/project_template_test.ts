@@ -70,3 +70,13 @@ test("the guide to Drizzle shows the code that muon new writes", async () => {
     );
   }
 });
+
+test("a new project gets muon's own server, which has the limits for the internet", () => {
+  const sites = [projectSourcesOf("shop", { route: false }), drizzleSourcesOf("shop")].map((files) =>
+    files["web.ts"]
+  );
+  for (const site of sites) {
+    assert.match(site, /defineWeb\(/);
+    assert.doesNotMatch(site, /^ *(server|bun):/m);
+  }
+});
