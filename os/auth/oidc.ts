@@ -107,7 +107,7 @@ export class OidcAuth implements AuthProvider {
       this.#issuers.some((issuer) => issuer.is(claims.iss));
     if (!isAccepted) throw this.#wrongIssuerError(claims.iss);
     const account = accountFromClaims(claims, this.#options);
-    const hasSeveralIssuers = (issuers ?? this.#issuers).length > 1 || issuers?.[0]!.includes(ANY_TENANT);
+    const hasSeveralIssuers = (issuers ?? this.#issuers).length > 1 || issuers?.[0]?.includes(ANY_TENANT);
     return hasSeveralIssuers ? { ...account, issuer: String(claims.iss) } : account;
   }
 

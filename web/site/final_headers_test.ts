@@ -16,6 +16,7 @@ test("only the response of a method without Cache-Control becomes private", () =
 test("the policy of a download is added once, and its carrier is removed", () => {
   const download = { readsMethod: false, downloadPolicy: "sandbox" };
   assert.deepEqual(headersAfter({}, download), { [CSP]: "sandbox" });
+  assert.deepEqual(headersAfter({ [CSP]: "img-src *" }, {}), { [CSP]: "img-src *" });
   assert.deepEqual(headersAfter({ "muon-download-policy": "sandbox" }, {}), { [CSP]: "sandbox" });
   assert.deepEqual(headersAfter({ [CSP]: "img-src *, sandbox" }, download), { [CSP]: "img-src *, sandbox" });
   for (const weaker of ["sandbox allow-scripts", "script-src sandbox"]) {
