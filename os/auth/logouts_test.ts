@@ -4,7 +4,8 @@ import { elapse } from "../../tests/support/elapse.ts";
 import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { stores } from "../kv/stores.ts";
 import { auth, sessions } from "../mod.ts";
-import { signJwt } from "./jwt.ts";
+import { signJwt, unverifiedClaims } from "./jwt.ts";
+import { provider } from "./provider.ts";
 import { AUTH_BUCKET, LOGOUTS_PREFIX, REVOKED_PREFIX } from "./layout.ts";
 
 const DAY = 86_400_000;
@@ -18,6 +19,7 @@ async function start() {
   return Object.assign(world, {
     kv,
     tokens: mesh.use(auth),
+    signer: await checker.use(provider),
     issue: (id = "ada", claims = {}) => mesh.use(auth).issue({ id, claims }, { ttl: 30 * DAY }),
     endAll: (options) => mesh.use(sessions).endAll("ada", options),
     async statuses(...tokens) {
@@ -48,6 +50,7 @@ test("endAll ends the earlier tokens of its account, and no later one, even with
   await world.endAll();
   assert.equal(await statusOf(world.tokens.verify(second)), REFUSED);
   const third = await world.issue();
+  assert.equal(typeof (await unverifiedClaims(third)).muon_logout, "number");
   assert.deepEqual(await world.statuses(first, second, third, ofGrace), [REFUSED, REFUSED, "ok", "ok"]);
 });
 
@@ -73,6 +76,11 @@ test("a token stays ended after the watched copy of the logout has expired", asy
   await world.clock.advance(DAY);
   assert.deepEqual(await Array.fromAsync(world.kv.list(REVOKED_PREFIX)), []);
   assert.deepEqual(await world.statuses(young, old, later), [REFUSED, REFUSED, "ok"]);
+  // An open stream checks its token in this way.
+  const ofStreams = await Promise.all(
+    [old, later].map((token) => statusOf(world.signer.verifyExpired(token))),
+  );
+  assert.deepEqual(ofStreams, [REFUSED, "ok"]);
 });
 
 test("a young token needs no read of the store, and an old one needs one read a day", async () => {
@@ -116,3 +124,14 @@ for (const prefix of [LOGOUTS_PREFIX, REVOKED_PREFIX]) {
     assert.deepEqual(await world.statuses(between, await world.issue()), [REFUSED, "ok"]);
   });
 }
+
+test("a revocation lasts as long as its token, also reaches an expired one, and ignores other texts", async () => {
+  await using world = await start();
+  const [long, expired] = [await world.issue(), await world.tokens.issue({ id: "ada" }, { ttl: 1_000 })];
+  await world.clock.advance(60_000);
+  for (const token of [long, expired, "no token"]) await world.tokens.revoke(token);
+  await world.statuses();
+  assert.equal(await statusOf(world.signer.verifyExpired(expired)), REFUSED);
+  await world.clock.advance(DAY);
+  assert.deepEqual(await world.statuses(long), [REFUSED]);
+});

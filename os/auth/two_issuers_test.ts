@@ -5,7 +5,9 @@ import { Method, Service } from "../../mod.ts";
 import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { identifyBy, metadataOf } from "../../web/access/authorize.ts";
-import { accountOf, allow, cached, limit, once, starterOf, Workflow, workflows } from "../mod.ts";
+import { stores } from "../kv/stores.ts";
+import { storedId } from "../workflow/store/run_id.ts";
+import { accountOf, allow, auth, cached, limit, once, starterOf, Workflow, workflows } from "../mod.ts";
 
 const A = "https://a.example";
 const B = "https://b.example";
@@ -60,6 +62,13 @@ async function start() {
       const system = issuers.system();
       service = await world.serve((it) => it.handle(Shop), { system, settings: { auth: urls.join() } });
     },
+    /** Deletes the entries of a bucket whose keys match. */
+    async forget(bucket, matches) {
+      const kv = await service.use(stores).of(bucket).open();
+      const keys = (await Array.fromAsync(kv.list(`${bucket}/`), ({ key }) => key)).filter(matches);
+      assert.notDeepEqual(keys, []);
+      await kv.commit(keys.map((key) => ({ key, value: null })));
+    },
     call: (method, options) => service.call("shop", `Shop.${method}`, undefined, options),
     async run(options, { workflow = "monthly", account } = {}) {
       const run = workflows(service, "shop", options)[workflow]("2027-01", account && { account });
@@ -90,10 +99,55 @@ test("each has its own run, also if both start at once", async () => {
   await using world = await start();
   await world.accept(A, B);
   const users = [await world.as(A), await world.as(B)];
+  // Let the service cache both tokens, so that the calls proceed in step.
+  for (const user of users) await world.call("Limited", user);
   const results = await Promise.all(users.map((user) => world.run(user)));
   assert.deepEqual(results.map((result) => result.split(" ")[0]), [A, B]);
   assert.deepEqual(await Promise.all(users.map((user) => world.run(user))), results);
   assert.deepEqual(new Set(world.starters), new Set([undefined, "ada"]));
+});
+
+test("each has its own idempotency key if both send it at once, and after the other's has expired", async () => {
+  await using world = await start();
+  await world.accept(A, B);
+  const users = [await world.as(A), await world.as(B)];
+  for (const user of users) await world.call("Limited", user);
+  const pay = (user) => world.call("Pay", { ...user, idempotencyKey: "k" });
+  const results = await Promise.all(users.map(pay));
+  assert.deepEqual(results.map((result) => result.split(" ")[0]), [A, B]);
+  await world.forget("muon.once", (key) => !/-[\da-f]{32}$/.test(key));
+  assert.equal(await pay(users[1]), results[1]);
+});
+
+test("the second user keeps the run after the first one's is deleted", async () => {
+  await using world = await start();
+  await world.accept(A, B);
+  const b = await world.as(B);
+  await world.run(await world.as(A));
+  assert.equal(await world.run(b), `${B} 2`);
+  await world.forget("muon.flow", (key) => decodeURIComponent(key).includes(storedId("2027-01", "ada")));
+  assert.equal(await world.run(b), `${B} 2`);
+});
+
+test("a subject that looks like the account of another issuer's user shares nothing with that user", async () => {
+  await using world = await start();
+  await world.accept(A, B);
+  await world.run(await world.as(A));
+  await world.run(await world.as(A, { sub: `${B}#ada` }));
+  await assert.rejects(world.run(await world.as(B)), { status: "permission_denied" });
+});
+
+test("an account names its issuer only if there can be several", async () => {
+  await using world = await start();
+  const { metadata: { authorization } } = await world.as(A, { iss: `${A}/acme`, tid: "acme" });
+  const issuerWith = async (auth_issuer) => {
+    const settings = { auth: `jwks:${A}/keys`, auth_issuer };
+    const mesh = await world.mesh({ system: world.issuers.system(), settings });
+    return (await mesh.use(auth).verify(authorization.split(" ")[1])).issuer;
+  };
+  assert.equal(await issuerWith(`${A}/acme`), undefined);
+  assert.equal(await issuerWith(`${A}/{tenantid}`), `${A}/acme`);
+  assert.equal(await issuerWith(`${A}/acme,${B}`), `${A}/acme`);
 });
 
 test("what was stored with one issuer stays with its owner, whichever issuers are accepted later", async () => {

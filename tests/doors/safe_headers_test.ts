@@ -110,7 +110,7 @@ test("a middleware decides about caches, and the application's own routes are le
   assert.equal(await headerOf(door, "/count?when=before", "cache-control"), "public");
   assert.equal(await headerOf(door, "/count?when=after", "cache-control"), "max-age=5");
   assert.equal(await headerOf(door, "/alias", "cache-control"), "private");
-  assert.equal(await headerOf(door, "/own", "cache-control"), null);
+  for (const path of ["/own", "/nothing"]) assert.equal(await headerOf(door, path, "cache-control"), null);
 });
 
 test("Hono's cache keeps a response, and what it returns is still private and sandboxed", async (t) => {

@@ -31,5 +31,5 @@ test("the dashboard shows the values of a run without their secrets, and exports
   const values = await (await ask("values")).text();
   assert.match(values, /ada@shop\.example.*resetToken.*confirm\?code=\[redacted\]/);
   assert.doesNotMatch(values, /s3cret/);
-  assert.match(await (await ask("export")).text(), /permission_denied/);
+  assert.match(await (await ask("export")).text(), /"status":"permission_denied"/);
 });
