@@ -102,6 +102,22 @@ test("the layers of a protobuf message may use either name of a field", async ()
   assert.deepEqual([source, $typeName], ["file /etc/b.json", undefined]);
 });
 
+test("a misspelt variable is refused, unless the schema keeps it", async () => {
+  await using world = new AuthWorld();
+  const shape = {
+    dryRun: z.boolean().default(false),
+    mail: z.object({ host: z.string().optional() }).prefault({}),
+  };
+  for (const [name, meant] of [["SHOP_DRY_RNU", "SHOP_DRY_RUN"], ["SHOP_MAIL_HOST", "SHOP_MAIL__HOST"]]) {
+    const mesh = await world.mesh({ env: { [name]: "true" } });
+    await assert.rejects(
+      mesh.use(config("shop", z.object(shape))).get(),
+      new RegExp(`${name} .* ${meant}\\?`),
+    );
+    assert.equal((await mesh.use(config("shop", z.looseObject(shape))).get()).dryRun, false);
+  }
+});
+
 test("variables find their setting, as JSON or as text; those of Kubernetes are ignored", async () => {
   await using world = new AuthWorld();
   const env = {

@@ -5,6 +5,7 @@
  */
 
 import { typeOf } from "../../runtime/codec/codec.ts";
+import { refuseMisspelt } from "../../runtime/config/misspelt_variables.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { runSchema } from "../../runtime/model/schema/rejections.ts";
 import {
@@ -44,6 +45,7 @@ export interface ConfigDeclaration {
  * Merges layers, then the variables, and checks the result.
  *
  * @throws {Error} If the merged settings do not fit the schema. The message names the source of each wrong setting.
+ * @throws {StartError} If the name of a variable is misspelt.
  */
 export async function resolveSettings(
   layers: readonly Layer[],
@@ -144,13 +146,18 @@ export async function resolveSettings(
       sourceOf(path) ?? (schemaPaths.length === 0 || overlapsAny(schemaPaths, path) ? "default" : "computed"),
     ]),
   );
+  const isUnknown = (path: string) => !overlapsAny(paths, path) && !overlapsAny(schemaPaths, path);
+  const variablePaths = variables.map(({ keys }) => keys.join("."));
+  refuseMisspelt(
+    variables.filter(({ keys }) => isUnknown(keys.join("."))).map(({ variable }) => variable),
+    schemaPaths.filter((path) => !variablePaths.includes(path)).map((path) => variableOf(name, path)),
+    variableOf(name, ""),
+  );
   return {
     value: deepFreeze(result.value),
     input,
     sources: Object.freeze(Object.fromEntries(sources)),
-    unknown: [...sourcesByPath].filter(([path]) =>
-      !sources.has(path) && !overlapsAny(paths, path) && !overlapsAny(schemaPaths, path)
-    )
+    unknown: [...sourcesByPath].filter(([path]) => !sources.has(path) && isUnknown(path))
       .map(([path, source]) => `${path} (${source})`),
   };
 }
@@ -198,7 +205,7 @@ function variablesOf({ name, variables }: ConfigDeclaration, knownNames: Tree) {
       level = Object(level[key]);
       return key;
     });
-    return { source: `variable ${variable}`, keys, text: environment[variable]! };
+    return { variable, source: `variable ${variable}`, keys, text: environment[variable]! };
   });
 }
 

@@ -1,5 +1,5 @@
 /**
- * Refuses the `MUON_*` variables whose names are misspelt. The error never contains the value of a variable.
+ * Refuses the variables whose names are misspelt. The error never contains the value of a variable.
  *
  * @module
  */
@@ -14,14 +14,18 @@ export const VARIABLE_PREFIX = "MUON_";
 const MIN_LENGTH_FOR_TWO_TYPOS = 10;
 
 /**
- * Compares the names of variables that nothing reads with the known names. All names begin with `MUON_`.
+ * Compares the names of variables that nothing reads with the known names. All names begin with `prefix`.
  *
  * @throws {StartError} If an unknown name closely resembles a known name.
  */
-export function refuseMisspelt(unknownNames: readonly string[], knownNames: readonly string[]): void {
+export function refuseMisspelt(
+  unknownNames: readonly string[],
+  knownNames: readonly string[],
+  prefix: string = VARIABLE_PREFIX,
+): void {
   const problems = unknownNames.flatMap((name) => {
     const meant = knownNames.find((knownName) =>
-      isMisspelling(name.slice(VARIABLE_PREFIX.length), knownName.slice(VARIABLE_PREFIX.length))
+      isMisspelling(name.slice(prefix.length), knownName.slice(prefix.length))
     );
     return meant === undefined ? [] : `The variable ${name} is unknown; did you mean ${meant}?`;
   });
