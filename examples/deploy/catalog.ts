@@ -1,6 +1,6 @@
 // catalog.ts
 import { type Context, type Input, Method, run, Service, type Throws } from "@muon/muon";
-import { table } from "@muon/muon/os";
+import { allowPublic, table } from "@muon/muon/os";
 import * as z from "zod";
 import { bookErrors } from "./errors.ts";
 import project from "./muon.json" with { type: "json" };
@@ -13,7 +13,7 @@ const books = table("books", Book.extend({ order: z.string().nullable() }), { in
 
 type CatalogContext = Context & Throws<typeof bookErrors>;
 
-@Service("catalog", { version: "1.0.0", uses: [books] })
+@Service("catalog", { version: "1.0.0", uses: [books], interceptors: [allowPublic] })
 export class Catalog {
   @Method({ input: Book })
   async add(book: Input<typeof Book>, ctx: Context) {

@@ -194,7 +194,14 @@ for (const ending of ["a refusal", "another account", "the client"]) {
     const mesh = await world.mesh();
     const system = createVirtualSystem({ clock });
     const authorize = await authorizeBy("shop", { mesh, system, log: SILENT, setting: () => undefined });
-    await using gateway = await testGateway({ mesh, clock, authorize, expose: "shop", rate: "1/h" });
+    await using gateway = await testGateway({
+      mesh,
+      clock,
+      authorize,
+      expose: "shop",
+      rate: "1/h",
+      trustedProxies: 0,
+    });
     const headers = { ...bearer("a").metadata, accept: "text/event-stream" };
     const response = await gateway.fetch(
       new Request("http://127.0.0.1/shop/run", { method: "POST", headers }),

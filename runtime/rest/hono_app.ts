@@ -30,6 +30,9 @@ interface HandlesErrors {
  */
 const SECRET_LIKE_SEGMENT = /(?<=\/)(?=[^/]*\d)\w[\w:-]{19,}/g;
 
+/** The same constant as in `hono/utils/constants`. It is copied because early versions of Hono 4 lack that module. */
+const COMPOSED_HANDLER = "__COMPOSED_HANDLER";
+
 /**
  * The key in Hono's `c.env` under which a request carries its logger. The logger comes with each request because
  * several services may share an application.
@@ -76,6 +79,24 @@ export function matchingPatterns(route: string, routes: readonly AppRoute[]): re
 }
 
 /** Whether an entry is a middleware, which means that its function takes `next`. Hono's own tools use the same rule. */
-export function isMiddleware({ handler }: AppRoute): boolean {
-  return handler?.length > 1;
+export function isMiddleware(route: AppRoute): boolean {
+  return originalHandlerOf(route)?.length > 1;
+}
+
+/**
+ * Whether an entry responds to each request that reaches it. An entry for all HTTP methods without parameters does not
+ * count, because a wrapper of a middleware may take `...args`.
+ */
+export function isFinalRoute(route: AppRoute): boolean {
+  return !isMiddleware(route) && (route.method !== "ALL" || originalHandlerOf(route).length > 0);
+}
+
+/**
+ * Returns the function that the program has passed for an entry. Hono wraps the routes of a sub-application that has
+ * `onError` in functions that take `next`, and stores the original on the wrapper.
+ */
+export function originalHandlerOf({ handler }: Pick<AppRoute, "handler">): AppRoute["handler"] {
+  const wrapped: AppRoute["handler"] | undefined = (handler as { [COMPOSED_HANDLER]?: never })
+    ?.[COMPOSED_HANDLER];
+  return wrapped === undefined ? handler : originalHandlerOf({ handler: wrapped });
 }

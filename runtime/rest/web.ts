@@ -84,6 +84,8 @@ export interface SiteEntryPointOptions extends LocalDoorOptions {
   readonly waitUntil?: (work: Promise<unknown>) => void;
   /** The kind of HTTP server that the platform requires. @default {the site chooses} */
   readonly server?: "native";
+  /** Whether all requests come through `fetchHandler`, whose caller supplies the client's address. @default {false} */
+  readonly hasOnlyFetchHandler?: boolean;
   /** Counts the responses. @default {they are not counted} */
   readonly stats?: SiteStats | undefined;
   /** Returns whether the process is ready, for `/readyz` at its port. @default {`/readyz` is not served} */

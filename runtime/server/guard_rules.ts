@@ -11,6 +11,7 @@ import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 
 /** The options of a process that decide which of its methods need a guard. */
 export interface GuardedProcess extends Intercepted {
+  /** The site of the process. @default {none} */
   readonly web?: Pick<Web, "exposes"> | undefined;
 }
 

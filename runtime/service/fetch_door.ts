@@ -44,7 +44,6 @@ export class FetchDoor {
   /** How many requests have no response yet. */
   #pendingRequestCount = 0;
   #whenIdle: PromiseWithResolvers<void> | undefined;
-  #hasWarned = false;
 
   constructor(options: FetchDoorOptions) {
     const { site, inScope } = this.#options = options;
@@ -54,7 +53,7 @@ export class FetchDoor {
   /** Responds to a request. */
   async fetch(request: Request, options: FetchOptions | undefined): Promise<Response> {
     if (this.#options.stopping.aborted) return unavailable(request, "this node stops");
-    const peer = asRequestPeer({ address: this.#clientAddressOf(options) });
+    const peer = asRequestPeer({ address: options?.clientAddress ?? "" });
     this.#pendingRequestCount++;
     try {
       return await respondInOwnContext(() => this.#respond(request, peer), this.#options.platform);
@@ -77,19 +76,6 @@ export class FetchDoor {
     if (this.#pendingRequestCount > 0) {
       await until(signal, (this.#whenIdle ??= Promise.withResolvers()).promise).catch(() => {});
     }
-  }
-
-  #clientAddressOf(options: FetchOptions | undefined): string {
-    const address = options?.clientAddress;
-    if (typeof address === "string") return address;
-    if (!this.#hasWarned) {
-      this.#options.log.warn(
-        "a request has come without the client's address, so all such clients share one rate limit: " +
-          "call the handler as handler(request, { clientAddress })",
-      );
-    }
-    this.#hasWarned = true;
-    return "";
   }
 }
 

@@ -244,7 +244,7 @@ export class Ports {
   }
 
   #openSite(isReady: SiteEntryPointOptions["isReady"]): SiteEntryPoint {
-    const { accept, mesh, stopping, how: { system, onlySite, options, components } } = this.#options;
+    const { accept, mesh, stopping, how: { system, onlySite, open, options, components } } = this.#options;
     const { log, recorder } = components;
     const { web, cors = [], limits, interceptors } = options;
     return this.#site = web![OPEN_DOOR](this.#services, {
@@ -259,6 +259,7 @@ export class Ports {
       requests: recorder?.payloads && new RequestRecorder(system, (request) => recorder.request(request)),
       ...onlySite && { ...onlySite, server: "native" },
       stopping,
+      hasOnlyFetchHandler: open === undefined,
       stats: this.siteStats,
       isReady,
       waitUntil: (work) => mesh.waitUntil(work),

@@ -150,7 +150,7 @@ export interface FetchOptions {
   /**
    * The client's IP address, with or without a port. It becomes `ctx.peer.address`, and rate limits count by it.
    *
-   * @default {none: all such clients count as one, and the log has a warning}
+   * @default {none, so `rate` and `clientAddressOf` refuse the request, unless `trustedProxies` gives its address}
    */
   readonly clientAddress?: string | undefined;
 }

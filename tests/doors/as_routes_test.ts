@@ -156,7 +156,7 @@ test("a middleware reads the body of a request that the application has moved", 
 
 test("a middleware passes on the error of a method that it has asked", async () => {
   const app = new Hono();
-  app.post("/notes", (c) => app.request("/orders/lost", {}, c.env));
+  app.post("/notes", (c, _next) => app.request("/orders/lost", {}, c.env));
   await assert.rejects(siteOf(app).typed.note({ text: "" }), {
     status: "not_found",
     detail: "no such order",
@@ -415,23 +415,23 @@ test("prefix moves methods, typed calls and WebSockets, but no file", async () =
   }
 });
 
-test("a basePath that leaves methods uncovered gets one warning", async () => {
-  const warningsOf = async (app, prefix) => {
-    const warnings = [];
+test("a basePath that leaves methods uncovered is a problem", async () => {
+  const problemsOf = async (app, prefix) => {
+    const problems = [];
     const log = {
       ...SILENT,
       child: () => log,
-      warn: (text, { pattern }) => warnings.push(`${pattern} ${text}`),
+      error: (_, { problem }) => problems.push(problem),
     };
     await using own = await publicDoor([Shop]);
     await using _ = await testGateway({ mesh: own.service, web: defineWeb({ app, prefix }), log });
-    return warnings.join("\n");
+    return problems.join("\n");
   };
   const guarded = (base) => new Hono().basePath(base).use((_, next) => next());
-  assert.match(await warningsOf(guarded("/api")), /^\/api .*basePath.*prefix.*$/);
-  assert.match(await warningsOf(guarded("/api"), "/apis"), /basePath/);
-  assert.equal(await warningsOf(guarded("/api"), "/api"), "");
-  assert.equal(await warningsOf(guarded("/:version"), "/v1/shop"), "");
-  assert.equal(await warningsOf(new Hono().basePath("/api").get("/own", (c) => c.text(""))), "");
-  assert.equal(await warningsOf(new Hono().route("/api", guarded("/"))), "");
+  assert.match(await problemsOf(guarded("/api")), /basePath \/api .*prefix/);
+  assert.match(await problemsOf(guarded("/api"), "/apis"), /basePath/);
+  assert.equal(await problemsOf(guarded("/api"), "/api"), "");
+  assert.equal(await problemsOf(guarded("/:version"), "/v1/shop"), "");
+  assert.equal(await problemsOf(new Hono().basePath("/api").get("/own", (c) => c.text(""))), "");
+  assert.equal(await problemsOf(new Hono().route("/api", guarded("/"))), "");
 });

@@ -162,14 +162,13 @@ test("a stop waits for the routes of the site, and refuses new requests", async 
   assert.equal((await shop.send("/me")).status, 503);
 });
 
-test("each client has its own rate, and a missing address gets one warning", async () => {
+test("each client has its own rate, and a request without an address is refused", async () => {
   await using shop = await guest({ web: defineWeb({ rate: "1/m" }) });
   const statuses = [];
   for (const clientAddress of ["203.0.113.1", "203.0.113.1:80", "2001:db8::1", undefined, undefined]) {
     statuses.push((await shop.send("/me", {}, { clientAddress })).status);
   }
-  assert.deepEqual(statuses, [200, 429, 200, 200, 429]);
-  assert.equal(shop.seen.warnings.filter((line) => line.includes("clientAddress")).length, 1);
+  assert.deepEqual(statuses, [200, 429, 200, 500, 500]);
 });
 
 test("misuse says what to do", async () => {

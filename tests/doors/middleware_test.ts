@@ -295,7 +295,7 @@ test("the application keeps its routes, its base path and its notFound", async (
       "https://app.example",
     );
     const foreign = await from("https://provider.example");
-    assert.deepEqual([foreign.text, foreign.headers.get("access-control-allow-origin")], ["own", null]);
+    assert.deepEqual([foreign.status, foreign.headers.get("access-control-allow-origin")], [403, null]);
     assert.equal((await door.send("POST /api/auth/in", { headers: { host: "evil.example" } })).status, 403);
     assert.equal((await door.send("GET /users/me")).status, 200);
     assert.equal((await door.send("GET /nothing")).text, "lost");
@@ -479,39 +479,6 @@ test("app.request reaches a method with c.env, and says so without it", async ()
   assert.match(await (await app.request("/users/7")).text(), /c\.env/);
 });
 
-test("the start warns about settings that do not do what they seem to do", async () => {
-  const warningsOf = async (options) => {
-    const warnings = [];
-    const log = {
-      ...SILENT,
-      enabled: () => true,
-      debug() {},
-      info() {},
-      error() {},
-      with: () => log,
-      child: () => log,
-      warn: (_, fields) => warnings.push(Object.values(fields).join(" ")),
-    };
-    const web = defineWeb({ handlers: [typedCalls], ...options });
-    await using own = await publicDoor([Shop], { web, log, stopTimeout: 10_000 });
-    await using _ = await testGateway({ mesh: own.service, web, log });
-    return warnings;
-  };
-  const twice = (warning) => [warning, warning];
-  assert.deepEqual(
-    await warningsOf({ app: new Hono().use("/shop/wipe", guard()) }),
-    twice("POST /admin/wipe /shop/wipe"),
-  );
-  assert.deepEqual(
-    await warningsOf({ app: new Hono().get("/admin/*", (c) => c.text("page")) }),
-    twice("GET /admin/feed /admin/*"),
-  );
-  assert.deepEqual(await warningsOf({ expose: "shop,!shop.typo" }), ["!shop.typo"]);
-  const app = new Hono().use(guard()).use("/shop/unrouted", guard()).get("/users/me", (c) => c.text("mine"));
-  assert.deepEqual(await warningsOf({ app, expose: "shop" }), []);
-  assert.throws(() => defineWeb({ handlers: [cors()] }), /middleware belongs in "app"/);
-});
-
 test("the error of a handler is logged, and stays inside", async () => {
   const errors = [];
   const log = { ...SILENT, error: (_, { error }) => errors.push(error.message) };
@@ -587,4 +554,8 @@ test("a method's headers are complete when its Response is created, as @hono/nod
   } finally {
     globalThis.Response = original;
   }
+});
+
+test("a middleware among the handlers is refused", () => {
+  assert.throws(() => defineWeb({ handlers: [cors()] }), /middleware belongs in "app"/);
 });

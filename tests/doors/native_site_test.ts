@@ -119,7 +119,7 @@ nativeTest(
       const request = {
         headers: {
           host: pick("shop.example", "Shop.Example:80", "localhost:1"),
-          ...pick({}, { range: "bytes=1-2" }, { origin: "https://other.example" }, { connection: "close" }),
+          ...pick({}, { range: "bytes=1-2" }, { referer: "https://other.example/" }, { connection: "close" }),
           ...pick({}, { cookie: "__Host-muon-token=a" }, { "x-forwarded-for": "192.0.2.1" }, {
             "if-none-match": "*",
           }),

@@ -95,7 +95,7 @@ test("only a route with exactly that path responds in its place", async () => {
   assert.deepEqual(await atPorts({ app: new Hono().get("/readyz", own(404)) }), [404, "own"]);
   for (
     const app of [
-      new Hono().get("/:page", own()),
+      new Hono().get("/:page{r.+}", own()),
       new Hono().use((c, _next) => c.redirect("/login")),
       new Hono().notFound(own()),
       new Hono().post("/readyz", own()).notFound(own()),

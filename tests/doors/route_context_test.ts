@@ -13,7 +13,7 @@ import { createService, fetchHandler, jsonLogger, Method, Service, SILENT, Subsc
 import { kv, setTokenCookie, transaction } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { contextOf, defineWeb } from "../../web/site/mod.ts";
+import { contextOf, defineWeb, openRoute } from "../../web/site/mod.ts";
 import { siteDoors } from "../support/doors.ts";
 
 const signals = [];
@@ -52,6 +52,7 @@ const bank = (c) => contextOf(c).client("bank");
 
 test("calls carry the user and the trace by the rules of a method", async () => {
   const app = new Hono().use("/partner", cors({ origin: "https://partner.example", credentials: true }));
+  app.use(openRoute({ crossSite: true }));
   app.all("/inner", (c) => app.request("/seen", { headers: { cookie: c.req.header("cookie") } }, c.env));
   app.all("/:page", async (c) => c.json(await bank(c).seen()));
   const web = defineWeb({ app, trustedProxies: 1, metadata: { user: () => "ada", role: () => undefined } });

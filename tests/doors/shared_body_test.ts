@@ -162,16 +162,10 @@ function siteOf(app, options = {}) {
   return { fetch, post };
 }
 
-test("own routes and c.req.raw have no limit, and the method keeps its limit", async () => {
-  const echo = async (c) => c.text(await c.req.text());
-  const withOnError = new Hono().post("/users", echo).onError((_, c) => c.text("failed"));
-  const apps = [
-    new Hono().post("/users", echo),
-    new Hono().route("/", withOnError),
-    new Hono().use(async (c, _) => c.text(await c.req.raw.text())),
-  ];
-  for (const app of apps) assert.equal(await (await siteOf(app).post("/users", LARGE)).text(), LARGE);
-  // Without a parameter for `next`, this middleware counts as a route.
+test("c.req.raw has no limit at a method's route, and the method keeps its limit", async () => {
+  const app = new Hono().use(async (c, _) => c.text(await c.req.raw.text()));
+  assert.equal(await (await siteOf(app).post("/users", LARGE)).text(), LARGE);
+  // This middleware has no parameter for `next`.
   const { post } = siteOf(new Hono().use((...given) => given[0].req.text().then(given[1])));
   assert.deepEqual([(await post("/users", LARGE)).status, (await post("/users", ADMIN)).status], [413, 200]);
 });
@@ -181,12 +175,6 @@ test("a typed call has room for base64, also behind a validator", async () => {
   const shop = createClient("shop", { url: "http://localhost", routes: true, fetch });
   assert.equal(await shop.upload({ data: new Uint8Array(1_800) }), 1_800);
   await assert.rejects(shop.upload({ data: new Uint8Array(3_000) }), { status: "resource_exhausted" });
-});
-
-test("a handler at the name of a method gets the body that a middleware has read", async () => {
-  const echo = async ({ request }) => ({ status: 200, headers: {}, body: await request.text() });
-  const { post } = siteOf(new Hono().use((c, next) => c.req.text().then(next)), { handlers: [echo] });
-  assert.equal(await (await post("/shop/add", LARGE)).text(), LARGE);
 });
 
 test("a middleware gets the runtime's own error for a body that was cut off", async () => {

@@ -131,7 +131,7 @@ test("a value that a proxy or a middleware leads to another method reaches none"
 
 test("a call whose HTTP method is overridden still learns that a middleware wants a login", async () => {
   const app = new Hono();
-  app.use(methodOverride({ app, header: "x-method" })).put("/items/:id", (c) => c.redirect("/login"));
+  app.use(methodOverride({ app, header: "x-method" })).put("/items/:id", (c, _next) => c.redirect("/login"));
   const site = siteOf({ app });
   const asPost = (request) =>
     site.fetch(new Request(request, { method: "POST", headers: [...request.headers, ["x-method", "PUT"]] }));
@@ -315,22 +315,6 @@ test("while two versions run, a call succeeds in any order of a load balancer", 
   });
 });
 
-test("the start warns if a prefix moves a method past a middleware", async () => {
-  const guarded = (...uses) =>
-    warnings({ prefix: "/v1", app: uses.reduce((app, use) => app.use(...use), new Hono()) });
-  assert.deepEqual(await guarded(["/times", pass]), ["/times: GET /v1/times"]);
-  assert.deepEqual(await guarded(["/times", pass], ["/v1/*", (_, next) => next()]), [
-    "/times: GET /v1/times",
-  ]);
-  assert.deepEqual(await guarded(["/times", pass], ["/v1/*", pass]), []);
-  assert.deepEqual(await guarded(["/times", pass], ["/v1/times", (_, next) => next()]), []);
-  assert.deepEqual(await guarded(["*", pass]), []);
-  assert.deepEqual(await guarded(["/times", (c) => c.text("no", 403)]), ["/times: GET /v1/times"]);
-  for (const pattern of ["/items/root", "/items/:id{[0-9]+}"]) {
-    assert.ok((await guarded([pattern, pass])).includes(`${pattern}: PUT /v1/items/:id`), pattern);
-  }
-});
-
 test("the client and the OpenAPI document reach the route / at the prefix itself", async () => {
   for (const app of [undefined, new Hono().get("/api/", (c) => c.text("a page"))]) {
     const site = siteOf({ prefix: "/api", app, handlers: [typedCalls, openApiDocument] });
@@ -381,7 +365,7 @@ test("notProcessed is true only if the method has not run, and will not", async 
 
 test("the error of a site to which a route has passed the call on keeps its own facts", async () => {
   const upstream = siteOf();
-  const app = new Hono().all("/refusals", (c) => upstream.fetch(c.req.raw));
+  const app = new Hono().all("/refusals", (c, _next) => upstream.fetch(c.req.raw));
   const error = await siteOf({ app }).client().refuse().catch((error) => error);
   assert.deepEqual([error.status, error.notProcessed], ["internal", undefined]);
   assert.match(upstream.logged.at(-1).hint, /HTTPException .* throw a MuonError/);

@@ -184,7 +184,7 @@ test("timeout, trustedProxies and rate apply", async () => {
   await proxied.each(async (door) =>
     assert.equal((await door.send("GET /address", { headers })).text, '"192.0.2.7"')
   );
-  await using direct = await publicDoor([Shop], { web: defineWeb() });
+  await using direct = await publicDoor([Shop], { web: defineWeb({ trustedProxies: 0 }) });
   assert.equal((await direct.send("GET /address", { headers })).text, '"127.0.0.1"');
 });
 

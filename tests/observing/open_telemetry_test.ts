@@ -323,7 +323,9 @@ test("muon api has a span for each request, also one that it refuses, and its ca
   const code = { ...inMemory(), log: SILENT };
   await using stock = createService(code).handle(Stock);
   await stock.start();
-  await using api = startMuon("api --api_address 127.0.0.1:0 --api_rate 1/h", { code });
+  await using api = startMuon("api --api_address 127.0.0.1:0 --api_rate 1/h --api_trusted_proxies 0", {
+    code,
+  });
   const url = await api.printed(/http:\S+/);
   const headers = { traceparent: `00-${TRACE}-00f067aa0ba902b7-01` };
   for (const path of ["/look?token=s3cret", "/look", "/none", "/healthz"]) {

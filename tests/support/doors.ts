@@ -8,7 +8,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { edge } from "../../edge.ts";
-import { createService, type ServiceOptions, SILENT, system } from "../../mod.ts";
+import { createService, type Peer, type ServiceOptions, SILENT, system } from "../../mod.ts";
 import { webOptionsOf } from "../../web/site/define.ts";
 import { defineWeb, type Web } from "../../web/site/mod.ts";
 import { startMuon } from "./command.ts";
@@ -70,15 +70,16 @@ export async function commandDoor(
 }
 
 /** Serves a function that responds to requests. */
-export async function fetchDoor(fetch: (request: Request) => Promise<Response>): Promise<Door> {
+export async function fetchDoor(fetch: (request: Request, peer: Peer) => Promise<Response>): Promise<Door> {
   const host = await (await system()).platform.serve({ exposed: true });
-  host.mount({ name: "fetch", matches: () => true, fetch: (request) => fetch(request) });
+  host.mount({ name: "fetch", matches: () => true, fetch });
   return doorAt(host.addresses[0]!, host);
 }
 
 /** Serves classes with `edge`. */
 export function edgeDoor(classes: readonly object[], options: object = {}): Promise<Door> {
-  return fetchDoor(edge(classes as never, { log: SILENT, web: defineWeb(), ...options }).fetch);
+  const worker = edge(classes as never, { log: SILENT, web: defineWeb(), ...options });
+  return fetchDoor((request) => worker.fetch(request));
 }
 
 /** The sites that a file for `--api_web` can export, by their index. */
@@ -121,7 +122,7 @@ export async function siteDoors(
   const doors = {
     public: own,
     api: await apiDoor(web, "--api_auth none"),
-    gateway: await fetchDoor(gateway.fetch),
+    gateway: await fetchDoor((request, peer) => gateway.fetch(request, { peer })),
     edge: await edgeDoor(classes, { web }),
     ...native && {
       native: await publicDoor(classes, { web: nativeWeb, namespace: "native" }),

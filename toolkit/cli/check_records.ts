@@ -44,7 +44,7 @@ export function checkRegistry({ registry }: MeshSnapshot): readonly Finding[] {
   return findings;
 }
 
-/** Returns a finding for each HTTP route that two methods declare, because `muon api` serves only one of the two. */
+/** Returns a finding for each HTTP route that two methods declare, because `muon api` serves neither. */
 export async function checkRoutes({ registeredRecords: records }: MeshSnapshot): Promise<readonly Finding[]> {
   if (!records.some(({ endpoints }) => endpoints.some(({ metadata }) => metadata.http !== undefined))) {
     return [];
@@ -58,7 +58,7 @@ export async function checkRoutes({ registeredRecords: records }: MeshSnapshot):
     ok: "warn",
     what:
       `${firstMethod.service} ${firstMethod.member} and ${secondMethod.service} ${secondMethod.member} have the same route, ${httpRoute}`,
-    next: "give one of them another path: muon api serves only one",
+    next: "give one of them another path: muon api serves neither",
     about: { kind: "service", service: secondMethod.service },
   }));
 }

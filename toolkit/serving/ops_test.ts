@@ -78,7 +78,9 @@ for (const [name, guard] of Object.entries(SERVERS)) {
 }
 
 test("the gateway counts by route and status, with refusals, and shows that only to this machine", async () => {
-  await using api = await serve("api --api_address :0 --enable_stats --expose shop --api_rate 4/h");
+  await using api = await serve(
+    "api --api_address :0 --enable_stats --expose shop --api_rate 4/h --api_trusted_proxies 0",
+  );
   for (const path of ["/orders/1", "/orders/2?a=b", "/orders/x", "/none/1", "/none/2", "/healthz"]) {
     await ask(api.url + path);
   }

@@ -11,6 +11,11 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
+import {
+  UNKNOWN_ADDRESS,
+  UNKNOWN_ADDRESS_TEXTS,
+  type UnknownAddress,
+} from "../../runtime/system/peer_address.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { RateLimit } from "../../runtime/util/rate_limit.ts";
 import { ANONYMOUS, checkSameAccount } from "./accounts.ts";
@@ -21,6 +26,7 @@ import type { Passed } from "../routing/handler.ts";
 import { withPublicMethods } from "./public_methods.ts";
 import { parseRate } from "./rate_limit.ts";
 import { rememberHeaders } from "./sent_headers.ts";
+import { checkProxiesForRate, PROXY_HEADERS, unknownAddressOf } from "./unknown_address.ts";
 
 /** The options that decide who may call a gateway, and how often. */
 export interface AdmissionOptions {
@@ -31,8 +37,14 @@ export interface AdmissionOptions {
    * address if it has no account. @default {no limit}
    */
   readonly rate?: string | undefined;
-  /** The number of proxies in front of the gateway whose `X-Forwarded-For` entries are trusted. @default {0} */
-  readonly trustedProxies?: number;
+  /** The number of proxies in front of the gateway whose `X-Forwarded-For` entries are trusted. `rate` needs it. @default {not known} */
+  readonly trustedProxies?: number | undefined;
+}
+
+/** The address of a request's client, and the reason if that address may be wrong. */
+interface Client {
+  readonly address: string;
+  readonly unknown: UnknownAddress | undefined;
 }
 
 /** A request of which only the headers are read. */
@@ -40,28 +52,45 @@ interface WithHeaders {
   readonly headers: Pick<BareRequest["headers"], "get">;
 }
 
-/** The headers in which a proxy reports the client's address. */
-export const PROXY_HEADERS: readonly string[] = ["forwarded", "x-forwarded-for", "x-real-ip"];
+/** The name of the service under which keys, rules and `authorize` see a request to the site itself, such as a Hono route. */
+export const SITE_NAME = "muon.api";
+/** The placeholder for the method when a request that calls no method is admitted. */
+export const NO_METHOD: Called["method"] = { name: "", request: null, response: null, metadata: {} };
+
+/** What a request calls, and whether it is exempt from `authorize`. */
+export interface AdmittedCall extends Called {
+  readonly isAnonymous?: boolean | undefined;
+}
+
+/** Returns what a request to the site itself calls. */
+export function callOfSite(isAnonymous: boolean | undefined): AdmittedCall {
+  return { record: { name: SITE_NAME }, method: NO_METHOD, isAnonymous };
+}
 
 /** Checks the caller, the permission and the rate limit of each request to a gateway. */
 export class Admission {
+  /** Whether a request can be refused. */
+  readonly checksCallers: boolean;
   readonly #authorize: Authorize | undefined;
   readonly #rateLimit: RateLimit | undefined;
-  readonly #trustedProxies: number;
+  readonly #trustedProxies: number | undefined;
   /** The proxy headers that are dropped from requests. Without a trusted proxy, the client itself could have set them. */
   readonly #untrustedHeaders: readonly string[];
   readonly #log: Logger | undefined;
   #hasWarnedOfTickets = false;
 
-  /** @throws {CommandError} If `rate` is not a valid rate. */
-  constructor({ authorize, rate, trustedProxies = 0 }: AdmissionOptions, clock: Clock, log?: Logger) {
+  /** @throws {CommandError} If `rate` is not a valid rate, or lacks `trustedProxies`. */
+  constructor(options: AdmissionOptions, clock: Clock, log?: Logger) {
+    const { authorize, rate, trustedProxies } = options;
+    this.#trustedProxies = trustedProxies;
+    this.checksCallers = (authorize ?? rate) !== undefined;
     this.#log = log;
     this.#authorize = authorize && withPublicMethods(authorize);
     this.#rateLimit = rate === undefined
       ? undefined
       : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
-    this.#trustedProxies = trustedProxies;
-    this.#untrustedHeaders = trustedProxies > 0 ? [] : PROXY_HEADERS;
+    checkProxiesForRate(rate, trustedProxies);
+    this.#untrustedHeaders = trustedProxies ? [] : PROXY_HEADERS;
   }
 
   /**
@@ -70,13 +99,14 @@ export class Admission {
    *
    * @throws {MuonError} If the caller is unknown, may not call this method, or has sent too many requests.
    */
-  admit(request: WithHeaders, peer: Peer, called: Called): Passed | Promise<Passed> {
+  admit(request: WithHeaders, peer: Peer, called: AdmittedCall): Passed | Promise<Passed> {
     const address = this.#addressOf(request, peer);
+    const client = { address, unknown: unknownAddressOf(request.headers, peer, this.#trustedProxies) };
     const authorize = this.#authorize;
-    if (authorize === undefined) return this.#acceptCaller(address);
+    if (authorize === undefined || called.isAnonymous) return this.#acceptCaller(client);
     const countAndRethrow = (error: unknown): never => {
       // Count a refused request against the rate limit of its address, to slow down the guessing of keys.
-      this.#rateLimit?.take(networkOf(address));
+      this.#countByAddress(client);
       throw error;
     };
     const { record: { name: service }, method: { name, metadata } } = called;
@@ -86,7 +116,7 @@ export class Admission {
     );
     let hasPassedRecheck = false;
     const acceptAccount = (admitted: Account): Passed =>
-      this.#acceptCaller(address, admitted, async () => {
+      this.#acceptCaller(client, admitted, async () => {
         try {
           const currentAccount = await authorize({
             header: readRememberedHeader,
@@ -129,19 +159,25 @@ export class Admission {
     );
   }
 
-  #acceptCaller(address: string, caller?: Account, recheck?: Recheck): Passed {
+  #countByAddress({ address, unknown }: Client): void {
+    if (this.#rateLimit === undefined) return;
+    if (unknown === undefined) return this.#rateLimit.take(networkOf(address));
+    this.#log?.error("rate cannot count a request", { reason: UNKNOWN_ADDRESS_TEXTS[unknown] });
+    throw new MuonError("internal", "the address of the client is not known: see the log", { id: SITE_NAME });
+  }
+
+  #acceptCaller(client: Client, caller?: Account, recheck?: Recheck): Passed {
+    const { address, unknown } = client;
     const account = caller === ANONYMOUS ? undefined : caller;
-    this.#rateLimit?.take(
-      account === undefined
-        ? networkOf(address)
-        : `account ${account.name}\n${account.metadata?.[ACCOUNT_ISSUER]}`,
-    );
+    if (account === undefined) this.#countByAddress(client);
+    else this.#rateLimit?.take(`account ${account.name}\n${account.metadata?.[ACCOUNT_ISSUER]}`);
     return {
       address,
       without: [...this.#untrustedHeaders, ...account?.secrets ?? []],
       added: {
         ...account && { ...account.metadata, "muon-account": account.name },
         ...address !== "" && { "muon-client-address": address },
+        ...unknown !== undefined && { [UNKNOWN_ADDRESS]: unknown },
       },
       account,
       recheck,
@@ -150,6 +186,7 @@ export class Admission {
 
   /** Returns the address of the client: the address that the outermost trusted proxy saw, or otherwise the peer's. */
   #addressOf({ headers }: WithHeaders, { address }: Peer): string {
-    return forwardedAddress(headers, this.#trustedProxies) ?? ipOf(address) ?? address.replace(/:\d+$/, "");
+    return forwardedAddress(headers, this.#trustedProxies ?? 0) ?? ipOf(address) ??
+      address.replace(/:\d+$/, "");
   }
 }

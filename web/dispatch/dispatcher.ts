@@ -36,6 +36,7 @@ import { subprotocols } from "../../runtime/system/protocol_router.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
 import { andThen, isPromise } from "../../runtime/util/async.ts";
+import { callOfSite, NO_METHOD, SITE_NAME } from "../access/admission.ts";
 import type { Called } from "../access/authorize.ts";
 import { checkedSocket } from "../access/checked_socket.ts";
 import { headOf, headWithQueryToken, requestWithQueryToken } from "../access/query_token.ts";
@@ -71,8 +72,6 @@ interface HandlerChoice extends RouteMatch<ExposedMethod> {
 }
 
 const ERROR_ID = "muon.api";
-/** The placeholder for the method when a request that calls no method is admitted. */
-const NO_METHOD = { name: "", request: null, response: null, metadata: {} };
 
 /** Serves requests with the methods of a backend, or else with the handlers. */
 export class Dispatcher {
@@ -143,7 +142,7 @@ export class Dispatcher {
       return serveUnrouted(admittedRequest, this.#unroutedOf(admittedRequest), settings);
     }
     const { target: method, parameters } = match;
-    const refusal = this.#refusalOf(admittedRequest, method);
+    const refusal = settings.refusalOf?.(method) ?? this.#refusalOf(admittedRequest, method);
     if (refusal !== undefined) return refuseRestRequest(original, refusal, admittedRequest);
     if (method.method.metadata.stream === "true" && wantsSocket(original)) {
       return catchAsResponse(admittedRequest, () => this.#upgradeToSocket(admittedRequest, match));
@@ -335,7 +334,10 @@ export class Dispatcher {
         }),
       admit: async (name) => {
         if (page === "embedding") throw cors.refusal(pageHeaders(request), ERROR_ID);
-        return await this.#admitRequest(request, context, { record: { name }, method: NO_METHOD });
+        const called = name === SITE_NAME
+          ? callOfSite(context.isAnonymous)
+          : { record: { name }, method: NO_METHOD };
+        return await this.#admitRequest(request, context, called);
       },
     };
   }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { MuonError } from "../../runtime/model/errors.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
 import type { Arrival, EntryPointPolicy, ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
 import type { RestServerOptions } from "../../runtime/rest/rest_server.ts";
@@ -32,6 +33,8 @@ export interface DispatcherOptions
   readonly checksCredentials?: boolean | undefined;
   /** The handlers for requests that match no route. They are tried in order. */
   readonly handlers: readonly GatewayHandler[];
+  /** Returns the error for a method that must not be served now. @default {all methods are served} */
+  readonly refusalOf?: (method: ExposedMethod) => MuonError | undefined;
   /** Records the caller and the method of each request, under `muon dev`. @default {nothing is recorded} */
   readonly requests?: RequestRecorder | undefined;
   /** Logs the errors of handlers whose text is hidden from the client. @default {none} */
@@ -47,6 +50,8 @@ export type DispatchSettings = DispatcherOptions & EntryPointPolicy & { readonly
 export interface DispatchContext extends Arrival, Pick<Unrouted, "environment" | "anySpelling"> {
   /** Metadata from the site's middleware. The client's headers of these names are dropped. @default {none} */
   readonly metadata?: Readonly<Record<string, string | undefined>> | undefined;
+  /** Whether `openRoute` lets the request pass `authorize`, if it calls no service. @default {false} */
+  readonly isAnonymous?: boolean | undefined;
   /** Whether the request asks for a WebSocket, and its host can open one. @default {false} */
   readonly isUpgrade?: boolean;
   /** Returns whether the request has passed through the middleware of a method. @default {there is no middleware} */

@@ -6,7 +6,9 @@
 
 import { READINESS_PATH } from "../../runtime/rest/readiness_probe.ts";
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
-import type { Clock } from "../../plugin.ts";
+import type { Clock, ServiceRecord } from "../../plugin.ts";
+import { isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
+import { Exclusions } from "./exclusions.ts";
 import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { type Limits, limitsOf } from "../../runtime/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
@@ -42,7 +44,8 @@ export interface GatewayOptions extends AdmissionOptions {
   readonly expose?: string | Exposure;
   /**
    * The names of services that are expected to start. Until all of them have registered, a request without a route gets
-   * 503 instead of 404. If the site has a `prefix`, this holds only for the paths below it.
+   * 503 instead of 404. If the site has a `prefix`, this holds only for the paths below it. If the list has entries,
+   * each exclusion in `expose` must match one of these services, or one of their methods.
    *
    * @default {[]}
    */
@@ -99,7 +102,7 @@ export interface Gateway extends AsyncDisposable {
  * ```ts
  * await using mesh = await connect();
  * await using gateway = await createGateway({ mesh, web: defineWeb({ hosts: ["shop.example"] }) });
- * Deno.serve((request) => gateway.fetch(request));
+ * Deno.serve((request, { remoteAddr }) => gateway.fetch(request, { peer: { address: remoteAddr.hostname } }));
  * ```
  */
 export async function createGateway(options: GatewayOptions): Promise<Gateway> {
@@ -170,12 +173,13 @@ export async function openGateway(
     log = SILENT,
     details = false,
   } = options;
-  const { authorize, rate = web.rate, trustedProxies = web.trustedProxies ?? 0, handlers = [] } = options;
+  const { authorize, rate = web.rate, trustedProxies = web.trustedProxies, handlers = [] } = options;
   const clock = options.clock ?? (await systemOfRuntime()).clock;
   const limits = limitsOf(options.limits);
   const exposure = typeof expose === "object" ? expose : gatewayExposureOf(expose, log);
-  const onRoutesChanged = (routes: Routes): void => {
-    site.checkRoutes();
+  const onRoutesChanged = (routes: Routes, records: readonly ServiceRecord[]): void => {
+    const seenRecords = records.filter((record) => !isUnlisted(record));
+    site.refuseMethods([...site.checkRoutes(), ...exclusions.problemsOf(routes.methods, seenRecords)]);
     options.changed?.(routes);
   };
   const queue = options.overloadQueue === false ? undefined : await createCallQueue(clock);
@@ -195,6 +199,7 @@ export async function openGateway(
     expect,
     onRoutesChanged,
   });
+  const exclusions = new Exclusions(typeof expose === "object" ? undefined : expose, expect);
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
   const stopController = new AbortController();
   const backgroundWork = new BackgroundWork(log);

@@ -147,7 +147,7 @@ describe("the gateway", () => {
   });
 
   test("drops metadata that only muon and proxies set", async () => {
-    await using api = await open({ expose: "shop.*" });
+    await using api = await open({ expose: "shop.*", trustedProxies: 0 });
     const headers = { "x-tenant": "a", "muon-account": "root", "x-forwarded-for": "1.2.3.4", cookie: "a=b" };
     const { text } = await api.ask("/shop.catalog/seen", { headers });
     assert.deepEqual(JSON.parse(text), {
@@ -226,7 +226,7 @@ describe("the gateway", () => {
     assert.equal((await api.ask("/greeter/say/hello?name=John")).status, 405);
   });
 
-  test("a service that starts later is served at once, and the first of two equal routes stays", async () => {
+  test("a service that starts later is served at once, except at a route that another service has", async () => {
     await using api = await open();
     @Service("a.later")
     class Later {
@@ -245,7 +245,7 @@ describe("the gateway", () => {
     try {
       while ((await api.ask("/later")).status === 404) await new Promise((resolve) => setImmediate(resolve));
       assert.equal((await api.ask("/later")).text, '"here"');
-      assert.equal((await api.ask("/items/tea")).text, '{"sku":"tea","price":2}');
+      assert.equal((await api.ask("/items/tea")).status, 503);
       const [conflict] = api.gateway.routes.conflicts;
       assert.deepEqual([conflict?.http, conflict?.first.service, conflict?.second.service], [
         "GET /items/:id",

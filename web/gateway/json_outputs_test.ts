@@ -55,7 +55,9 @@ async function startGateway({ limits = {}, wrap = (mesh) => mesh, ...options } =
   await mesh.call("shop", "Shop.Value").catch(() => {});
   const gateway = stack.use(await testGateway({ mesh: wrap(mesh), expose: "shop" }));
   const request = async (path: string, init: RequestInit = {}) => {
-    const response = await gateway.fetch(new Request(`http://localhost${path}`, init));
+    const response = await gateway.fetch(new Request(`http://localhost${path}`, init), {
+      peer: { address: "192.0.2.1:1" },
+    });
     const headers = [...response.headers].filter(([name]) => !name.includes("trace"));
     return { status: response.status, headers, body: await response.text() };
   };
@@ -172,5 +174,5 @@ test("the wish for JSON is in no metadata, and the handler's own calls get value
   output = ROWS;
   const response = await passing.request("/inner");
   assert.equal(passing.calls.at(-1).contentType, PACKED_CBOR_FOR_JSON);
-  assert.deepEqual(JSON.parse(response.body), { isDate: true, keys: ["traceparent"] });
+  assert.deepEqual(JSON.parse(response.body), { isDate: true, keys: ["muon-client-address", "traceparent"] });
 });

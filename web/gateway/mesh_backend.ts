@@ -5,7 +5,7 @@
  */
 
 import type { Mesh } from "../../mod.ts";
-import type { Clock } from "../../plugin.ts";
+import type { Clock, ServiceRecord } from "../../plugin.ts";
 import { registerGatewayTraffic } from "../../runtime/mesh/gateway_traffic.ts";
 import { checkServiceName } from "../../runtime/model/definition.ts";
 import { Catalog } from "./catalog.ts";
@@ -28,8 +28,8 @@ export interface MeshBackendOptions extends ForwardOptions {
   readonly exposure: Exposure;
   /** The names of services that are expected to start. */
   readonly expect: readonly string[];
-  /** Called when the exposed methods have changed, and once at the start. */
-  readonly onRoutesChanged: ((routes: Routes) => void) | undefined;
+  /** Called when the exposed methods have changed, and once at the start. `records` include services that have left. */
+  readonly onRoutesChanged: (routes: Routes, records: readonly ServiceRecord[]) => void;
 }
 
 /** The backend of a gateway. It watches the registry from {@link MeshBackend.open} until it is disposed. */
@@ -87,26 +87,14 @@ export class MeshBackend implements Backend, AsyncDisposable {
 
   /** Computes the routes after a change of the registry. Running calls are not affected. */
   #rebuildRoutes(catalog: Catalog): void {
-    const previousRoutes = this.#routes;
     this.absences.update(catalog.records);
     const missingRecords = this.absences.records;
     const routes = this.#routes = new Routes(catalog, {
       exposure: this.#options.exposure,
-      before: previousRoutes,
+      before: this.#routes,
       away: missingRecords,
     });
-    const knownConflicts = new Set(
-      previousRoutes?.conflicts.map(({ http, second }) => `${http} ${second.service}`),
-    );
-    for (const { http, first, second } of routes.conflicts) {
-      if (knownConflicts.has(`${http} ${second.service}`)) continue;
-      this.#options.log.warn("two methods have the same route", {
-        http,
-        served: first.service,
-        unreachable: second.service,
-      });
-    }
     (this.#schemaLoader ??= new SchemaLoader(catalog, this.#options.clock)).load(routes.methods);
-    this.#options.onRoutesChanged?.(routes);
+    this.#options.onRoutesChanged(routes, [...catalog.records, ...missingRecords]);
   }
 }

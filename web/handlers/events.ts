@@ -6,6 +6,7 @@
  */
 
 import { randomUUID } from "node:crypto";
+import { UNKNOWN_ADDRESS } from "../../runtime/system/peer_address.ts";
 import { type Mesh, MuonError } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
@@ -46,7 +47,9 @@ export function events(options: EventsOptions): GatewayHandler {
     const keepsCredentials = mesh.use?.(eventCredentials).keep === true;
     const isForwarded = ([name]: readonly [string, string]) => keepsCredentials || !isCredential(name);
     const headers = forwardableHeadersOf(request, [...without, "content-encoding"]).filter(isForwarded);
-    const muonHeaders = Object.entries(added).filter(([name]) => name.startsWith("muon-"));
+    const muonHeaders = Object.entries(added).filter(([name]) =>
+      name.startsWith("muon-") && name !== UNKNOWN_ADDRESS
+    );
     const queryPairs = query().filter(isForwarded);
     const event = {
       name: path.split("/").slice(/^\/v\d+\//.test(path) ? 3 : 2).join("."),

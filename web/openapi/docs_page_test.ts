@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { z } from "zod";
-import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
+import { connect, createService, Method, MuonError, Service, SILENT, system } from "../../mod.ts";
 import { without } from "../../tools/programs.ts";
 import { serveGuarded } from "../../toolkit/serving/guarded_server.ts";
 import { docsPage } from "./docs_page.ts";
@@ -155,5 +155,34 @@ test("the page works under a prefix, with files, and an allowed page shows an im
   } finally {
     await browser.close();
     front.close();
+  }
+});
+
+test("the page asks for a key if the document needs one", { skip }, async () => {
+  await using mesh = createService({ registry: "memory", broker: "memory", log: SILENT }).handle(Users);
+  await mesh.start();
+  const authorize = ({ header }) => {
+    if (header("authorization") !== "Bearer key") throw new MuonError("unauthenticated", "send a key");
+    return { name: "partner" };
+  };
+  await using gateway = await testGateway({ mesh, authorize, handlers: [openApiDocument, docsPage] });
+  await using server = await serveGuarded({ system: await system(), options: {} }, {
+    name: "api",
+    address: "127.0.0.1:0",
+    fetch: (request, peer) => gateway.fetch(request, { peer }),
+  });
+  const browser = await launchChromium();
+  try {
+    const page = await browser.newPage();
+    await page.goto(`${server.url}/docs`);
+    assert.equal(
+      await (await page.waitForSelector("[role=alert]")).evaluate((one) => one.textContent),
+      "send a key",
+    );
+    await page.type("input", "key\n");
+    await page.waitForSelector("details");
+    assert.equal(await page.$eval("input[type=password]", (input) => input.value), "key");
+  } finally {
+    await browser.close();
   }
 });

@@ -13,6 +13,7 @@ import type { HttpRoute } from "../../runtime/model/http_route.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { schemaOfValueRecord } from "../routing/value_schema.ts";
+import { SITE_NAME } from "../access/admission.ts";
 import { createGetHandler, type GatewayCatalog, type GatewayHandler } from "../routing/handler.ts";
 import type { ExposedMethod, Routes } from "../routing/routes.ts";
 import { describeRequest } from "./openapi_request.ts";
@@ -236,7 +237,8 @@ export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
   checkOptions(options);
   return createGetHandler(
     "/openapi.json",
-    async ({ routes, catalog, hasOwnErrors, apiAuth, prefix = "" }) => {
+    async ({ routes, catalog, hasOwnErrors, apiAuth, admit, prefix = "" }) => {
+      await admit(SITE_NAME);
       // The server URL below is relative to the document, because a proxy may serve the gateway below a path.
       const baseDocument = await buildOpenApiDocument({ routes, catalog, hasOwnErrors }, {
         ...options,

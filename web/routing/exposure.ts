@@ -115,7 +115,10 @@ export function methodNamesOf(
  * Whether one pattern, with or without `!`, matches a service or a method in the records. If not, the pattern may have
  * a typo.
  */
-export function patternMatchesAnyRecord(pattern: string, records: readonly ServiceRecord[]): boolean {
+export function patternMatchesAnyRecord(
+  pattern: string,
+  records: readonly Pick<ServiceRecord, "name" | "endpoints">[],
+): boolean {
   const matchMethod = methodPatterns(pattern, "--expose");
   return records.some((record) =>
     patternToRegExp(pattern.replace(/^!/, "")).test(record.name) ||

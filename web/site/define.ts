@@ -18,9 +18,10 @@ import { asRequestPeer } from "../../runtime/server/request_peer.ts";
 import type { Peer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import type { SiteNeeds } from "../../runtime/system/protocol_router.ts";
-import { exposureOf, patternMatchesAnyRecord } from "../routing/exposure.ts";
+import { exposureOf, patternMatchesAnyRecord, patternsIn } from "../routing/exposure.ts";
 import { limitsOf } from "../../runtime/model/policy.ts";
-import { Admission, PROXY_HEADERS } from "../access/admission.ts";
+import { Admission } from "../access/admission.ts";
+import { PROXY_HEADERS, unknownAddressOf } from "../access/unknown_address.ts";
 import { refuseUpgrade, wantsSocket } from "../calls/sockets.ts";
 import { type Passed, TUNNELING_HANDLERS } from "../routing/handler.ts";
 import { addLastRoute } from "./last_route.ts";
@@ -95,12 +96,17 @@ function openEntryPoint(
   services: readonly ServiceDefinition[],
   options: SiteEntryPointOptions,
 ): SiteEntryPoint {
-  const { app, expose, rate, trustedProxies = 0, timeout = WEB_TIMEOUT } = web;
+  const { app, expose, rate, timeout = WEB_TIMEOUT } = web;
+  const { routesByHost, hasOnlyFetchHandler, log } = options;
+  const trustedProxies = web.trustedProxies ?? (routesByHost || hasOnlyFetchHandler ? 0 : undefined);
   const limits = limitsOf(options.limits);
   const backend = localBackend(services, { ...options, limits, exposure: exposureOf(expose), timeout });
-  const admission = rate === undefined && trustedProxies === 0
-    ? { admit: () => DIRECT_ADMISSION }
-    : new Admission({ rate, trustedProxies }, options.clock);
+  const fullAdmission = new Admission({ rate, trustedProxies }, options.clock, log);
+  const admit: Admission["admit"] = (request, peer, called) =>
+    unknownAddressOf(request.headers, peer, trustedProxies) === undefined
+      ? DIRECT_ADMISSION
+      : fullAdmission.admit(request, peer, called);
+  const admission = rate === undefined && !trustedProxies ? { admit, checksCallers: false } : fullAdmission;
   const site = new Site(web, {
     ...options,
     limits,
@@ -110,10 +116,18 @@ function openEntryPoint(
     waitUntil: options.waitUntil,
     trustedProxies,
   });
-  site.checkRoutes();
-  for (const pattern of expose?.match(/[^\s,]+/g) ?? []) {
-    if (patternMatchesAnyRecord(pattern, backend.catalog.records)) continue;
-    options.log.warn("a pattern in expose matches no method of this process", { pattern });
+  const unmatchedPatterns = patternsIn(expose).filter((pattern) =>
+    !patternMatchesAnyRecord(pattern, backend.catalog.records)
+  );
+  const problems = new Set([
+    ...site.checkRoutes().map(({ message }) => message),
+    ...unmatchedPatterns.filter((pattern) => pattern.startsWith("!")).map((pattern) =>
+      `the exclusion ${pattern} in expose matches no service and no method of this process: correct it`
+    ),
+  ]);
+  if (problems.size > 0) throw new TypeError(`The site cannot be served:\n- ${[...problems].join("\n- ")}`);
+  for (const pattern of unmatchedPatterns) {
+    log.warn("a pattern in expose matches no method of this process", { pattern });
   }
   return {
     name: "web",

@@ -82,7 +82,7 @@ function withMiddlewareHeaders(page: Response, context: Context): Response {
  * Returns a CORS policy for an origin that a middleware, such as Hono's `cors`, has allowed; `undefined` if no
  * middleware has allowed it.
  */
-export function middlewareCorsOf(context: Context, origin: string | null): Cors | undefined {
+export function middlewareCorsOf(context: Pick<Context, "res">, origin: string | null): Cors | undefined {
   if (origin === null) return undefined;
   const { headers } = context.res;
   const allowedOrigin = headers.get("access-control-allow-origin");

@@ -27,6 +27,7 @@ import { MethodRequest } from "./method_request.ts";
 import { OpenStreams } from "./open_streams.ts";
 import type { WebOptions } from "./options.ts";
 import { copyRequestWith, type MiddlewareView, withoutBodyHeaders } from "../routing/middleware_view.ts";
+import { isPreflight, type Matches, type RouteChecks } from "./route_checks.ts";
 import { SharedBody } from "./shared_body.ts";
 import type { CallProgress } from "./typed_refusal.ts";
 
@@ -57,6 +58,8 @@ export interface AppRequest {
   readonly routeAt: RouteFinder;
   /** The progress of the typed client's call, if this request is such a call. */
   readonly call: CallProgress | undefined;
+  /** The checks for the application's own routes. @default {the application itself has made the request} */
+  readonly checks?: RouteChecks;
 }
 
 const ESCAPED_ASCII = /%[2-7][\da-f]/gi;
@@ -69,6 +72,8 @@ export class LastHandler implements HonoDispatch {
   answer: ProxyAnswer | undefined;
   /** Whether the request has reached a method, also through a request that the application has made for it. */
   hasReachedMethod = false;
+  /** Whether the dispatcher serves the request, and so has checked it. */
+  isDispatched = false;
   /** The policy that the response must keep, if a method has responded with a download. */
   downloadPolicy: string | undefined;
   finish: HonoDispatch["finish"];
@@ -84,36 +89,59 @@ export class LastHandler implements HonoDispatch {
 
   /** Returns the route of a request's method, or its name if that method has no route. */
   routeOf(request: Request): MatchedRoute | undefined {
-    const { router } = this.#site;
-    const path = pathOf(request);
-    const match = isTaggedCallByName(request) ? undefined : this.#routeAt(request, path);
-    if (match) {
-      return { path: withPrefix(router.prefix, match.target.route!.path), parameters: match.parameters };
-    }
-    const namedMethod = router.namedAt(path);
-    return namedMethod && namedMethod.route === undefined ? { path, parameters: {} } : undefined;
+    const match = this.#matchOf(request);
+    if (match === undefined) return undefined;
+    const { target: { route }, parameters } = match;
+    return {
+      path: route === undefined ? pathOf(request) : withPrefix(this.#site.router.prefix, route.path),
+      parameters,
+    };
   }
 
-  begin({ req }: Context, hasOwnRoute: () => boolean): MatchedRoute | undefined {
-    const { router, clock, limits } = this.#site;
+  #matchOf(request: Request): ReturnType<RouteFinder> {
+    const path = pathOf(request);
+    const match = isTaggedCallByName(request) ? undefined : this.#routeAt(request, path);
+    if (match) return match;
+    const target = this.#site.router.namedAt(path);
+    return target && target.route === undefined ? { target, parameters: {} } : undefined;
+  }
+
+  begin({ req }: Context, { ownRoute }: Matches): MatchedRoute | undefined {
+    const { clock, limits } = this.#site;
     const request = req.raw;
     const route = this.routeOf(request);
     if (
-      !isGetOrHead(request) && this.appRequest.middlewareView === undefined &&
-      (route ?? router.namedAt(pathOf(request)))
+      route !== undefined && ownRoute === undefined && !isGetOrHead(request) &&
+      this.appRequest.middlewareView === undefined
     ) {
       const bodyLimits = {
         clock,
         limits: this.appRequest.call === undefined ? limits : limitsForBase64(limits),
       };
-      this.#body ??= new SharedBody(request, route === undefined || hasOwnRoute() ? undefined : bodyLimits);
+      this.#body ??= new SharedBody(request, bodyLimits);
       this.#body.attach(req);
     }
     return route;
   }
 
+  beforeApp(context: Context, matches: Matches, proceed: () => unknown): unknown {
+    const { checks, request } = this.appRequest;
+    if (checks === undefined) return proceed();
+    return checks.beforeApp(context, { ...matches, method: this.#matchOf(request)?.target }, proceed);
+  }
+
+  beforeRoute(context: Context, verb: string, proceed: () => unknown): unknown {
+    const { checks } = this.appRequest;
+    // A preflight is not checked, so it must not run a route that takes every HTTP method for a real request.
+    if (verb === "ALL" && isPreflight(context.req.raw) && !checks?.declaration.crossSite) {
+      return context.body(null, 204);
+    }
+    return checks === undefined ? proceed() : checks.beforeRoute(context, proceed);
+  }
+
   readonly respond = async (context: Context): Promise<Response> => {
     const { middlewareView: view, requestContext, routeAt, call } = this.appRequest;
+    this.isDispatched = true;
     // Do not run a call that was already refused. A slow middleware may pass a call on after another middleware has
     // responded that the method will not run.
     if (call?.stage === "refused") return context.body(null, 408);
@@ -129,6 +157,7 @@ export class LastHandler implements HonoDispatch {
         environment: requestContext.environment,
         anySpelling: requestContext.anySpelling,
         isUpgrade: requestContext.isUpgrade === true,
+        isAnonymous: this.appRequest.checks?.declaration.anonymous,
         routeAt,
         cors: middlewareCorsOf(context, passedRequest.headers.get("origin")),
         metadata: this.metadataOf(context),
@@ -147,8 +176,12 @@ export class LastHandler implements HonoDispatch {
     if (error !== undefined && (calledMethod !== undefined || restStatusOf(error) === 500)) {
       context.error = error;
     }
-    const notFoundResponse = isUnserved ? await appNotFoundResponse(context) : undefined;
-    if (notFoundResponse !== undefined) return notFoundResponse;
+    if (isUnserved) {
+      this.isDispatched = false;
+      const notFoundResponse = await appNotFoundResponse(context);
+      if (notFoundResponse !== undefined) return notFoundResponse;
+      this.isDispatched = true;
+    }
     // Show an upgrade as 204, because a `Response` cannot have the status 101.
     const shownResponse = dispatchedResponse.status === 101
       ? { ...dispatchedResponse, status: 204, body: null }

@@ -9,19 +9,27 @@
  */
 
 import type { Context, ExecutionContext, Hono, MiddlewareHandler, Next } from "hono";
-import { type AppRoute, isMiddleware, LOG, logErrors } from "../../runtime/rest/hono_app.ts";
+import {
+  type AppRoute,
+  isFinalRoute,
+  isMiddleware,
+  LOG,
+  logErrors,
+  originalHandlerOf,
+} from "../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { appNotFoundResponse } from "./hono.ts";
 import type { HonoApp } from "./options.ts";
+import type { Matches } from "./route_checks.ts";
 
 /** The callbacks through which an entry point handles one Hono context. */
 export interface HonoDispatch {
-  /**
-   * Is called before the first middleware, and returns the route of the request's method.
-   *
-   * @param hasOwnRoute Returns whether one of the application's own routes also matches the request.
-   */
-  begin(context: Context, hasOwnRoute: () => boolean): MatchedRoute | undefined;
+  /** Is called before the first middleware, and returns the route of the request's method. */
+  begin(context: Context, matches: Matches): MatchedRoute | undefined;
+  /** Runs around the first handler. It may respond instead of calling `proceed`. */
+  beforeApp(context: Context, matches: Matches, proceed: () => unknown): unknown;
+  /** Runs around the application's own route, whose HTTP method is `verb`. It may respond instead of calling `proceed`. */
+  beforeRoute(context: Context, verb: string, proceed: () => unknown): unknown;
   /** Responds if the request passes all middleware, and no other route responds. */
   readonly respond: (context: Context) => Promise<Response>;
   /** Turns the application's response into the final response. @default {the caller of {@link runApp} does that} */
@@ -52,9 +60,6 @@ type RouterResult = [[RouterEntry, Record<string, string | number>][], string[]?
 
 /** The key in `c.env` of the entry point's {@link DispatchFactory}. */
 const DISPATCH_FACTORY_KEY = Symbol("muon.web.enter");
-
-/** The same constant as in `hono/utils/constants`. It is copied because early versions of Hono 4 lack that module. */
-const COMPOSED_HANDLER = "__COMPOSED_HANDLER";
 
 /** How many routes each application had when it got its last route. */
 const routeCounts = new WeakMap<HonoApp, number>();
@@ -165,15 +170,27 @@ class LastRouteRouter {
     const routerResult: RouterResult = values === undefined ? [matches] : [matches, [...values]];
     if (matches.length === 0) return routerResult;
     const bindLastRoute = copyLastRoute(routerResult);
+    let dispatch: HonoDispatch | undefined;
+    const ownRouteIndex = sharedMatches.findIndex(isOwnRoute);
+    if (ownRouteIndex >= 0) {
+      const [[routeHandler, ownRoute], routeParameters] = matches[ownRouteIndex]!;
+      const checkedHandler = (context: Context, next: Next): unknown =>
+        dispatch === undefined
+          ? routeHandler(context, next)
+          : dispatch.beforeRoute(context, ownRoute.method, () => routeHandler(context, next));
+      matches[ownRouteIndex] = [[checkedHandler as MiddlewareHandler, ownRoute], routeParameters];
+    }
     const [[handler, route], parameters] = matches[0]!;
     const firstHandler = (context: Context, next: Next): unknown => {
-      const dispatch = dispatchFactoryOf(context)?.(context.req.raw);
+      dispatch = dispatchFactoryOf(context)?.(context.req.raw);
       if (dispatch === undefined) return handler(context, next);
-      bindLastRoute?.(
-        dispatch.begin(context, () => sharedMatches.some(isOwnRoute)),
-        dispatch.respond,
-      );
-      const runHandlers = (): ReturnType<MiddlewareHandler> => handler(context, next);
+      const matched = {
+        handlers: sharedMatches.map((match) => originalHandlerOf(match[0][1])),
+        ownRoute: sharedMatches[ownRouteIndex]?.[0][1].path,
+      };
+      bindLastRoute?.(dispatch.begin(context, matched), dispatch.respond);
+      const runHandlers = () =>
+        dispatch!.beforeApp(context, matched, () => handler(context, next)) as ReturnType<MiddlewareHandler>;
       return dispatch.finish === undefined
         ? runHandlers()
         : setFinalResponse(context, dispatch.finish(responseOf(context, runHandlers)));
@@ -183,15 +200,10 @@ class LastRouteRouter {
   }
 }
 
-/**
- * Whether a match is one of the application's own routes, rather than a middleware or muon's last route. It unwraps the
- * handler first: Hono wraps the routes of a sub-application that has `onError` in functions that take `next`, and
- * stores the original on the wrapper.
- */
-function isOwnRoute([[, route]]: RouterResult[0][number]): boolean {
-  let { handler } = route;
-  while (COMPOSED_HANDLER in handler) handler = handler[COMPOSED_HANDLER] as Route["handler"];
-  return handler !== lastRoute && !isMiddleware({ ...route, handler });
+/** Whether a match is one of the application's own routes, rather than a middleware or muon's last route. */
+function isOwnRoute(match: RouterResult[0][number]): boolean {
+  const route = match[0][1];
+  return route.handler !== lastRoute && isFinalRoute(route);
 }
 
 function dispatchFactoryOf(context: Context): DispatchFactory | undefined {

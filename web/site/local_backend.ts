@@ -24,7 +24,7 @@ import { type ExposedMethod, Routes } from "../routing/routes.ts";
 import type { SocketCall } from "../calls/sockets.ts";
 
 /** Options of {@link localBackend}. */
-export interface LocalBackendOptions extends Pick<LocalDoorOptions, "accept" | "log" | "interceptors"> {
+export interface LocalBackendOptions extends Pick<LocalDoorOptions, "accept" | "interceptors"> {
   readonly limits: Required<LocalDoorOptions["limits"]>;
   /** Which methods may be called. */
   readonly exposure: Exposure;
@@ -38,17 +38,10 @@ const MAX_TIMER_DELAY = 2 ** 31;
 
 /** Creates the backend for the services of this process. */
 export function localBackend(services: readonly ServiceDefinition[], options: LocalBackendOptions): Backend {
-  const { accept, log, limits, exposure, interceptors } = options;
+  const { accept, limits, exposure, interceptors } = options;
   const definitionsByRecord = new Map(services.map((service) => [recordOf(service), service]));
   const records = [...definitionsByRecord.keys()];
   const routes = new Routes({ records }, { exposure });
-  for (const { http, first, second } of routes.conflicts) {
-    log.warn("two methods have the same route", {
-      http,
-      served: first.endpoint,
-      unreachable: second.endpoint,
-    });
-  }
   const endpointOf = ({ record, endpoint }: ExposedMethod): EndpointDefinition =>
     definitionsByRecord.get(record)!.endpoints.find(({ name }) => name === endpoint)!;
   const taggedCodec = taggedJson(limits);

@@ -37,6 +37,6 @@ export class MethodRequest implements SharedBodyRequest {
   }
 
   bytes(): Promise<Uint8Array> {
-    return this.shared.read(undefined);
+    return this.shared.read();
   }
 }

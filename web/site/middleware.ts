@@ -15,11 +15,13 @@ import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { SiteEntryPointOptions } from "../../runtime/rest/web.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { responseOf } from "../../runtime/system/response.ts";
+import { isPromise } from "../../runtime/util/async.ts";
 import type { RouteFinder } from "../calls/router.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../calls/typed_socket.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import { forwardedAddress } from "../access/client_address.ts";
+import { RouteChecks, type RouteCheckSettings } from "./route_checks.ts";
 import { canonicalPathOf } from "../static/canonical_path.ts";
 import { hasStaleRoute, refuseMisroutedCall } from "../calls/typed_call.ts";
 import { connectionBindings, siteBindings } from "./conn_info.ts";
@@ -45,6 +47,7 @@ export interface MiddlewareRunnerOptions
     Pick<SiteEntryPointOptions, "process">,
     Pick<WebOptions, "trustedProxies" | "forwardedProto"> {
   readonly app: HonoApp;
+  readonly routeChecks: RouteCheckSettings;
   readonly log: Logger;
   /** The signal that becomes `c.env.stopping`. @default {a signal that is never aborted} */
   readonly stopping?: AbortSignal | undefined;
@@ -136,7 +139,9 @@ export class MiddlewareRunner {
     }
     request = view?.middlewareRequest ?? request;
     const callProgress: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
+    const checks = new RouteChecks(this.#options.routeChecks, request, requestContext.peer);
     const handler = new LastHandler(this.#options, {
+      checks,
       request,
       middlewareView: view,
       requestContext,
@@ -157,16 +162,20 @@ export class MiddlewareRunner {
     const route = handler.routeOf(request);
     let response: Response | undefined;
     try {
-      response = handler.end(
-        await runApp(app, request, {
-          bindings: this.#bindingsOf(request, requestContext, routeRequestState),
-          context: executionContext,
-          log,
-          dispatch: handler,
-          pattern: route?.path,
-          createInnerDispatch: (inner) => this.#innerDispatch(inner, handler),
-        }),
-      );
+      let appResponse = await runApp(app, request, {
+        bindings: this.#bindingsOf(request, requestContext, routeRequestState),
+        context: executionContext,
+        log,
+        dispatch: handler,
+        pattern: route?.path,
+        createInnerDispatch: (inner) => this.#innerDispatch(inner, handler),
+      });
+      if (!handler.isDispatched) {
+        const checked = checks.afterApp(appResponse);
+        appResponse = isPromise(checked) ? await checked : checked;
+        handler.answer = checks.refusal ?? handler.answer;
+      }
+      response = handler.end(appResponse);
     } catch (error) {
       handler.abandon();
       throw error;
@@ -275,7 +284,10 @@ export class MiddlewareRunner {
       } finally {
         if (response === undefined) handler.abandon();
         outer.hasReachedMethod ||= handler.hasReachedMethod;
-        if (isClientCall) outer.answer = handler.answer ?? outer.answer;
+        if (isClientCall) {
+          outer.answer = handler.answer ?? outer.answer;
+          outer.isDispatched ||= handler.isDispatched;
+        }
         outer.streams.endIfUnread(handler.streams, response);
       }
     };

@@ -22,6 +22,7 @@ export { typedCalls } from "../handlers/typed_calls.ts";
 export { type ConnInfo, getConnInfo } from "./conn_info.ts";
 export { defineWeb } from "./define.ts";
 export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";
+export { openRoute, type OpenRouteOptions } from "./open_route.ts";
 export { contextOf } from "./route_context.ts";
 
 // This empty export makes the compiler load the types that users' declaration files need for inferred types.

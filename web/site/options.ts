@@ -69,9 +69,17 @@ export interface WebOptions<C = Context> {
    * muon's response. @default {none}
    */
   readonly errors?: ((error: RouteError) => ErrorResponse | undefined) | undefined;
-  /** The rate at which each client may send requests to methods, such as `50/s`. @default {no limit} */
+  /**
+   * The rate at which each client may send requests, such as `50/s`. Probes, preflights and the files of
+   * `staticFiles` do not count. The option needs `trustedProxies`. @default {no limit}
+   */
   readonly rate?: string | undefined;
-  /** The number of proxies in front of the site whose `X-Forwarded-For` entries are trusted. @default {0} */
+  /**
+   * The number of proxies in front of the site whose `X-Forwarded-For` entries are trusted. Without it, `rate` fails the
+   * start, and `clientAddressOf` refuses a forwarded request.
+   *
+   * @default {0 on Workers, on Deno Deploy and with `fetchHandler`, which supply the address; otherwise not known}
+   */
   readonly trustedProxies?: number | undefined;
   /** Whether `c.req.url` has `https:` if the trusted proxies say so in `X-Forwarded-Proto`. @default {true} */
   readonly forwardedProto?: boolean | undefined;
@@ -89,7 +97,7 @@ export interface WebOptions<C = Context> {
    * Further settings of `Bun.serve`, such as `maxRequestBodySize` and `routes`. Those routes bypass the middleware and
    * all of muon's checks. The option needs `server: "native"`, and has no effect on other runtimes.
    *
-   * @default {none, so bodies at the routes of `app` have no limit}
+   * @default {none}
    */
   readonly bun?: object | undefined;
 }

@@ -25,7 +25,8 @@ import { joinSpan } from "../../runtime/server/call_span.ts";
 import { type Outgoing, type Parent, ServerCall } from "../../runtime/server/server_call.ts";
 import { type Page, pageHeaders } from "../../runtime/system/cors.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
-import { PROXY_HEADERS } from "../access/admission.ts";
+import { UNKNOWN_ADDRESS } from "../../runtime/system/peer_address.ts";
+import { PROXY_HEADERS, unknownAddressOf } from "../access/unknown_address.ts";
 import { getConnInfo } from "./conn_info.ts";
 import { middlewareCorsOf } from "./hono.ts";
 import { appPatternOf } from "./last_route.ts";
@@ -116,18 +117,25 @@ function metadataOf(
   const sentMetadata = new CallHeaders(headersWithCookieToken(honoContext.req.raw.headers, page)).metadata(
     limits.maxMetadata,
   );
+  const { request: { headers }, requestContext: { peer } } = handler.appRequest;
+  const addressMetadata = {
+    [CLIENT_ADDRESS]: getConnInfo(honoContext).remote.address,
+    [UNKNOWN_ADDRESS]: unknownAddressOf(headers, peer, trustedProxies),
+  };
   const metadataEntries = [
     ...withoutInternalMetadata(sentMetadata, [
       ...Object.keys(siteMetadata),
       ...trustedProxies ? [] : PROXY_HEADERS,
     ]),
-    ...Object.entries({ ...siteMetadata, [CLIENT_ADDRESS]: getConnInfo(honoContext).remote.address }),
+    ...Object.entries({ ...siteMetadata, ...addressMetadata }),
   ].filter((pair): pair is [string, string] =>
     pair[1] !== undefined && !(isForged && identifiesUser(pair[0]))
   );
   return {
     all: Metadata.from(metadataEntries),
-    ofUser: Metadata.from(metadataEntries.filter(([key]) => identifiesUser(key) || key === CLIENT_ADDRESS)),
+    ofUser: Metadata.from(
+      metadataEntries.filter(([key]) => identifiesUser(key) || Object.hasOwn(addressMetadata, key)),
+    ),
   };
 }
 

@@ -13,7 +13,7 @@ import type { HonoRequest } from "hono";
 import type { MuonError } from "../../runtime/model/errors.ts";
 import { type BodyLimits, isGetOrHead, readRawBody } from "../../runtime/rest/body.ts";
 import { REST_ERROR_ID, restStatusOf } from "../../runtime/rest/errors.ts";
-import { bytesOf, tooLarge } from "../../runtime/util/body.ts";
+import { tooLarge } from "../../runtime/util/body.ts";
 
 /** The getters of `c.req` that use `raw` only while they run, and do not expose it. */
 const RAW_GETTERS = ["url", "method"] as const;
@@ -34,10 +34,10 @@ export class SharedBody {
   /** The value of `c.req.raw` while one of Hono's own members runs. */
   #rawForHono: object | undefined;
   #isClosed = false;
-  readonly #limits: BodyLimits | undefined;
+  readonly #limits: BodyLimits;
 
   /** @param limits The limits that apply to `c.req.json()` and the other body readers. */
-  constructor(request: Request, limits: BodyLimits | undefined) {
+  constructor(request: Request, limits: BodyLimits) {
     this.#request = request;
     this.#limits = limits;
   }
@@ -63,11 +63,11 @@ export class SharedBody {
   /**
    * Returns the bytes. Only the first call reads them.
    *
-   * @throws {MuonError} If there are limits, and the body is too large, too slow or cut off.
+   * @throws {MuonError} If the body is too large, too slow or cut off.
    */
-  read(bodyLimits: BodyLimits | undefined): Promise<Uint8Array> {
+  read(bodyLimits: BodyLimits = this.#limits): Promise<Uint8Array> {
     if (this.#bytes !== undefined) {
-      const limit = bodyLimits?.limits.maxMessage ?? Infinity;
+      const limit = bodyLimits.limits.maxMessage;
       return this.#bytes.then((bytes) => {
         if (bytes.length > limit) throw tooLarge(bytes.length, { limit, what: "input", id: REST_ERROR_ID });
         return bytes;
@@ -78,13 +78,13 @@ export class SharedBody {
       ? this.#clone
       : request;
     if (source !== this.#clone) this.#dropClone();
-    return this.#bytes = bodyLimits === undefined ? bytesOf(source) : readRawBody(source, bodyLimits);
+    return this.#bytes = readRawBody(source, bodyLimits);
   }
 
   /** Returns the body as a stream, which reads nothing until it is pulled. */
   stream(): ReadableStream<Uint8Array> {
     const pull = async (controller: ReadableStreamDefaultController): Promise<void> => {
-      controller.enqueue(await this.read(this.#limits));
+      controller.enqueue(await this.read());
       controller.close();
     };
     return new ReadableStream({ pull }, { highWaterMark: 0 });
@@ -141,7 +141,7 @@ export class SharedBody {
         // Access `body` so that Bun creates the stream. Otherwise a later copy of the request looks unread, and has an
         // empty body.
         void this.#request.body;
-        const bytes = await this.read(this.#limits).catch((error) => this.#fail(error));
+        const bytes = await this.read().catch((error) => this.#fail(error));
         return new Response(bytes as BodyInit, { headers })[name]();
       };
     }
@@ -149,7 +149,6 @@ export class SharedBody {
   }
 
   #fail(error: MuonError): never {
-    if (this.#limits === undefined) throw error;
     const status = restStatusOf(error);
     // For a body that was cut off, give the middleware the runtime's own error.
     if (status !== 408 && status !== 413) throw error.cause ?? error;

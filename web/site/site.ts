@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Hono } from "hono";
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import { responseToHead } from "../../runtime/rest/empty_response.ts";
 import { type AppRoute, pathsOf } from "../../runtime/rest/hono_app.ts";
@@ -19,12 +20,16 @@ import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { withoutQuery } from "../../runtime/system/request_path.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
+import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { DispatcherOptions, DispatchSettings } from "../dispatch/settings.ts";
 import { methodTimeoutsHandler } from "../calls/typed_client.ts";
 import { methodsWithoutRoutes } from "../handlers/methods_by_name.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
+import type { Admission } from "../access/admission.ts";
+import type { MethodRouter } from "../calls/router.ts";
+import { type GatewayHandler, pathsOfHandler } from "../routing/handler.ts";
 import { belowPrefix, withPrefix } from "../routing/prefix.ts";
 import { withRequestRecording } from "../dispatch/recorded_requests.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
@@ -33,17 +38,22 @@ import { createErrorFormatter } from "./error_response.ts";
 import type { SiteRequestContext } from "./last_handler.ts";
 import { checkLastRoute } from "./last_route.ts";
 import { MiddlewareRunner, type MiddlewareRunnerOptions, type SiteResponse } from "./middleware.ts";
-import { WEB_TIMEOUT, type WebOptions } from "./options.ts";
-import { basePathOf, routeWarnings } from "./route_warnings.ts";
+import { type HonoApp, WEB_TIMEOUT, type WebOptions } from "./options.ts";
+import { routeListWarnings } from "./route_list_warnings.ts";
+import { type RouteProblem, routeProblems, servedRouteOf } from "./route_problems.ts";
 
 /** The options that a process adds to the settings of a site. */
 export interface SiteOptions
   extends
-    Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers">,
+    Pick<DispatcherOptions, "backend" | "clock" | "limits" | "handlers">,
     Pick<DispatcherOptions, "apiAuth" | "requests" | "checksCredentials">,
-    Pick<MiddlewareRunnerOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
+    Pick<
+      MiddlewareRunnerOptions,
+      "log" | "stopping" | "trustedProxies" | "waitUntil" | "process"
+    >,
     Pick<SiteEntryPointOptions, "stats" | "isReady">,
     CorsOptions {
+  readonly admission: Pick<Admission, "admit" | "checksCallers">;
   /** Queues a request before the application runs. @default {it runs at once} */
   readonly runQueued?: QueuedRunner | undefined;
 }
@@ -79,10 +89,12 @@ export class Site {
   readonly #middleware: MiddlewareRunner | undefined;
   readonly #appRoutes: readonly AppRoute[];
   readonly #appPaths: readonly string[];
-  readonly #basePath: string;
+  readonly #app: HonoApp | undefined;
   /** Whether the site says under which names it is reached. */
   readonly #namesHosts: boolean;
   readonly #loggedWarnings = new Set<string>();
+  /** The problems because of which a gateway refuses methods. */
+  #problems: readonly RouteProblem[] = [];
 
   /** @throws {TypeError} If a route was added to the application after `defineWeb`. */
   constructor(web: WebOptions, options: SiteOptions) {
@@ -112,6 +124,7 @@ export class Site {
       handlers,
       prefix,
       refusesConflicts: app !== undefined,
+      refusalOf: (method) => this.#refusalOf(method),
       hasMiddleware: app !== undefined,
       errorAnswer: errors && createErrorFormatter(errors, options.log),
     });
@@ -124,9 +137,18 @@ export class Site {
         app,
         metadata,
         forwardedProto,
+        routeChecks: {
+          ...settings,
+          admission: options.admission,
+          isForHandler: (request) =>
+            handlers.some((handler) =>
+              handler !== methodsWithoutRoutes && mayServe(handler, request, settings.router)
+            ),
+          askApp: (request, { env, executionCtx }) => (app as Hono).fetch(request, env, executionCtx),
+        },
       });
     this.#appRoutes = app?.routes ?? [];
-    this.#basePath = app === undefined ? "/" : basePathOf(app);
+    this.#app = app;
     this.#appPaths = pathsOf(this.#appRoutes);
     const isProbe = (request: BareRequest, requestContext: SiteRequestContext): boolean =>
       pathOf(request) === HEALTH_PATH || this.#isReadinessProbe(request, requestContext);
@@ -150,15 +172,38 @@ export class Site {
     );
   }
 
-  /** Warns once about each pattern of the application that hides one of the current methods, or only seems to guard it. */
-  checkRoutes(): void {
-    const { backend, log } = this.#options;
-    const { router } = this.#settings;
-    const app = { routes: this.#appRoutes, basePath: this.#basePath };
-    for (const { message, route, pattern, key } of routeWarnings(app, backend.routes.methods, router)) {
-      if (!this.#loggedWarnings.has(key)) log.warn(message, { route, pattern });
-      this.#loggedWarnings.add(key);
+  /** Returns the problems of the current methods. Also warns once of each pattern that blocks the list of routes. */
+  checkRoutes(): readonly RouteProblem[] {
+    const { backend: { routes }, log } = this.#options;
+    const { prefix, servesTypedCalls } = this.#settings.router;
+    const served = routes.methods.map((method) => servedRouteOf(method, prefix));
+    for (
+      const { message, pattern } of servesTypedCalls ? routeListWarnings(this.#appRoutes, served, prefix) : []
+    ) {
+      if (!this.#loggedWarnings.has(message + pattern)) {
+        log.warn(message, { route: `GET ${prefix}${ROUTES_PATH}`, pattern });
+      }
+      this.#loggedWarnings.add(message + pattern);
     }
+    return routeProblems(routes, { app: this.#app, prefix });
+  }
+
+  /** Refuses exactly the methods with these problems from now on, and logs each new problem. */
+  refuseMethods(problems: readonly RouteProblem[]): void {
+    const knownMessages = new Set(this.#problems.map(({ message }) => message));
+    for (const problem of new Set(problems.map(({ message }) => message))) {
+      if (!knownMessages.has(problem)) this.#options.log.error("the gateway refuses methods", { problem });
+    }
+    this.#problems = problems;
+  }
+
+  /** Returns the error for a method that has a problem. The client does not learn the problem, which names inner things. */
+  #refusalOf({ service, endpoint }: ExposedMethod): MuonError | undefined {
+    if (!this.#problems.some(({ method }) => method.service === service && method.endpoint === endpoint)) {
+      return undefined;
+    }
+    const detail = "this method is not served because of a mistake in the site: see the log of the gateway";
+    return new MuonError("unavailable", detail, { id: this.#settings.id, notProcessed: true });
   }
 
   /** All routes that the site currently serves, in the format `GET /orders/:id`. */
@@ -233,13 +278,18 @@ export class Site {
     const { router, errorAnswer } = this.#settings;
     const routeAt = router.routeFinder();
     const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, requestContext, routeAt);
-    if (runQueued === undefined) return respond();
-    const target = router.match(request, routeAt)?.target ?? router.namedAt(pathOf(request));
-    return runQueued(request, target, respond).then((result) => {
-      if (!(result instanceof MuonError)) return result;
-      const bareResponse = refuseRestRequest(request, result);
+    if (runQueued === undefined && this.#problems.length === 0) return respond();
+    const refuse = (error: MuonError): SiteResponse => {
+      const bareResponse = refuseRestRequest(request, error);
       return { response: responseOf(errorAnswer?.(bareResponse, request) ?? bareResponse) };
-    });
+    };
+    const target = router.match(request, routeAt)?.target ?? router.namedAt(pathOf(request));
+    // Refuse before the application runs, because one of its routes may hide the method.
+    const refusal = target && this.#refusalOf(target);
+    if (refusal !== undefined) return Promise.resolve(refuse(refusal));
+    return runQueued?.(request, target, respond).then((result) =>
+      result instanceof MuonError ? refuse(result) : result
+    ) ?? respond();
   }
 
   #isReadinessProbe(request: BareRequest, { isReady, isUpgrade }: SiteRequestContext): boolean {
@@ -275,6 +325,17 @@ export class Site {
       ? responseToHead(HEALTHY_RESPONSE)
       : undefined;
   }
+}
+
+/** Whether one of the paths that a handler declares may match a request. */
+function mayServe(handler: GatewayHandler, request: Request, { backend, prefix }: MethodRouter): boolean {
+  return pathsOfHandler(handler, backend.routes, prefix).some((line) => {
+    const [verb, pattern = ""] = line.split(" ");
+    const isForPath = pattern.endsWith("*")
+      ? pathOf(request).startsWith(pattern.slice(0, -1))
+      : pathOf(request) === pattern;
+    return isForPath && (verb === "ALL" || verb === request.method && !wantsSocket(request));
+  });
 }
 
 async function siteResponseOf(pending: ResponseOrPromise): Promise<SiteResponse> {

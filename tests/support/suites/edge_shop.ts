@@ -15,7 +15,8 @@ import web from "./web.ts";`;
 export const ENTRIES = {
   "manual_cron.ts": await readFile(join(ROOT, "tests/fixtures/edge/manual_cron.ts"), "utf8"),
   "stock.ts": `import { Method, Service } from "@muon/muon";
-@Service("stock")
+import { allowPublic } from "@muon/muon/os";
+@Service("stock", { interceptors: [allowPublic] })
 export class Stock {
   @Method({ http: "POST /stock" })
   async fill(_, ctx) {
@@ -24,10 +25,10 @@ export class Stock {
   }
 }`,
   "chores.ts": `import { Method, Service, Subscribe } from "@muon/muon";
-import { Every, Workflow, workflows } from "@muon/muon/os";
+import { allowPublic, Every, Workflow, workflows } from "@muon/muon/os";
 import * as z from "zod";
 const slowly = (line) => new Promise((resolve) => setTimeout(resolve, 1_500)).then(() => console.log(line));
-@Service("chores")
+@Service("chores", { interceptors: [allowPublic] })
 export class Chores {
   @Method({ http: "POST /chores" })
   async plan(_, ctx) {

@@ -27,8 +27,7 @@ export const API_FLAGS = {
   api_routed: { type: "boolean", help: "Apply the routes and load weights in the store of --kv" },
   api_trusted_proxies: {
     type: "number",
-    help: "Number of proxies in front, to know the client's address",
-    default: 0,
+    help: "Number of proxies in front, to know the client's address. --api_rate needs it",
   },
   api_details: { type: "boolean", help: "Send the text of internal errors, too" },
   api_handler: {

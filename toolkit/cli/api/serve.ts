@@ -96,7 +96,7 @@ async function startGateway(
       "--api_auth keys:FILE, an issuer's URL or the name of a service; or --api_auth none if everyone may call",
     );
   }
-  if (!(Number.isInteger(trustedProxyCount) && trustedProxyCount >= 0)) {
+  if (trustedProxyCount !== undefined && !(Number.isInteger(trustedProxyCount) && trustedProxyCount >= 0)) {
     throw wrongUse(
       `--api_trusted_proxies must be a whole number: current value is ${trustedProxyCount}`,
       "muon help api",
@@ -157,7 +157,7 @@ async function startGateway(
         cors: corsOrigins,
         rate: flags.api_rate,
         limits,
-        ...trustedProxyCount > 0 && { trustedProxies: trustedProxyCount },
+        trustedProxies: trustedProxyCount,
         details: flags.api_details,
         overloadQueue: commandLine.options.overloadQueue,
         clock,

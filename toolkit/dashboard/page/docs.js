@@ -14,9 +14,9 @@ import { html, render, useState } from "./preact.js";
 /** The most characters of a response that are shown. */
 const MAX_SHOWN_LENGTH = 100_000;
 
-/** @param {{ document: Json }} props */
-function Docs({ document }) {
-  const [token, setToken] = useState("");
+/** @param {{ document: Json, initialToken: string }} props */
+function Docs({ document, initialToken }) {
+  const [token, setToken] = useState(initialToken);
   /** @type {readonly Endpoint[]} */
   const endpoints = Object.entries(document.paths).flatMap(([path, operations]) =>
     Object.entries(operations).map(([verb, operation]) => ({
@@ -196,9 +196,49 @@ async function readResponseText(response) {
   }
 }
 
-const response = await fetch("openapi.json");
-/** @type {Json} */
-const openApiDocument = await response.json();
-/** @type {string} */
-const serverUrl = openApiDocument.servers?.[0]?.url ?? ".";
-render(html`<${Docs} document=${openApiDocument} />`, document.body);
+/**
+ * Asks for the credentials that the gateway needs for the document.
+ *
+ * @param {{ problem: string }} props
+ */
+function Login({ problem }) {
+  const submit = (/** @type {any} */ event) => {
+    event.preventDefault();
+    void show(event.target.elements.token.value);
+  };
+  return html`
+    <main>
+      <header class="top">
+        <h1>API</h1>
+        <form class="find" onSubmit=${submit}>
+          <input name="token" type="password" aria-label="Key or token" placeholder="Key or token"
+            autocomplete="off" />
+          <button>Open</button>
+        </form>
+      </header>
+      <p class="empty" role="alert">${problem}</p>
+    </main>
+  `;
+}
+
+/**
+ * Loads the document and shows it, or shows why the gateway refuses it.
+ *
+ * @param {string} token
+ */
+async function show(token) {
+  const response = await fetch("openapi.json", {
+    headers: token === "" ? {} : { authorization: `Bearer ${token}` },
+  });
+  if (!response.ok) {
+    const { detail = `HTTP ${response.status}` } = await response.json().catch(() => ({}));
+    return render(html`<${Login} problem=${detail} />`, document.body);
+  }
+  /** @type {Json} */
+  const openApiDocument = await response.json();
+  serverUrl = openApiDocument.servers?.[0]?.url ?? ".";
+  render(html`<${Docs} document=${openApiDocument} initialToken=${token} />`, document.body);
+}
+
+let serverUrl = ".";
+await show("");

@@ -1,0 +1,92 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Hono } from "hono";
+import { z } from "zod";
+import { edge } from "../../edge.ts";
+import { createService, fetchHandler, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
+import { ServiceCore } from "../../runtime/service/service_core.ts";
+import { inMemory } from "../../testing.ts";
+import { publicDoor } from "../../tests/support/doors.ts";
+import { testGateway } from "../../tests/support/gateway.ts";
+import { clientAddressOf, contextOf, defineWeb } from "../site/mod.ts";
+
+@Service("users")
+class Users {
+  @Method({ http: "GET /address", output: z.string() })
+  address(_, ctx) {
+    try {
+      return clientAddressOf(ctx);
+    } catch ({ message }) {
+      return /set trustedProxies/.test(message)
+        ? "forwarded"
+        : /clientAddress/.test(message)
+        ? "missing"
+        : message;
+    }
+  }
+}
+
+const FORWARDED = { "x-forwarded-for": "192.0.2.7" };
+const app = () => new Hono().get("/page", async (c) => c.json(await contextOf(c).client("users").address()));
+const request = (headers = {}) => new Request("http://localhost/address", { headers });
+const serviceWith = (options = {}) =>
+  createService({ ...inMemory({ isolated: true }), log: SILENT, ...options }).handle(Users);
+
+test("rate needs trustedProxies at a port and at a gateway, unless the platform supplies the address", async () => {
+  const web = defineWeb({ hosts: [], rate: "5/s" });
+  await assert.rejects(publicDoor([Users], { web }), /rate needs the option trustedProxies/);
+  await using mesh = serviceWith();
+  await mesh.start();
+  await assert.rejects(testGateway({ mesh, web }), /rate needs the option trustedProxies/);
+  await using _direct = await testGateway({ mesh, web, trustedProxies: 0 });
+  await using hosted = serviceWith({ web, publicAddress: "127.0.0.1:0" });
+  ServiceCore.serveOnlySite(hosted, { routesByHost: true });
+  await hosted.start();
+});
+
+test("clientAddressOf refuses a forwarded request until the site says how many proxies it trusts", async () => {
+  const rows = [
+    [undefined, {}, "127.0.0.1"],
+    [undefined, { "muon-client-unknown": "missing" }, "127.0.0.1"],
+    [undefined, FORWARDED, "forwarded"],
+    [undefined, { "x-real-ip": "192.0.2.7" }, "forwarded"],
+    [undefined, { forwarded: "for=192.0.2.7" }, "forwarded"],
+    [0, FORWARDED, "127.0.0.1"],
+    [1, FORWARDED, "192.0.2.7"],
+  ];
+  for (const [trustedProxies, headers, expected] of rows) {
+    const web = defineWeb({ app: app(), trustedProxies });
+    await using door = await publicDoor([Users], { web });
+    for (const path of ["/address", "/page"]) {
+      assert.equal(JSON.parse((await door.send(`GET ${path}`, { headers })).text), expected, path);
+    }
+    await using gateway = await testGateway({ mesh: door.service, web });
+    assert.equal(
+      await (await gateway.fetch(request(headers), { peer: { address: "127.0.0.1:1" } })).json(),
+      expected,
+    );
+  }
+});
+
+test("inside another server, clientAddress supplies the address, and a request without one is refused", async () => {
+  const errors = [];
+  const log = jsonLogger((line) => errors.push(line), { level: "error" });
+  const rows = [[{}, "missing"], [{ rate: "9/s" }, 500], [{ rate: "9/s", trustedProxies: 1 }, "192.0.2.7"]];
+  for (const [options, withoutAddress] of rows) {
+    await using service = serviceWith({ web: defineWeb({ hosts: [], ...options }), log });
+    const handler = fetchHandler(service);
+    await service.start();
+    const outcomeOf = (response) => response.ok ? response.json() : response.status;
+    assert.equal(
+      await outcomeOf(await handler(request(FORWARDED), { clientAddress: "192.0.2.7" })),
+      "192.0.2.7",
+    );
+    assert.equal(await outcomeOf(await handler(request(FORWARDED))), withoutAddress);
+  }
+  assert.match(errors.join(), /rate cannot count.*clientAddress/);
+});
+
+test("the edge takes requests without an address, as from another Worker", async () => {
+  const worker = edge(Users, { web: defineWeb({ rate: "9/s", trustedProxies: 0 }), log: SILENT });
+  assert.equal(await (await worker.fetch(request())).json(), "edge");
+});
