@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { DECLARED_ERROR_DETAIL } from "../model/declared_detail.ts";
 import { MuonError, withReason } from "../model/errors.ts";
 import { restStatusOf } from "./errors.ts";
+import { errorForCaller } from "./errors.ts";
 import { errorForOutside } from "./outside_error.ts";
 import { asRetryEventResponse } from "./reconnect.ts";
 
@@ -93,4 +94,11 @@ test("the status alone hides the failure of one of muon's parts, unless a method
 
 test("the client learns what the codec has refused", () => {
   assert.equal(shown(new MuonError("invalid_argument", "No", { id: "muon.codec" })), "400 …");
+});
+
+test("a foreign error of the entry point itself loses its text, whatever its name", () => {
+  const abort = new DOMException("db.internal", "AbortError");
+  assert.equal(errorForOutside(abort, "shop").detail, "shop was called, but the call was canceled");
+  const { status, id, detail } = errorForCaller(abort);
+  assert.deepEqual([status, id, detail], ["internal", "muon.rest", "internal error"]);
 });

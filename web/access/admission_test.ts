@@ -207,3 +207,20 @@ test("each way to write an IPv6 address gives the same address and network", () 
     assert.equal(ipOf(wrong), undefined, wrong);
   }
 });
+
+test("users of two issuers with the same subject each have their own rate", async () => {
+  await using world = new AuthWorld();
+  await world.serve((service) => service.handle(Shop));
+  const authorize = ({ header }) => ({
+    name: "ada",
+    metadata: { "muon-account-issuer": header("x-issuer") },
+  });
+  const options = { mesh: await world.mesh(), clock: world.clock, rate: "1/h", trustedProxies: 0 };
+  await using gateway = await testGateway({ ...options, authorize });
+  const statuses = [];
+  for (const issuer of ["a", "b", "a"]) {
+    const request = new Request("http://localhost/address", { headers: { "x-issuer": issuer } });
+    statuses.push((await gateway.fetch(request)).status);
+  }
+  assert.deepEqual(statuses, [200, 200, 429]);
+});

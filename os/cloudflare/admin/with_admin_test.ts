@@ -92,6 +92,15 @@ test("without the secret each endpoint refuses, also at internal, and with every
   assert.deepEqual(calls, []);
 });
 
+test("a body beyond the limit is refused, and no cache may keep the response", async () => {
+  using world = await adminWorld(Shop);
+  const path = "/.muon/admin/settings";
+  const headers = { "muon-admin-token": await proofFor(path, "", world.played.clock) };
+  const response = await post(world, path, { headers, body: new Uint8Array(16_000_001) });
+  assert.deepEqual([response.status, ...response.headers.values()], [500, "no-store", "1"]);
+  assert.equal(decodeCbor(await response.arrayBuffer()).status, "resource_exhausted");
+});
+
 test("other requests get what they got without withAdmin", async () => {
   using world = await adminWorld(Shop);
   assert.equal(await (await world.played.fetch("/hello")).json(), "hello");

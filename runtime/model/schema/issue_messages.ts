@@ -6,7 +6,18 @@
  */
 
 import { isSecretField, REDACTED } from "../../system/redact.ts";
-import type { StandardIssue } from "./schema.ts";
+
+/** An issue of a Standard Schema, with the members in which libraries keep the refused value. */
+export interface QuotingIssue {
+  /** Description of the problem. */
+  readonly message: string;
+  /** Path of the wrong field. */
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+  /** The value in valibot, as a transform has left it. */
+  readonly input?: unknown;
+  /** The same in ArkType. */
+  readonly data?: unknown;
+}
 
 /**
  * Returns the message of an issue without the refused value, if the log would hide that value by the name of a field
@@ -14,12 +25,10 @@ import type { StandardIssue } from "./schema.ts";
  *
  * @param root The value that was validated, if it is known.
  */
-export function messageWithoutSecret(issue: StandardIssue, root: unknown): string {
+export function messageWithoutSecret(issue: QuotingIssue, root: unknown): string {
   const keys = (issue.path ?? []).map((part) => typeof part === "object" ? part.key : part);
   const names = keys.filter((key) => typeof key === "string");
-  // valibot has the value in `input`, and ArkType in `data`. There it is as a transform has left it.
-  const { input, data } = issue as { readonly input?: unknown; readonly data?: unknown };
-  const refused = input ?? data ?? keys.reduce((parent, key) => Object(parent)[key], root);
+  const refused = issue.input ?? issue.data ?? keys.reduce((parent, key) => Object(parent)[key], root);
   const isSecret = names.length === 0
     ? typeof refused === "string"
     : names.some((name) => isSecretField(name, refused));
