@@ -119,6 +119,8 @@ nativeTest(
       const request = {
         headers: {
           host: pick("shop.example", "Shop.Example:80", "localhost:1"),
+          // On Deno, these requests have a body of unknown length otherwise, which needs a copy of the request.
+          ...["DELETE", "OPTIONS"].includes(method) && { "content-length": "0" },
           ...pick({}, { range: "bytes=1-2" }, { referer: "https://other.example/" }, { connection: "close" }),
           ...pick({}, { cookie: "__Host-muon-token=a" }, { "x-forwarded-for": "192.0.2.1" }, {
             "if-none-match": "*",
