@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Method, Service, Subscribe } from "../mod.ts";
+import { Intercept, Method, Service, Subscribe } from "../mod.ts";
 import { Every, Workflow } from "../os/mod.ts";
 import { definitionOf } from "./scan.ts";
 
@@ -100,4 +100,18 @@ test("a workflow keeps its interceptors for all operations, and a job gets none"
   const { orderStart, orderResult, openedStart } = interceptorsBy("member", endpoints);
   assert.deepEqual([orderStart, orderResult, openedStart], [[guard], [guard], []]);
   assert.equal(interceptorsBy("member", jobs).report, undefined);
+});
+
+test("a method keeps the interceptors of all decorators of the member that it overrides", () => {
+  class Base {
+    @Intercept(guard)
+    @Intercept(other)
+    list() {}
+  }
+  @Service("shop")
+  class Shop extends Base {
+    @Method()
+    override list() {}
+  }
+  assert.deepEqual(new Set(definitionOf(Shop).endpoints[0].interceptors), new Set([guard, other]));
 });

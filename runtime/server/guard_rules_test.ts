@@ -4,6 +4,7 @@ import { edge } from "../../edge.ts";
 import { createService, Method, Service, SILENT, Subscribe } from "../../mod.ts";
 import { allow, allowAnyone, allowPublic, describeGuard } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
+import { describeGuards, ignoresToken } from "./guards.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 
 const passOn = (next) => next;
@@ -93,4 +94,13 @@ test("a method's guard still runs below allowPublic on its class", async () => {
     return response.status;
   };
   assert.deepEqual([await statusOf("first"), await statusOf("second")], [204, 401]);
+});
+
+test("a gateway ignores a refused token only for a method whose guards all ignore it", () => {
+  const holders = (...lists) => lists.map((interceptors) => ({ interceptors }));
+  assert.equal(ignoresToken(holders([passOn, allowPublic], [])), true);
+  assert.equal(ignoresToken(holders([allowPublic], [allow("*")])), false);
+  assert.equal(ignoresToken(holders([passOn])), false);
+  const described = describeGuards(holders([passOn, allowPublic], [ownGuard(false)]));
+  assert.deepEqual(described.map(({ accepts }) => accepts), [["basic"]]);
 });

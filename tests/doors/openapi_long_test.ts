@@ -57,6 +57,8 @@ before(async () => {
 });
 after(() => stack.disposeAsync());
 
+const fetchDocument = () => fetch(`${url}/openapi.json`, { headers: { "x-api-key": KEY } });
+
 /** Runs a program in the folder, and fails with its output if it does. */
 async function run(file, ...args) {
   const [error, output] = await new Promise((done) =>
@@ -73,10 +75,11 @@ test(
     await writeFile(join(folder, "package.json"), '{"type":"module"}');
     // openapi-typescript needs the API of TypeScript 5.
     await run("npm", "install", "openapi-typescript@7.13.0", "openapi-fetch@0.17.0", "typescript@5.9.3");
+    await writeFile(join(folder, "openapi.json"), await (await fetchDocument()).text());
     await run(
       "npx",
       "openapi-typescript",
-      `${url}/openapi.json`,
+      "openapi.json",
       "--default-non-nullable=false",
       "-o",
       "api.d.ts",
@@ -127,7 +130,7 @@ test("schemathesis finds no difference between the document and the gateway", {
 }, async () => {
   await run("python3", "-m", "venv", "venv");
   await run("venv/bin/pip", "install", "--quiet", "schemathesis==4.32.5");
-  const { security } = await (await fetch(`${url}/openapi.json`)).json();
+  const { security } = await (await fetchDocument()).json();
   assert.deepEqual(security, [{ apiKey: [] }, { bearer: [] }]);
   await writeFile(join(folder, "hooks.py"), HOOKS);
   await writeFile(join(folder, "schemathesis.toml"), 'hooks = "hooks"\n');
