@@ -17,11 +17,14 @@ import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import { LIMITS } from "../model/policy.ts";
 import { hasNativeValueForScalar, inputShapeOf } from "../model/schema/json_input.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
-import { fromBase64, toBase64 } from "../util/bytes.ts";
+import { withoutLoneSurrogates } from "../codec/surrogates.ts";
+import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
 import { isJsonValue } from "../util/json.ts";
 import { checkFormat } from "../model/stored_format.ts";
 import { isSameAsJson } from "./same_json.ts";
+
+const BACKSLASH = 0x5c;
 
 /** The default content type of events. Go Micro can read it, too. */
 export const EVENT_CONTENT_TYPE = "application/json";
@@ -62,15 +65,15 @@ export function encodeEvent(event: unknown, codecs: Codecs, topic: EventTopic): 
   const { maxDepth } = LIMITS;
   const cborCodec = codecs.find("application/cbor");
   if (cborCodec === undefined || isJsonValue(event, maxDepth)) {
-    return encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
+    return encodeAsJson(event, codecs, topic);
   }
   const bytes = runEncoder(() => cborCodec.encode(event), topic);
   if (isJsonValue(cborCodec.decode(bytes), maxDepth)) {
-    return encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
+    return encodeAsJson(event, codecs, topic);
   }
   if (bytes.length <= MAX_EXACT_EVENT_BYTES) {
     try {
-      const { header, body } = encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
+      const { header, body } = encodeAsJson(event, codecs, topic);
       return {
         header: { ...header, [EXACT_EVENT_HEADER]: toBase64(bytes), [BODY_HASH_HEADER]: fnv1a64(body) },
         body,
@@ -80,6 +83,13 @@ export function encodeEvent(event: unknown, codecs: Codecs, topic: EventTopic): 
     }
   }
   return { header: { "Content-Type": "application/cbor" }, body: bytes };
+}
+
+/** Replaces half a surrogate pair, as the event's CBOR does, because no caller could correct a stored event. */
+function encodeAsJson(event: unknown, codecs: Codecs, topic: EventTopic): EncodedEvent {
+  const encoded = encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
+  if (!encoded.body.includes(BACKSLASH)) return encoded;
+  return { ...encoded, body: utf8(withoutLoneSurrogates(text(encoded.body))) };
 }
 
 /**

@@ -58,7 +58,7 @@ test("withScope opens the scope of a site's request within that span", async () 
   assert.equal((await site.send("GET /page")).text, "GET /page");
 });
 
-test("a request's scope has the values of the start, over HTTP/1.1 and HTTP/2", async () => {
+test("a request's scope has no values of the start or of earlier requests, over HTTP/1.1 and HTTP/2", async () => {
   const settings = new AsyncLocalStorage<string>();
   const app = new Hono().get("/page", (c) => {
     const seen = settings.getStore() ?? "none";
@@ -67,28 +67,25 @@ test("a request's scope has the values of the start, over HTTP/1.1 and HTTP/2", 
   });
   const options = { web: defineWeb({ app }), withScope: (begin) => begin() };
   await using site = await settings.run("start", () => publicDoor([Shop], options));
-  assert.equal((await site.send("GET /page")).text, "start");
+  assert.equal((await site.send("GET /page")).text, "none");
   const session = connect(`http://${site.address}`);
   try {
     const page = () => text(session.request({ ":path": "/page" }));
-    assert.deepEqual([...await Promise.all([page(), page()]), await page()], ["start", "start", "start"]);
+    assert.deepEqual([...await Promise.all([page(), page()]), await page()], ["none", "none", "none"]);
   } finally {
     session.destroy();
   }
 });
 
-test("on Node, a request without withScope does not get the values of the start", async () => {
+test("a request without withScope does not get the values of the start", async () => {
   const user = new AsyncLocalStorage<string>();
   const app = new Hono().get("/page", (c) => c.text(user.getStore() ?? "none"));
   await using site = await user.run("admin", () => publicDoor([Shop], { web: defineWeb({ app }) }));
-  const seen = (await site.send("GET /page")).text;
-  // On Bun and Deno, a request has the context in which its server began to listen.
-  if (!("Bun" in globalThis || "Deno" in globalThis)) assert.equal(seen, "none");
-  else assert.equal(seen, "admin");
+  assert.equal((await site.send("GET /page")).text, "none");
 });
 
 test(
-  "on Deno, a native site has the values of its start, and none of another server's request",
+  "on Deno, a native site has no values of another server's request",
   ifApplicable(async () => {
     if (!("Deno" in globalThis)) notApplicable("only Deno.serve shares one context among its servers");
     const user = new AsyncLocalStorage<string>();
@@ -100,7 +97,7 @@ test(
       return new Response("logged in");
     });
     await (await fetch(`http://127.0.0.1:${other.addr.port}`)).text();
-    assert.equal((await site.send("GET /page")).text, "start");
+    assert.equal((await site.send("GET /page")).text, "none");
   }),
 );
 

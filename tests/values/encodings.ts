@@ -71,11 +71,10 @@ const TAGGED: Column = {
   methods: REFUSED,
   undefinedField: "left out",
 };
-/** These arrive as in JSON if the rest of the event is JSON, and otherwise as in CBOR. */
+/** These two arrive as in JSON if the rest of the event is JSON, and otherwise as in CBOR. */
 const EVENT: Column = {
   ...CBOR,
-  text: (text) => text.isWellFormed() ? text : UNSPECIFIED,
-  key: (key) => key === "__proto__" || !key.isWellFormed() ? UNSPECIFIED : key,
+  key: (key) => key === "__proto__" ? UNSPECIFIED : CBOR.key(key),
   undefinedField: UNSPECIFIED,
 };
 /** For an encoding that has rules of its own for all but the values of JSON. */

@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../model/errors.ts";
 import { parseJson } from "../../util/json.ts";
-import { withoutLoneSurrogates } from "./surrogates.ts";
+import { withoutLoneSurrogates } from "../surrogates.ts";
 import {
   decodePlain,
   type MarkReader,

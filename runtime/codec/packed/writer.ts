@@ -6,7 +6,7 @@
  */
 
 import { plainBytes } from "../../util/bytes.ts";
-import { withoutLoneSurrogates } from "./surrogates.ts";
+import { withoutLoneSurrogates } from "../surrogates.ts";
 import { type Converted, serializable } from "../../util/serializable.ts";
 import type { CborMarshal } from "../cbor/cbor.ts";
 import {

@@ -1,5 +1,5 @@
 /**
- * Makes the texts in packed JSON the same as in plain CBOR, whose UTF-8 has no lone surrogates.
+ * Makes the texts in JSON the same as in CBOR, whose UTF-8 has no lone surrogates.
  *
  * @module
  */
