@@ -23,40 +23,48 @@ const UPLOADS = {
   image: ["image/svg+xml", '<svg xmlns="http://www.w3.org/2000/svg" id="safe"><script href="script"/></svg>'],
 };
 
-test("an uploaded page runs scripts only where muon warns", { skip: without("chromium") }, async () => {
-  await using project = await Project.of("greeter");
-  await project.link(["zod"]);
-  await project.write("main.ts", MAIN);
-  await using stack = new AsyncDisposableStack();
-  const page = await stack.adopt(await launchChromium(), (opened) => opened.close()).newPage();
+test(
+  "an uploaded page runs scripts only if its method sets a policy",
+  { skip: without("chromium") },
+  async () => {
+    await using project = await Project.of("greeter");
+    await project.link(["zod"]);
+    await project.write("main.ts", MAIN);
+    await using stack = new AsyncDisposableStack();
+    const page = await stack.adopt(await launchChromium(), (opened) => opened.close()).newPage();
 
-  async function outcome(photos, app) {
-    await project.write("photos.ts", photos);
-    await project.write("app.ts", app);
-    const [port] = await freePorts(1);
-    await using service = project.start(`bun main.ts --public_address 127.0.0.1:${port}`);
-    await service.ready(/muon: shop.photos/);
-    const url = `http://127.0.0.1:${port}/photos`;
-    const ids = [];
-    for (const [sku, [type, text]] of Object.entries(UPLOADS)) {
-      const body = JSON.stringify({ sku, photo: { data: btoa(text), type, name: "" } });
-      assert.ok(
-        (await fetch(url, { method: "POST", headers: { "content-type": "application/json" }, body })).ok,
-      );
-      if (sku === "script") continue;
-      await page.goto(`${url}/${sku}`);
-      ids.push(await page.evaluate("document.documentElement.id"));
+    async function outcome(photos, app) {
+      await project.write("photos.ts", photos);
+      await project.write("app.ts", app);
+      const [port] = await freePorts(1);
+      await using service = project.start(`bun main.ts --public_address 127.0.0.1:${port}`);
+      await service.ready(/muon: shop.photos/);
+      const url = `http://127.0.0.1:${port}/photos`;
+      const ids = [];
+      for (const [sku, [type, text]] of Object.entries(UPLOADS)) {
+        const body = JSON.stringify({ sku, photo: { data: btoa(text), type, name: "" } });
+        assert.ok(
+          (await fetch(url, { method: "POST", headers: { "content-type": "application/json" }, body })).ok,
+        );
+        if (sku === "script") continue;
+        await page.goto(`${url}/${sku}`);
+        ids.push(await page.evaluate("document.documentElement.id"));
+      }
+      await service.stop("SIGTERM");
+      return ids.join(" ");
     }
-    await service.stop("SIGTERM");
-    return [...ids, /run scripts/.test(service.stderr) ? "warns" : "silent"].join(" ");
-  }
 
-  const photos = await block("class Photos");
-  const app = await block("secureHeaders");
-  const using = (middleware) => app.replace(/\.use\(.*/s, `.use(${middleware});`);
-  for (const safe of ["export const app = undefined;", using("secureHeaders()"), app]) {
-    assert.equal(await outcome(photos, safe), "safe safe silent");
-  }
-  assert.equal(await outcome(photos.replace(/ctx.setHeader.*/, ""), app), "ran ran warns");
-  assert.equal(await outcome(photos, using("forOwnPages")), "ran ran warns");
-});
+    const photos = await block("class Photos");
+    const withSecureHeaders = `
+    import { Hono } from "hono";
+    import { secureHeaders } from "hono/secure-headers";
+    export const app = new Hono().use(secureHeaders({ contentSecurityPolicy: { defaultSrc: ["'self'"] } }));`;
+    const withoutApp = "export const app = undefined;";
+    for (const app of [withoutApp, withSecureHeaders]) assert.equal(await outcome(photos, app), "safe safe");
+    const withOwnPolicy = photos.replace(
+      "get({ sku }: { sku: string }) {",
+      `get({ sku }, ctx) { ctx.setHeader("content-security-policy", "default-src 'self'");`,
+    );
+    assert.equal(await outcome(withOwnPolicy, withoutApp), "ran ran");
+  },
+);
