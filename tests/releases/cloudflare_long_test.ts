@@ -1,7 +1,7 @@
 /** A Worker of a release and a current one, on workerd. */
 // test: once
 import assert from "node:assert/strict";
-import { cpSync, mkdtempSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -13,14 +13,7 @@ import { releasesSince } from "./stored/fixture.ts";
 import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
 import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";
-import {
-  assertEachLoss,
-  entriesIn,
-  entriesOf,
-  openAccounts,
-  put,
-} from "../support/suites/worker_recovery.ts";
-import { ownerOf, SECRET as ADMIN_SECRET } from "../support/worlds/admin_world.ts";
+import { SECRET as ADMIN_SECRET } from "../support/worlds/admin_world.ts";
 
 const WORKER = "tests/fixtures/releases/worker.ts";
 const ADMIN_WORKER = "tests/fixtures/releases/admin_worker.ts";
@@ -213,23 +206,25 @@ for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").incl
     return await startWorkers([workerOf(age, { contents, variables, main: ADMIN_WORKER })], state);
   };
 
-  test(
-    `${old.commit}: the new command works with the old Worker, also if requests are lost`,
-    { skip },
-    async () => {
-      await using worker = await start("old", newState());
-      using owner = await ownerOf(worker.url);
-      const [first] = await openAccounts(owner, "main", 1_100);
-      owner.before = (operation) => operation === "dump" && owner.perform("main", "commit", [put(first, 1)]);
-      await owner.muon("store backup ~/file");
-      assert.equal((await entriesIn(owner, "file")).length, 1_100);
-      await assertEachLoss(owner, "restore", "after");
-      await assertEachLoss(owner, "copy", "after outage");
-    },
-  );
+  test(`${old.commit}: a Worker refuses the command of the other release, and the new command says why`, {
+    skip,
+  }, async () => {
+    for (
+      const [age, checkout, reason] of [["old", ROOT, /upgrade the Worker/], [
+        "new",
+        old.folder,
+        /0\.2\.0 or later/,
+      ]]
+    ) {
+      await using worker = await start(age, newState());
+      const { code, output } = await runStore(checkout, worker, ["backup", join(newState(), "backup.jsonl")]);
+      assert.equal(code, 1, output);
+      assert.match(output, reason);
+    }
+  });
 
   if (old.commit === "1fa12b9b") {
-    test(`${old.commit}: the new Worker takes the runs of a removed workflow, also from the old command`, {
+    test(`${old.commit}: the new Worker takes the runs of a removed workflow`, {
       skip,
     }, async () => {
       const [state, file] = [newState(), join(newState(), "backup.jsonl")];
@@ -241,12 +236,12 @@ for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").incl
       });
       {
         await using first = await start("old", state);
-        const { output } = await runStore(ROOT, first, ["restore", file]);
-        assert.match(output, /lacks the workflow shop\/gone.*deploy the Worker with this version/);
+        const { output } = await runStore(old.folder, first, ["restore", file]);
+        assert.match(output, /does not have the workflow shop\/gone/);
       }
       await using second = await start("new", state);
       for (const args of [["restore", file], ["backup", file]]) {
-        const { code, output } = await runStore(old.folder, second, args);
+        const { code, output } = await runStore(ROOT, second, args);
         assert.equal(code, 0, output);
       }
       await second.printed(/a restore has ended[^]*a backup or a copy reads/);
@@ -320,8 +315,9 @@ for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").incl
         await using second = await start(to, state);
         const repeated = await runStore(checkouts[to], second, ["restore", file]);
         assert.equal(repeated.code, 0, repeated.output);
-        using owner = await ownerOf(second.url);
-        assert.deepEqual(await entriesOf(owner, "main"), [["notes/added", "1"], ["notes/kept", "1"]]);
+        const result = join(newState(), "result.jsonl");
+        await runStore(checkouts[to], second, ["backup", result]);
+        assert.deepEqual(readFileSync(result, "utf8").match(/notes\/\w+/g), ["notes/added", "notes/kept"]);
       },
     );
   }

@@ -144,7 +144,10 @@ export class WorkerConnection {
     }
     const body = await readBody(response, RESPONSE_READ_OPTIONS);
     if (httpStatus === 403) {
-      throw this.#error("permission_denied", `refuses. ${JSON.parse(text(body)).message}`);
+      throw this.#error(
+        "permission_denied",
+        `refuses. ${JSON.parse(text(body)).message}. If it still runs muon 0.1.0, upgrade the Worker`,
+      );
     }
     if (httpStatus === 200) return this.#marshal.decode(body);
     const { status, detail, id, details } = this.#marshal.decode(body) as MuonError;
