@@ -53,6 +53,8 @@ test("the log names each method that is left out, once", () => {
   const { allows } = gatewayExposureOf("*,!users.inner", { warn: (_, { method }) => named.push(method) });
   const endpoints = [["list", { muon_guards: "abc" }], ["erase"], ["inner"]]
     .map(([member, metadata]) => ({ name: "Users.Any", metadata: { member, ...metadata } }));
-  for (const endpoint of [...endpoints, ...endpoints]) allows({ name: "users", endpoints }, endpoint);
+  for (const endpoint of [...endpoints, ...endpoints, ...endpoints]) {
+    allows({ name: "users", endpoints }, endpoint);
+  }
   assert.deepEqual(named, ["users.erase"]);
 });

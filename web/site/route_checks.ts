@@ -120,8 +120,7 @@ export class RouteChecks {
       const headers = [...response.headers].filter(([name]) => !name.startsWith("content-"));
       return new Response(null, { status: response.status, headers });
     }
-    if (this.#isPreflight || this.refusal !== undefined) return response;
-    if (this.#isChecked && this.#sizeError === undefined) return response;
+    if (this.#isPreflight || this.#isChecked && this.#sizeError === undefined) return response;
     return andThen(this.#check(this.#request, this.#corsIn({ res: response })), (refusal) => {
       if (refusal !== undefined) discard(response);
       return refusal ?? response;

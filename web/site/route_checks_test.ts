@@ -14,6 +14,8 @@ import { defineWeb, openApiDocument, openRoute, staticFiles } from "./mod.ts";
 class Shop {
   @Method({ http: "GET /items" })
   items() {}
+  @Method({ http: "POST /items/:id" })
+  put() {}
   @Method()
   inner() {}
 }
@@ -307,4 +309,70 @@ test("openRoute refuses options that would have no effect", () => {
     maxMessage: NaN,
   }];
   for (const options of [...wrong, { maxMessage: -1 }]) assert.throws(() => openRoute(options), /openRoute/);
+});
+
+test("a route that takes one path of a method's route has its own checks", async () => {
+  await using site = await siteWith((app, route) => app.post("/items/new", route), { hasKeys: true });
+  assert.equal(await site.status("POST /items/new", { ...KEY, ...FOREIGN }), 403);
+  assert.equal(await site.status("POST /items/new", { ...KEY, ...bodyOf(1_025)[0] }, bodyOf(1_025)[1]), 413);
+  assert.equal(await site.status("POST /items/new", KEY), 200);
+  assert.deepEqual([site.authorized, site.runs], [["muon.api"], ["POST"]]);
+});
+
+test("the preflight of a call by name and a GET that nothing serves need no key", async () => {
+  await using site = await siteWith((app) => app.use(cors()), { hasKeys: true, expose: "shop" });
+  assert.equal(await site.status("OPTIONS /shop/inner", { ...FOREIGN, ...PREFLIGHT }), 204);
+  assert.equal(await site.status("GET /nothing"), 404);
+  assert.deepEqual(site.authorized, []);
+});
+
+test("declarations add up, and an option that is undefined takes nothing back", async () => {
+  const declarations = [openRoute({ anonymous: true }), openRoute({ crossSite: true, anonymous: undefined })];
+  await using site = await siteWith((app, route) => app.post("/x", ...declarations, route), {
+    hasKeys: true,
+  });
+  assert.equal(await site.status("POST /x", FOREIGN), 200);
+});
+
+test("no middleware reads a body that is too large, and only a body without a length is counted", async () => {
+  const seen = [];
+  const note = async (c, next) => {
+    await next();
+    seen.push(c.res.status);
+  };
+  await using site = await siteWith((app, route) => app.use(note).post("/x", route));
+  const refusal = await site.send("POST /x", ...bodyOf(1_025));
+  assert.match((await refusal.json()).detail, /the input has 1025 bytes/);
+  assert.deepEqual(seen, []);
+  assert.match((await (await site.send("POST /x", ...chunksOf(1_025))).json()).detail, /more than 1024/);
+  assert.deepEqual(seen, [413]);
+  const bodies = [];
+  await using direct = await siteWith((app) =>
+    app.post("/x", (c) => (bodies.push(c.req.raw.body), c.text("")))
+  );
+  const body = chunksOf(9)[1];
+  await direct.status("POST /x", { "content-length": "9" }, body);
+  assert.equal(bodies[0], body);
+});
+
+test("a response that is withheld is canceled, and one that is sent is whole", async () => {
+  const canceled = [];
+  const endless = (c, _next) =>
+    new Response(new ReadableStream({ cancel: () => void canceled.push(c.req.method) }), {
+      headers: { "content-length": "9" },
+    });
+  const define = (app, _, responder) => app.use("/endless", endless).use("/x", responder);
+  await using site = await siteWith(define, { hasKeys: true });
+  assert.equal(await site.status("GET /endless"), 401);
+  assert.equal((await site.send("OPTIONS /endless", PREFLIGHT)).headers.get("content-length"), null);
+  assert.equal(await site.status("POST /endless", { ...KEY, ...FOREIGN }), 403);
+  assert.deepEqual(canceled, ["GET", "OPTIONS", "OPTIONS"]);
+  assert.equal(await (await site.send("GET /x", KEY)).text(), "done0");
+});
+
+test("the site's own page keeps its cookie behind a cors() for all origins", async () => {
+  await using site = await siteWith((app, route) => app.use(cors()).post("/x", route), { hasKeys: true });
+  const cookie = "__Host-muon-token=key";
+  assert.equal(await site.status("POST /x", { origin: "http://localhost", cookie }), 200);
+  assert.equal(await site.status("POST /x", { ...FOREIGN, cookie }), 403);
 });

@@ -35,6 +35,12 @@ async function start(options, classes = [Staff]) {
 
 const WRONG_SITES = [
   [
+    /past the middleware on \/admin\/:kind\{/,
+    { prefix: "/api" },
+    (app) => app.use("/admin/:kind{[a-z]+}/:id{[0-9]+}", guard),
+  ],
+  [/prefix has moved/, { prefix: "/api" }, (app) => app.use("/admin/:rest{.+}", guard)],
+  [
     /prefix has moved GET \/api\/admin\/users\/:id of staff.user past/,
     { prefix: "/api" },
     (app) => app.use("/admin/*", guard),
