@@ -376,3 +376,9 @@ test("the site's own page keeps its cookie behind a cors() for all origins", asy
   assert.equal(await site.status("POST /x", { origin: "http://localhost", cookie }), 200);
   assert.equal(await site.status("POST /x", { ...FOREIGN, cookie }), 403);
 });
+
+test("a page in the option cors keeps its cookie behind a cors() for all origins", async () => {
+  const options = { hasKeys: true, web: { cors: [PARTNER.origin] } };
+  await using site = await siteWith((app, route) => app.use(cors()).post("/x", route), options);
+  assert.equal(await site.status("POST /x", { ...PARTNER, cookie: "__Host-muon-token=key" }), 200);
+});
