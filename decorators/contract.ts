@@ -29,6 +29,7 @@ import type {
 } from "./contract_types.ts";
 import { contractOf, validEntriesOf } from "./contract_of.ts";
 import { CALL_OPTIONS, checkCallable, checkEndpointNames, readMethod } from "./endpoint.ts";
+import { missingFieldFinder } from "./missing_fields.ts";
 import { Problems } from "./problems.ts";
 
 export type { WorkflowContract } from "../runtime/model/workflow.ts";
@@ -94,7 +95,14 @@ export function contract(
   }
   checkEndpointNames(endpoints, problems, RENAME_HINT);
   return contractOf(
-    { name, handler: handlerName, endpoints, methods, workflows: options.workflows },
+    {
+      name,
+      handler: handlerName,
+      endpoints,
+      methods,
+      workflows: options.workflows,
+      "~missingField": missingFieldFinder(methods),
+    },
     problems,
   );
 }

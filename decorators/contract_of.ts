@@ -12,6 +12,7 @@ import { checkNames } from "../runtime/model/policy.ts";
 import { schemaProblem } from "../runtime/model/schema/schema.ts";
 import { WORKFLOW_CONTRACT_OPTIONS } from "../runtime/model/workflow.ts";
 import type { MethodContracts, WorkflowContracts } from "./contract_types.ts";
+import type { MissingFieldFinder } from "./missing_fields.ts";
 import type { Problems } from "./problems.ts";
 import { readable } from "./readable.ts";
 
@@ -20,6 +21,8 @@ export interface ContractFields
   extends Pick<ServiceDefinition, "name" | "handler" | "endpoints" | "type" | "file"> {
   /** The methods as the user wrote them. @default {none: they come from a `.proto` file} */
   readonly methods?: MethodContracts;
+  /** Lets the client for browsers check an output. @default {none: that client cannot use the contract} */
+  readonly "~missingField"?: MissingFieldFinder;
   /** The workflows as the user wrote them, not yet checked. */
   readonly workflows: WorkflowContracts | undefined;
 }

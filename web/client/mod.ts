@@ -100,6 +100,7 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
     url,
     credentials,
     methods,
+    missingField: (named as NamedContract<T>)["~missingField"],
     routes: routeCaller,
     token: createTokenSource(options),
   } as ClientState;
@@ -124,6 +125,7 @@ interface ClientState extends Omit<ClientOptions, "routes" | "token"> {
   readonly url: string;
   /** The methods of the contract, if the client has one. */
   readonly methods: Readonly<Record<string, { readonly endless?: boolean }>> | undefined;
+  readonly missingField: NamedContract<unknown>["~missingField"];
   /** Sends a call to its method's route. It is not set if the client calls methods by name. */
   readonly routes: AttemptCall | false | undefined;
   /** Returns the token of a call. */
@@ -164,6 +166,11 @@ function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<
     stop(cause instanceof CallError ? cause : new CallError("unavailable", detail, { cause }));
     throw controller.signal.reason;
   };
+  const checkOutput = (output: unknown): unknown => {
+    const field = client.missingField?.(invocation.named.method, output);
+    if (field) throw new CallError("internal", `${field} is missing: reload the page`);
+    return output;
+  };
   signal?.addEventListener("abort", cancel);
   if (signal?.aborted) cancel();
 
@@ -179,10 +186,10 @@ function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<
   async function* readItems(): AsyncGenerator<unknown, void> {
     try {
       const { first, rest, streams } = await pendingResponse;
-      if (!streams) return yield first.value;
+      if (!streams) return yield checkOutput(first.value);
       for (let item = first; !item.done; item = await rest.next()) {
         controller.signal.throwIfAborted();
-        yield item.value;
+        yield checkOutput(item.value);
       }
     } catch (error) {
       fail(error);
@@ -208,7 +215,7 @@ function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<
       };
     },
   };
-  const result = pendingResponse.then(({ first, streams }) => streams ? stream : first.value);
+  const result = pendingResponse.then(({ first, streams }) => streams ? stream : checkOutput(first.value));
   return Object.assign(result, stream);
 }
 

@@ -86,6 +86,8 @@ export interface NamedContract<T> {
   readonly name: string;
   /** The methods of the contract, as they were declared. */
   readonly methods: Readonly<Record<string, object & { readonly output?: NonProtobufSchema | undefined }>>;
+  /** Returns the path of a required field that an output lacks. It is for muon's client only. @default {none is missing} */
+  readonly "~missingField"?: ((member: string, output: unknown) => string | undefined) | undefined;
   /** The type of the service's methods, for the compiler only. It never has a value. */
   readonly "~type"?: T;
 }

@@ -36,7 +36,9 @@ export function misfitOf(wholeShape: Shape, value: unknown, path: string): strin
   }
   if (isObject(value)) {
     const missingNames = members.map(({ required }) =>
-      Array.isArray(required) ? required.find((name) => value[name] === undefined) : undefined
+      Array.isArray(required)
+        ? required.find((name) => value[name] === undefined && !shape.field(name)?.isAny)
+        : undefined
     );
     if (!missingNames.includes(undefined)) return `${path}.${missingNames[0]} is missing`;
   }

@@ -12,7 +12,7 @@ test("a value fits if it has all that the caller's type promises", () => {
   for (
     const [schema, value] of [
       [z.object({ a: z.int(), b: z.string().optional() }), { a: 1, c: 2 }],
-      [z.object({ a: z.string().nullable(), b: z.unknown().optional() }), { a: null, b: undefined }],
+      [z.object({ a: z.string().nullable(), b: z.unknown() }), { a: null, b: undefined }],
       [z.object({ at: z.date(), n: z.bigint() }), { at: new Date(0), n: 1n }],
       [z.object({ at: z.date(), n: z.bigint() }), { at: new Date(0).toJSON(), n: 1 }],
       [z.object({ n: z.string().transform(Number) }), { n: 1 }],
