@@ -352,7 +352,10 @@ describe("a call", () => {
     const bench = new Bench({ a: (_head, sink) => sink.reply(html, Metadata.EMPTY, undefined) });
     await assert.rejects(bench.call(), (error: MuonError) => {
       assert.equal(error.status, "internal");
-      assert.match(error.detail, /^the answer cannot be read: cannot read JSON: .* begin "<html>"$/s);
+      assert.match(
+        error.detail,
+        /^the answer cannot be read: cannot read JSON: .* is not valid JSON, but looks like HTML$/,
+      );
       assert.deepEqual([error.where.endpoint, error.where.node], ["Greeter.Hello", "a"]);
       return true;
     });

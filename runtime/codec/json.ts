@@ -5,11 +5,11 @@
  */
 
 import { documentText, EMPTY } from "../util/bytes.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
-import { readJson, writeJson } from "../util/json.ts";
+import { MuonError } from "../model/errors.ts";
+import { LongIntegerError, readJson, writeJson } from "../util/json.ts";
 import { LIMITS } from "../model/policy.ts";
 import type { Codec, Marshal } from "./codec.ts";
-import { checkMaxDepth, excerpt } from "./limits.ts";
+import { checkMaxDepth } from "./limits.ts";
 
 /** Options of {@link json}. */
 export interface JsonOptions {
@@ -20,11 +20,12 @@ export interface JsonOptions {
 /** Bytes are no JSON. The error quotes their beginning, and its cause may quote any part of them. */
 export class InvalidJson extends MuonError {
   constructor(bytes: Uint8Array, cause: unknown) {
-    const start = bytes.length === 1 ? "the only byte is" : `the ${bytes.length} bytes begin`;
-    super("invalid_argument", `cannot read JSON: ${messageOf(cause)}; ${start} ${excerpt(bytes)}`, {
-      id: "muon.codec",
-      cause,
-    });
+    // Keep neither the text nor the parser's error, which quotes it. This error is logged, and the text may have a password.
+    const problem = cause instanceof LongIntegerError
+      ? cause.message
+      : `the body of ${bytes.length} ${bytes.length === 1 ? "byte" : "bytes"} is not valid JSON`;
+    const hint = bytes[0] === "<".charCodeAt(0) ? ", but looks like HTML" : "";
+    super("invalid_argument", `cannot read JSON: ${problem}${hint}`, { id: "muon.codec" });
   }
 }
 

@@ -106,13 +106,16 @@ describe("json", () => {
     assert.deepEqual(marshal.decode(first), { n: 1 });
   });
 
-  test("the error for invalid JSON shows how the text begins", () => {
-    assert.throws(() => marshal.decode(utf8('{"name": John}')), (error) => {
-      assert.ok(error instanceof MuonError);
-      assert.equal(error.code, 400);
-      assert.match(error.detail, /^cannot read JSON: .*; the 14 bytes begin "\{\\"name\\": John\}"$/);
-      return true;
-    });
+  test("the error for invalid JSON quotes none of it, because it is logged", () => {
+    for (const text of ['{"password": hunter2}', '{"password":"hunter2",}', "password=hunter2"]) {
+      assert.throws(() => marshal.decode(utf8(text)), (error) => {
+        assert.ok(error instanceof MuonError);
+        assert.equal(error.code, 400);
+        assert.equal(error.detail, `cannot read JSON: the body of ${text.length} bytes is not valid JSON`);
+        assert.equal(error.cause, undefined);
+        return true;
+      });
+    }
   });
 
   test("invalid UTF-8 is rejected, and a U+FFFD that was sent is accepted", () => {

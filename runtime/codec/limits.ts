@@ -19,9 +19,3 @@ export function checkMaxDepth(maxDepth: number): number {
   }
   return maxDepth;
 }
-
-/** Returns the beginning of a received text, quoted for an error message. */
-export function excerpt(bytes: Uint8Array): string {
-  const start = JSON.stringify(looseText(bytes.subarray(0, 40)));
-  return bytes.length > 40 ? `${start}…` : start;
-}

@@ -205,12 +205,7 @@ function decodeBody(message: Message, codecs: Codecs, schema?: AnySchema): unkno
   try {
     return marshal.decode(message.body);
   } catch (error) {
-    if (!(error instanceof InvalidJson)) throw error;
-    // Do not quote the body or the parser's message, because this error is logged and a body may contain secrets.
-    const { length } = message.body;
-    throw unreadableEventError(
-      `cannot read JSON: the body of ${length} ${length === 1 ? "byte" : "bytes"} is not valid JSON`,
-    );
+    throw error instanceof InvalidJson ? unreadableEventError(error.detail) : error;
   }
 }
 

@@ -8,10 +8,10 @@
 export const REDACTED = "[redacted]";
 
 /**
- * Matches a parameter in the query of a URL. It requires text directly before the question mark, so that advice such as
+ * Matches a parameter in the query or the fragment of a URL. It requires text directly before the question mark, so that advice such as
  * "add ?tls=true" is not redacted.
  */
-const QUERY_VALUE = /(?<=[^\s"'`(])([?&][^\s?&="]*=)([^\s&"<>]+)/g;
+const QUERY_VALUE = /(?<=[^\s"'`(])([?&#][^\s?&#="]*=)([^\s&"<>]+)/g;
 /** Matches the punctuation that follows a URL in a sentence, or the line and column that follow it in a stack frame. */
 const AFTER_URL = /(?::\d+:\d+)?[)'`,.:;]{0,3}$/;
 

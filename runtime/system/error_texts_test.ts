@@ -146,3 +146,10 @@ test("a dead letter and the log of its event have no such value", async () => {
   assert.match(lines.join(""), /geocode/);
   assert.ok(!lines.join("").includes(SECRET), lines.join(""));
 });
+
+test("a value in the fragment of a URL is hidden, too", () => {
+  assert.equal(
+    redact("at https://a.example/#access_token=abc&state=1"),
+    "at https://a.example/#access_token=[redacted]&state=[redacted]",
+  );
+});

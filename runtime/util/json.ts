@@ -11,6 +11,9 @@ const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
 /** Maximum number of digits of an integer. */
 const MAX_DIGITS = Math.ceil(MAX_BIGINT_BITS * Math.log10(2));
 
+/** The error for an integer with too many digits. Unlike the parser's errors, it quotes none of the text. */
+export class LongIntegerError extends SyntaxError {}
+
 /** An integer with at least this many digits may be beyond 2⁵³. */
 const MIN_UNSAFE_DIGITS = 16;
 
@@ -169,7 +172,7 @@ function exactIntegerReviver(convert: (digits: string) => unknown): Reviver {
   const reviver = (_: string, value: unknown, { source }: { readonly source: string }) => {
     if (typeof value !== "number" || Number.isSafeInteger(value) || !/^-?\d+$/.test(source)) return value;
     if (source.length > MAX_DIGITS + 1) {
-      throw new SyntaxError(`an integer has more than ${MAX_DIGITS} digits`);
+      throw new LongIntegerError(`an integer has more than ${MAX_DIGITS} digits`);
     }
     return convert(source);
   };
