@@ -58,9 +58,20 @@ export function accountFromClaims(claims: Claims, rules: ClaimRules): Account {
   return { id: sub, scopes: [...new Set(scopeClaims.flatMap((name) => scopesIn(claims, name)))], claims };
 }
 
-/** Whether a token says that it is an ID token, as those of Cognito and Keycloak do. */
-export function isIdToken(claims: Claims): boolean {
-  return claims.token_use === "id" || claims.typ === "ID";
+/** The values of the claim `typ` with which Keycloak marks tokens that are no access tokens. */
+const OTHER_CLAIMED_TYPES: readonly unknown[] = ["ID", "Refresh", "Offline", "Logout"];
+const OTHER_HEADER_TYPE = /^(?:application\/)?(?:id_token|logout|secevent)\+jwt$/i;
+const LOGOUT_EVENT = "http://schemas.openid.net/event/backchannel-logout";
+
+/**
+ * Whether a token shows that it is no access token, but an ID token, a refresh token or the notice of a logout.
+ *
+ * @param headerType The field `typ` of the token's header.
+ */
+export function isNoAccessToken(claims: Claims, headerType: unknown): boolean {
+  return claims.token_use === "id" || OTHER_CLAIMED_TYPES.includes(claims.typ) ||
+    claims.at_hash !== undefined ||
+    LOGOUT_EVENT in Object(claims.events) || OTHER_HEADER_TYPE.test(String(headerType));
 }
 
 function checkAudience(claims: Claims, { audiences, audienceClaims }: ClaimRules): void {

@@ -64,13 +64,13 @@ const keySets = new WeakMap<object, ReturnType<typeof import("jose").createLocal
  */
 export async function verifyJwt(
   token: string,
-  keysFor: (kid: string | undefined) => Promise<readonly Jwk[]>,
+  keysFor: (kid: string | undefined, typ: unknown) => Promise<readonly Jwk[]>,
   { clock, atAnyTime }: { readonly clock: Clock; readonly atAnyTime: boolean },
 ): Promise<JwtClaims> {
   const { createLocalJWKSet, errors, jwtVerify } = await loadJoseForCall();
   try {
     const pendingVerification: Promise<{ readonly payload: JwtClaims }> = jwtVerify(token, async (header) => {
-      const keys = await keysFor(typeof header.kid === "string" ? header.kid : undefined);
+      const keys = await keysFor(typeof header.kid === "string" ? header.kid : undefined, header.typ);
       // Make a virtual clock wait for the verification only from here on, because `keysFor` may itself wait for that
       // clock.
       void clock.outside?.(pendingVerification.catch(() => {}));

@@ -18,7 +18,7 @@ import {
   type Login,
   type VerifiedToken,
 } from "./auth.ts";
-import { accountFromClaims, type ClaimRules, claimRules, isIdToken, splitCommaList } from "./claims.ts";
+import { accountFromClaims, type ClaimRules, claimRules, isNoAccessToken, splitCommaList } from "./claims.ts";
 import { ANY_TENANT, Issuer, type IssuerOptions, parseJsonObject } from "./issuer.ts";
 import { checkJose, type Jwk, unverifiedClaims, verifyJwt } from "./jwt.ts";
 import { unsupportedByProvider } from "./provider.ts";
@@ -78,8 +78,9 @@ export class OidcAuth implements AuthProvider {
     if (issuer.cachedKeys === undefined) await unverifiedClaims(token);
     let publishedKeys = issuer.cachedKeys ?? await issuer.refresh();
     let keyId: string | undefined;
-    const claims = await verifyJwt(token, async (kid) => {
-      keyId = kid;
+    let headerType: unknown;
+    const claims = await verifyJwt(token, async (kid, typ) => {
+      [keyId, headerType] = [kid, typ];
       if (kid !== undefined && !publishedKeys.keys.some((key) => key.kid === kid)) {
         publishedKeys = await issuer.refresh();
       }
@@ -93,7 +94,9 @@ export class OidcAuth implements AuthProvider {
       ? metadata.issuer === undefined || metadata.issuer === claims.iss
       : foreignKey === undefined;
     if (!isFromThisIssuer) throw this.#wrongIssuerError(claims.iss, foreignKey?.issuer ?? metadata.issuer);
-    if (isIdToken(claims)) throw invalidToken("it is an ID token; send the access token");
+    if (isNoAccessToken(claims, headerType)) {
+      throw invalidToken("it is an ID token, or has another purpose; send the access token");
+    }
     return {
       account: this.accountOf(claims),
       expires: Number(claims.exp) * 1_000,

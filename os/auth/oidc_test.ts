@@ -88,6 +88,14 @@ test("roles count as scopes, and client_id as audience, only by a setting", asyn
       [{ aud: "other", client_id: "app" }, refused, refused],
       [{ aud: "app", token_use: "id" }, refused, refused],
       [{ aud: "app", typ: "ID" }, refused, refused],
+      [{ aud: "app", typ: "Refresh" }, refused, refused],
+      [{ aud: "app", at_hash: "abc" }, refused, refused],
+      [
+        { aud: "app", events: { "http://schemas.openid.net/event/backchannel-logout": {} } },
+        refused,
+        refused,
+      ],
+      [{ aud: "app", typ: "Bearer", nonce: "1", events: ["launch"] }, [], []],
       [{ aud: "app", iss: `${LOGIN}/` }, refused, refused],
       [{ aud: "app", sub: "" }, refused, refused],
       [{ aud: "app", exp: 1 }, refused, refused],
@@ -100,6 +108,10 @@ test("roles count as scopes, and client_id as audience, only by a setting", asyn
       JSON.stringify(claims),
     );
   }
+  const results = ["id_token+jwt", "application/Logout+JWT", "at+jwt"].map((typ) =>
+    plain(sign({ aud: "app" }, { typ }))
+  );
+  assert.deepEqual(await Promise.all(results), [refused, refused, []]);
 });
 
 test("of several issuers, each signs only its own tokens", async () => {

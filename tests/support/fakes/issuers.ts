@@ -9,7 +9,7 @@ import { createVirtualSystem, type VirtualClock } from "../../../testing.ts";
 import type { System } from "../../../plugin.ts";
 
 /** Signs tokens, which last an hour. `iss` and `sub` have defaults. */
-export type Sign = (claims?: Record<string, unknown>) => Promise<string>;
+export type Sign = (claims?: Record<string, unknown>, header?: object) => Promise<string>;
 
 /** Some providers, each with a key of its own. */
 export class Issuers {
@@ -30,9 +30,9 @@ export class Issuers {
     const base = url.replace(/\/$/, "");
     this.#pages.set(`${base}/.well-known/openid-configuration`, { issuer, jwks_uri: `${base}/keys` });
     this.#pages.set(`${base}/keys`, { keys: [{ ...await exportJWK(publicKey), kid: "k1", ...key }] });
-    return (claims) =>
+    return (claims, header) =>
       new SignJWT({ iss: issuer, sub: "ada", exp: Math.floor(this.#clock.wall() / 1_000) + 3_600, ...claims })
-        .setProtectedHeader({ alg: "ES256", kid: "k1" }).sign(privateKey);
+        .setProtectedHeader({ alg: "ES256", kid: "k1", ...header }).sign(privateKey);
   }
 
   /** Returns a system for a process that has no ports. */
