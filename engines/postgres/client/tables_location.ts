@@ -70,7 +70,8 @@ export interface TablesLocation<ExtraColumns = unknown> {
 /**
  * Returns the query that locates the tables $1 and $2, and the schema $3 of a namespace. Its column `found` is the
  * schema in which the session's queries find the tables. The query tests the `USAGE` privilege first, because the
- * server refuses to look into a schema that the role may not use.
+ * server refuses to look into a schema that the role may not use. `missing` reads the catalog in the query's
+ * snapshot, as `name` does, because `to_regnamespace` would also see a schema that another process has just created.
  */
 function locationSql({ qualifier }: PostgresSession, columns = "NULL"): string {
   const [schemaNameSql, schemaPrefixSql] = qualifier === undefined ? ["current_schema()", "''"] : [
@@ -78,7 +79,8 @@ function locationSql({ qualifier }: PostgresSession, columns = "NULL"): string {
     "name || '.'",
   ];
   return `
-SELECT quote_ident(name) AS first, name, current_setting('search_path') AS path, to_regnamespace($3::text) IS NULL AS missing,
+SELECT quote_ident(name) AS first, name, current_setting('search_path') AS path,
+  NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = $3::text) AS missing,
   (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = one AND other IS NOT NULL) AS found,
   has_table_privilege(one, 'SELECT') AS readable,
   current_setting('fsync') = 'off' OR current_setting('synchronous_commit') = 'off' AS volatile,
