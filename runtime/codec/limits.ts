@@ -4,7 +4,6 @@
  * @module
  */
 
-import { looseText } from "../util/bytes.ts";
 
 /**
  * Checks a depth limit, and returns it.

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { edge } from "../../edge.ts";
-import { createService, Method, Service, SILENT, Subscribe } from "../../mod.ts";
+import { createService, Method, Service, SILENT, Subscribe, system } from "../../mod.ts";
 import { allow, allowAnyone, allowPublic, describeGuard } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { describeGuards, ignoresToken } from "./guards.ts";
@@ -103,4 +103,13 @@ test("a gateway ignores a refused token only for a method whose guards all ignor
   assert.equal(ignoresToken(holders([passOn])), false);
   const described = describeGuards(holders([passOn, allowPublic], [ownGuard(false)]));
   assert.deepEqual(described.map(({ accepts }) => accepts), [["basic"]]);
+});
+
+test("describing a program fails for a lost guard, as its start would", async () => {
+  const machine = await system();
+  const platform = { ...machine.platform, args: ["--describe"], write() {}, exit() {} };
+  const service = createService({ system: { ...machine, platform } }).handle(
+    classWith("a", { first: [allow("*")] }),
+  );
+  await assert.rejects(service.run(), /Anyone could call a.second/);
 });

@@ -60,7 +60,7 @@ export interface OwnPort {
  * serve only probes, and peers of a private network.
  */
 export function forPrivatePeers(protocols: readonly Protocol[], port: OwnPort): readonly Protocol[] {
-  const isWildcard = /^[0.:]+$/.test(port.hostname);
+  const isWildcard = /^(?:::ffff:)?[0.:]+$/i.test(port.hostname);
   if (!isWildcard || port.tls?.clientCa !== undefined || port.options.allowPublicPeers) return protocols;
   const admits = createPeerCheck(port);
   return protocols.map((protocol) => guarded(protocol, admits));

@@ -46,7 +46,11 @@ test("a wildcard port serves loopback, the private and shared ranges, and its ow
 
 test("a named address, client certificates or the option serve everybody", () => {
   const tls = { cert: "c", key: "k" };
-  for (const port of [{ hostname: "::" }, { tls }, { options: { allowPublicPeers: false } }]) {
+  for (
+    const port of [{ hostname: "::" }, { hostname: "::ffff:0.0.0.0" }, { hostname: "::ffff:0:0" }, { tls }, {
+      options: { allowPublicPeers: false },
+    }]
+  ) {
     assert.ok(!mounted(port).serves(STRANGER.address));
   }
   const named = ["203.0.113.0", "::5", "0.shop"].map((hostname) => ({ hostname }));

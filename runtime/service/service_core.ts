@@ -35,6 +35,7 @@ import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { openMesh } from "./connect.ts";
 import { handledOf, subscribedOf } from "./declarations.ts";
 import type { HotRun } from "./hot_runs.ts";
+import { checkGuards } from "../server/guard_rules.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import type { OnlySite } from "./start_options.ts";
 import { StopSignals } from "./stop_signals.ts";
@@ -270,6 +271,7 @@ export class ServiceCore implements Service {
         { handled: this.#handled, subscribed: this.#subscribed },
         { ...this.#options, named: undefined, origins: new Origins() },
       );
+      checkGuards(served.map(({ definition }) => definition), this.#options);
       const services = mergeDefinitions(served.map(({ definition }) => definition))
         .map((definition) => describeService(definition, { interceptors: this.#options.interceptors }));
       platform.write(`${JSON.stringify(services)}\n`);

@@ -191,7 +191,9 @@ export class Cors {
   /** Returns the error for a page that may not call. */
   refusal(headers: PageHeaders, id: string): MuonError {
     const pageOrigin = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "unknown";
-    const hint = headers.get("sec-fetch-site") === "same-origin"
+    const hint = pageOrigin === "null"
+      ? '. If it is your own page, serve it over HTTPS, or with the Referrer-Policy "same-origin"'
+      : headers.get("sec-fetch-site") === "same-origin"
       ? ". If it is your own page, name its host, and let your proxy pass on the header Host"
       : headers.get("sec-fetch-dest") === "image"
       ? ". To let any site show this image, give the method the option crossSite"

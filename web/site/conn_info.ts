@@ -5,7 +5,9 @@
  */
 
 import type { Peer } from "../../runtime/system/host.ts";
+import { UNKNOWN_ADDRESS_TEXTS } from "../../runtime/system/peer_address.ts";
 import { ipOf } from "../access/client_address.ts";
+import { PROXY_HEADERS } from "../access/unknown_address.ts";
 
 /** The client of a request, in the format of Hono's helper `getConnInfo`. */
 export interface ConnInfo {
@@ -18,12 +20,14 @@ export interface ConnInfo {
   };
 }
 
-/** The key in `c.env` of the client's address. Behind trusted proxies, this is the address that they report. */
+/** The key in `c.env` of the client's address. Behind trusted proxies, this is the address that they report. If the site does not know its proxies, the key has the request's headers. */
 const CLIENT_ADDRESS_KEY = Symbol.for("muon.web.client");
 
 /**
  * Returns the client of a request to a site, on every runtime and at every entry point. With `trustedProxies`, that is
  * the client which the outermost proxy has seen.
+ *
+ * @throws {TypeError} If a proxy has forwarded the request to a site without `trustedProxies`.
  *
  * @example
  * ```ts
@@ -31,19 +35,25 @@ const CLIENT_ADDRESS_KEY = Symbol.for("muon.web.client");
  * ```
  */
 export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
-  const env = context.env as { readonly [CLIENT_ADDRESS_KEY]?: string; readonly peer?: Peer } | undefined;
-  const address = ipOf(env?.[CLIENT_ADDRESS_KEY] ?? "") ?? ipOf(env?.peer?.address ?? "");
+  const env = context.env as
+    | { readonly [CLIENT_ADDRESS_KEY]?: string | Headers; readonly peer?: Peer }
+    | undefined;
+  const client = env?.[CLIENT_ADDRESS_KEY] ?? "";
+  if (typeof client !== "string" && PROXY_HEADERS.some((name) => client.has(name))) {
+    throw new TypeError(`The address of the client is not known, because ${UNKNOWN_ADDRESS_TEXTS.forwarded}`);
+  }
+  const address = ipOf(typeof client === "string" ? client : "") ?? ipOf(env?.peer?.address ?? "");
   return { remote: address === undefined ? {} : { address, addressType: familyOf(address) } };
 }
 
 /**
  * Returns the `c.env` of a request, with the values for {@link getConnInfo}. `forwarded` is the client address that
- * trusted proxies report.
+ * trusted proxies report, or the request's headers if the number of proxies is not known.
  */
 export function siteBindings(
   peer: Peer,
   stopping: AbortSignal,
-  forwarded: string | undefined,
+  forwarded: string | Headers | undefined,
 ): Record<string | symbol, unknown> {
   return { peer, stopping, [CLIENT_ADDRESS_KEY]: forwarded ?? peer.address };
 }

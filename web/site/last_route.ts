@@ -185,7 +185,10 @@ class LastRouteRouter {
       dispatch = dispatchFactoryOf(context)?.(context.req.raw);
       if (dispatch === undefined) return handler(context, next);
       const matched = {
-        handlers: sharedMatches.map((match) => originalHandlerOf(match[0][1])),
+        // Leave out what follows the route. It does not run, and may be the `openRoute` of another route.
+        handlers: sharedMatches.slice(0, ownRouteIndex < 0 ? undefined : ownRouteIndex).map((match) =>
+          originalHandlerOf(match[0][1])
+        ),
         ownRoute: sharedMatches[ownRouteIndex]?.[0][1].path,
       };
       bindLastRoute?.(dispatch.begin(context, matched), dispatch.respond);

@@ -207,9 +207,10 @@ export class MiddlewareRunner {
     { peer, environment, connection }: SiteRequestContext,
     routeRequestState: RouteRequestState,
   ): object {
-    const { trustedProxies = 0 } = this.#options;
+    const [{ trustedProxies }, { headers }] = [this.#options, request];
     const stopSignal = this.#stoppingFor(connection);
-    const bindings = siteBindings(peer, stopSignal, forwardedAddress(request.headers, trustedProxies));
+    const forwarded = trustedProxies === undefined ? headers : forwardedAddress(headers, trustedProxies);
+    const bindings = siteBindings(peer, stopSignal, forwarded);
     // Assign the function to a variable first. V8 allocates a function that is assigned directly to a property in its
     // old space, where the function would keep the whole request alive.
     const routeRequest = (): RouteRequestState => routeRequestState;

@@ -13,7 +13,7 @@
  */
 
 import type { Context } from "hono";
-import type { MuonError } from "../../runtime/model/errors.ts";
+import { errorReason, MuonError, withReason } from "../../runtime/model/errors.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
 import { isGetOrHead } from "../../runtime/rest/body.ts";
 import { requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
@@ -47,9 +47,9 @@ export interface RouteCheckSettings extends Pick<DispatchSettings, "id" | "cors"
 
 /** What matches a request. */
 export interface Matches {
-  /** The handlers of the application's matching routes and middleware. */
+  /** The application's matching middleware, up to its first matching route. */
   readonly handlers: readonly object[];
-  /** The pattern of the first of them that is a route, if there is one. */
+  /** The pattern of that route, if there is one. */
   readonly ownRoute: string | undefined;
 }
 
@@ -140,7 +140,9 @@ export class RouteChecks {
     if (this.#sizeError !== undefined) return refuse(this.#sizeError);
     // An image or a frame of another site only reads, and that site cannot see the response.
     const isForged = page === "foreign" || page === "embedding" && !isGetOrHead(request);
-    if (isForged && !this.declaration.crossSite) return refuse(cors.refusal(pageHeaders(request), id));
+    if (isForged && !this.declaration.crossSite) {
+      return refuse(withCure(cors.refusal(pageHeaders(request), id), "crossSite: true"));
+    }
     try {
       const admitted = this.#admit(request, page);
       return isPromise(admitted) ? admitted.then(() => undefined, refuse) : undefined;
@@ -165,7 +167,7 @@ export class RouteChecks {
     const { maxMessage: limit = this.#site.limits.maxMessage } = this.declaration;
     const request = this.#request;
     const fail = (size: string): MuonError =>
-      this.#sizeError = tooLarge(size, { limit, what: "input", id: REST_ERROR_ID });
+      this.#sizeError = withCure(tooLarge(size, { limit, what: "input", id: REST_ERROR_ID }), "maxMessage");
     const declaredLength = request.headers.get("content-length");
     if (Number(declaredLength) > limit) fail(declaredLength!);
     if (declaredLength !== null || isGetOrHead(request) || request.body === null) return;
@@ -204,6 +206,13 @@ export class RouteChecks {
 /** Whether a request is the question with which a browser learns what a foreign page may send. */
 export function isPreflight({ method, headers }: Request): boolean {
   return method === "OPTIONS" && headers.has("access-control-request-method");
+}
+
+/** Adds to a refusal the option of `openRoute` that lifts it. */
+function withCure(error: MuonError, option: string): MuonError {
+  const { status, id, notProcessed } = error;
+  const detail = `${error.detail}. To open this route, give it openRoute({ ${option} })`;
+  return withReason(new MuonError(status, detail, { id, notProcessed }), errorReason(error));
 }
 
 function discard(response: Response): void {

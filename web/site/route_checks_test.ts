@@ -382,3 +382,27 @@ test("a page in the option cors keeps its cookie behind a cors() for all origins
   await using site = await siteWith((app, route) => app.use(cors()).post("/x", route), options);
   assert.equal(await site.status("POST /x", { ...PARTNER, cookie: "__Host-muon-token=key" }), 200);
 });
+
+test("openRoute of a later route does not open an earlier route with the same path", async () => {
+  await using site = await siteWith((app, route) =>
+    app.post("/pay/refund", route)
+      .post("/pay/:provider", openRoute({ anonymous: true, crossSite: true, maxMessage: 2_000 }), route), {
+    hasKeys: true,
+  });
+  assert.equal(await site.status("POST /pay/refund"), 401);
+  assert.equal(await site.status("POST /pay/refund", { ...KEY, ...FOREIGN }), 403);
+  assert.equal(
+    await site.status("POST /pay/refund", { ...KEY, "content-length": "1500" }, "x".repeat(1_500)),
+    413,
+  );
+  assert.deepEqual(site.runs, []);
+  assert.equal(await site.status("POST /pay/card", FOREIGN, "x".repeat(1_500)), 200);
+});
+
+test("the refusal of a foreign form and of a large body names openRoute", async () => {
+  await using site = await siteWith((app, route) => app.post("/pay", route));
+  assert.match(await (await site.send("POST /pay", FOREIGN)).text(), /openRoute\(\{ crossSite/);
+  const large = await site.send("POST /pay", { "content-length": "1500" }, "x".repeat(1_500));
+  assert.match(await large.text(), /openRoute\(\{ maxMessage/);
+  assert.match(await (await site.send("POST /pay", { origin: "null" })).text(), /Referrer-Policy/);
+});

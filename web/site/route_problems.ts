@@ -11,6 +11,7 @@ import {
   isMiddleware,
   matchingPatterns,
   middlewareFor,
+  originalHandlerOf,
 } from "../../runtime/rest/hono_app.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf, type Routes } from "../routing/routes.ts";
@@ -59,6 +60,10 @@ function patternProblems(
       .flatMap((method) => middlewareFor(servedRouteOf(method, prefix), appRoutes)),
   );
   const unusedEntries = appRoutes.filter(({ path }) => !usedPatterns.has(path));
+  // A pattern with a wildcard may be meant for a middleware that responds, and match a method only by chance.
+  const idleDeclarations = appRoutes.filter((entry) =>
+    "opensRoute" in originalHandlerOf(entry) && !entry.path.includes("*") && !belongsToRoute(entry, appRoutes)
+  );
   return methods.flatMap((method) => {
     const route = servedRouteOf(method, prefix);
     const label = `${route} of ${method.service}.${method.member}`;
@@ -83,6 +88,12 @@ function patternProblems(
             "or rename the pattern if it is meant for other paths",
         ),
     ];
+    if (matchingPatterns(route, idleDeclarations).length > 0) {
+      messages.push(
+        `openRoute has no effect on ${label}: give the method the option crossSite, or serve the path with a route of ` +
+          "the app that calls the method",
+      );
+    }
     if (appRoutes.some(isMiddleware) && !isBelow(route, basePath)) {
       messages.push(
         `${label} is not below the basePath ${basePath} of the app, so no middleware covers it: set the option prefix ` +
@@ -109,7 +120,7 @@ function patternsMissingPrefix(
   // Also count entries for `ALL` as guards, because a middleware that never calls `next` need not declare that
   // parameter.
   const middlewareRoutes = appRoutes.filter((appRoute) =>
-    appRoute.method === "ALL" || isMiddleware(appRoute)
+    appRoute.method === "ALL" || isMiddleware(appRoute) && !belongsToRoute(appRoute, appRoutes)
   );
   const coveringRoutes = middlewareRoutes.filter((appRoute) => mayCover(appRoute, route));
   const hasCounterpart = ({ path, handler }: AppRoute): boolean =>
@@ -120,6 +131,13 @@ function patternsMissingPrefix(
     (
       { path },
     ) => path,
+  );
+}
+
+/** Whether a middleware stands in front of one of the application's own routes, with exactly its pattern. */
+function belongsToRoute({ method, path }: AppRoute, appRoutes: readonly AppRoute[]): boolean {
+  return appRoutes.some((route) =>
+    route.path === path && (route.method === method || method === "ALL") && isFinalRoute(route)
   );
 }
 

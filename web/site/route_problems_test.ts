@@ -6,7 +6,7 @@ import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 import { rpc } from "../handlers/rpc.ts";
-import { defineWeb } from "./mod.ts";
+import { defineWeb, openRoute } from "./mod.ts";
 
 @Service("staff")
 class Staff {
@@ -65,10 +65,16 @@ const WRONG_SITES = [
   [/hides GET \/admin/, {}, (app) => app.get("/admin/users/:name", page)],
   [/hides GET \/terms/, {}, (app) => app.route("/", new Hono().onError(page).get("/terms", page))],
   [/hides POST \/staff\/report/, { expose: "staff" }, (app) => app.post("*", page)],
+  [/openRoute has no effect on GET \/terms/, {}, (app) => app.use("/terms", openRoute({ anonymous: true }))],
+  [/prefix has moved/, { prefix: "/api" }, (app) => app.get("/terms", guard).post("/terms", page)],
+  [/prefix has moved/, { prefix: "/api" }, (app) => app.use("/terms", guard).get("/terms", page)],
   [/exclusion !staff.repor in expose/, { expose: "staff,!staff.repor" }, (app) => app],
 ];
 
 const RIGHT_SITES = [
+  [{ prefix: "/api" }, (app) => app.get("/admin/users/:id", guard, page)],
+  [{}, (app) => app.use(openRoute({ maxMessage: 1 })).post("/terms", openRoute({ crossSite: true }), page)],
+  [{}, (app) => app.use("/terms", openRoute({ crossSite: true })).post("/terms", page)],
   [{ prefix: "/api" }, (app) => app.use("/api/admin/*", guard).get("/terms", page)],
   [{ prefix: "/api" }, (app) => app.use("/admin/*", guard).use("/api/admin/*", (_, next) => next())],
   [{ prefix: "/api" }, (app) => app.use("/admin/*", guard).use("/api/admin/users/*", guard)],
