@@ -4,7 +4,6 @@
  * @module
  */
 
-
 /**
  * Checks a depth limit, and returns it.
  *

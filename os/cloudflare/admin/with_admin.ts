@@ -25,8 +25,6 @@ import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from ".
 import { respondToAdmin } from "./endpoints.ts";
 import { createAdminOperations } from "./operations.ts";
 
-const RESPONSE_HEADERS = { [ADMIN_RESPONSE]: "1", "cache-control": "no-store" };
-
 /**
  * Lets the `muon` command and scripts reach a Worker by its URL, with `--worker` or the option `worker` of `connect`.
  * Each such request must prove the secret `MUON_ADMIN_SECRET`, and may then call all methods, publish events, and read
@@ -63,11 +61,10 @@ export function withAdmin(app: CloudflareWorker): CloudflareWorker {
         settings.setting(ADMIN_SECRET)?.value,
         (settings.options.system ?? system()).clock,
       );
+      const headers = { [ADMIN_RESPONSE]: "1", "cache-control": "no-store" };
       const reading = { limit: MAX_ADMIN_REQUEST, what: "input", id: "muon.cloudflare" } as const;
       const proven = key && await provenBody(key, { request, proof }, () => readBody(request, reading))
-        .catch((error) =>
-          new Response(encodeCbor(failureFieldsOf(error)), { status: 500, headers: RESPONSE_HEADERS })
-        );
+        .catch((error) => new Response(encodeCbor(failureFieldsOf(error)), { status: 500, headers }));
       if (proven === undefined) return permissionDeniedResponse();
       if (proven instanceof Response) return proven;
 
@@ -78,7 +75,7 @@ export function withAdmin(app: CloudflareWorker): CloudflareWorker {
         environment,
         start: () => internals.startInvocation(rawEnvironment, context),
       }).catch((error) => new Response(encodeCbor(failureFieldsOf(error)), { status: 500 }));
-      return new Response(body, { status, headers: RESPONSE_HEADERS });
+      return new Response(body, { status, headers });
     };
   return {
     ...app,
