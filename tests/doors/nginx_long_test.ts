@@ -11,10 +11,11 @@ import { z } from "zod";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { pathOf, without } from "../../tools/programs.ts";
 import { startMuon } from "../support/command.ts";
-import { defineWeb } from "../../web/site/mod.ts";
+import { defineWeb, openRoute } from "../../web/site/mod.ts";
 import { publicDoor } from "../support/doors.ts";
 import { startNginx } from "../support/nginx.ts";
 
+const anySize = openRoute({ maxMessage: Infinity });
 const PAGE = "https://app.example";
 /** nginx loses only some of the responses of a server that closes too early. */
 const TRIES = 15;
@@ -51,7 +52,10 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
     );
     const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
     const ownRoutes = () =>
-      new Hono().post("/shop/mine", (c) => c.text("no", 401)).get("/shop/mine", (c) => c.text("mine"));
+      new Hono().post("/shop/mine", anySize, (c) => c.text("no", 401)).get(
+        "/shop/mine",
+        (c) => c.text("mine"),
+      );
     const web = defineWeb({ app: ownRoutes() });
     const service = stack.use(createService({ ...memory, web, publicAddress: "127.0.0.1:0", cors: [PAGE] }))
       .handle(Shop).app(ownRoutes());
@@ -64,7 +68,7 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
         .address;
     const native = await nativeAt(undefined);
     const nativeApp = await nativeAt(
-      new Hono().post("/mine", (c) => c.text("no", 401)).get(
+      new Hono().post("/mine", anySize, (c) => c.text("no", 401)).get(
         "/offer",
         (c) => c.json([c.req.header("upgrade"), c.req.header("connection")]),
       ),

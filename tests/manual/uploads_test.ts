@@ -63,7 +63,7 @@ test(
     for (const app of [withoutApp, withSecureHeaders]) assert.equal(await outcome(photos, app), "safe safe");
     const withOwnPolicy = photos.replace(
       "get({ sku }: { sku: string }) {",
-      `get({ sku }, ctx) { ctx.setHeader("content-security-policy", "default-src 'self'");`,
+      `get({ sku }, ctx) { ctx.setHeader({ "content-security-policy": "default-src 'self'" });`,
     );
     assert.equal(await outcome(withOwnPolicy, withoutApp), "ran ran");
   },

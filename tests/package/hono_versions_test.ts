@@ -106,7 +106,7 @@ class Shop {
 
 const helpers = "hono/route";
 const { routePath } = await import(helpers).catch(() => ({ routePath: (c: any) => c.req.routePath }));
-const log = { ...SILENT, child: () => log, warn: (text: string) => console.log(/basePath/.exec(text)?.[0]) };
+const log = SILENT;
 for (const prefix of [undefined, "/api"]) {
   const app: Hono = new Hono().basePath("/api");
   app.use("*", async (c, next) => {
@@ -116,7 +116,7 @@ for (const prefix of [undefined, "/api"]) {
   });
   const web = defineWeb({ app, prefix });
   const site = createService({ registry: "memory", broker: "memory", publicAddress: "127.0.0.1:0", log, web }).handle(Shop);
-  await site.start();
+  await site.start().catch((error) => console.log(/basePath/.exec(error.message)?.[0]));
   if (prefix) await (await fetch("http://" + site.publicAddress + "/api/items/lost")).text();
   await site.stop();
 }
