@@ -23,7 +23,7 @@ export function refuseMisspelt(
   knownNames: readonly string[],
   prefix: string = VARIABLE_PREFIX,
 ): void {
-  const problems = unknownNames.flatMap((name) => {
+  const problems = unknownNames.flatMap((name): string | [] => {
     const meant = knownNames.find((knownName) =>
       isMisspelling(name.slice(prefix.length), knownName.slice(prefix.length))
     );

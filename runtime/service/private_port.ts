@@ -29,11 +29,6 @@ const REFUSAL_TEXT = "this port serves only its private network: the service's l
 const REFUSAL_WARNING =
   "a caller with a public address was refused. To serve such callers, use client certificates, " +
   "name the machine's address in --server_address, or set --allow_public_peers";
-const REFUSAL: BareAnswer = {
-  status: 403,
-  headers: { "content-type": "application/json" },
-  body: JSON.stringify(new MuonError("permission_denied", REFUSAL_TEXT, { id: "muon.host" })),
-};
 const GRPC_REFUSAL = Object.entries({
   ":status": "200",
   "content-type": "application/grpc",
@@ -107,10 +102,11 @@ function guarded(
     matches: (head) => protocol.matches(head),
     ...protocol.fetch && {
       fetch: (request, peer) =>
-        isProbe(request) || admits(peer) ? protocol.fetch!(request, peer) : responseOf(REFUSAL),
+        isProbe(request) || admits(peer) ? protocol.fetch!(request, peer) : responseOf(refusal()),
     },
     ...protocol.answer && {
-      answer: (request, peer) => isProbe(request) || admits(peer) ? protocol.answer!(request, peer) : REFUSAL,
+      answer: (request, peer) =>
+        isProbe(request) || admits(peer) ? protocol.answer!(request, peer) : refusal(),
     },
     ...protocol.socket && {
       socket: (socket, peer, head) =>
@@ -123,6 +119,11 @@ function guarded(
           : void stream.writeHeaders(GRPC_REFUSAL, true),
     },
   };
+}
+
+function refusal(): BareAnswer {
+  const error = new MuonError("permission_denied", REFUSAL_TEXT, { id: "muon.host" });
+  return { status: 403, headers: { "content-type": "application/json" }, body: JSON.stringify(error) };
 }
 
 function isGrpcProbe({ headers }: HttpStream): boolean {

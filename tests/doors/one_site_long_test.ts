@@ -16,12 +16,13 @@ import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { launchChromium } from "../support/chromium.ts";
 import { startNginx } from "../support/nginx.ts";
 import { blockWith, Project } from "../support/project.ts";
+import { LAST_RELEASE } from "../../tools/releases.ts";
 import { release } from "../support/releases.ts";
 import { assertStaticSite, writeStaticSite } from "../support/suites/static_site.ts";
 import { offline } from "../support/wrangler.ts";
 
 const GUIDE = "docs/guides/web_application.md";
-const OLD = release("793fbd99");
+const OLD = release(LAST_RELEASE);
 const IN_CHROMIUM = { skip: without("chromium") || OLD.skip, timeout: 300_000 };
 const TO_LOOPBACK = [
   "--host-resolver-rules=MAP *.test 127.0.0.1",

@@ -150,7 +150,7 @@ for (const form of ["flag", "variable"]) {
     );
 
     const web_address = `127.0.0.1:${await freePort()}`;
-    const site = defineWeb({ app: new Hono().get("/cart", (c) => c.text("empty")) });
+    const site = defineWeb({ app: new Hono().get("/cart", (c) => c.text("empty")), cors: [origin] });
     await using app = createService({ ...world.code, name: "acme.web.shop", web: site, publicAddress: ":0" });
     await app.start();
     await using web = start("web", { web_address, web_namespace: "acme.web", web_cors: origin });
