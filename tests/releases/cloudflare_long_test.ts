@@ -9,6 +9,7 @@ import { build } from "esbuild";
 import { until } from "../../testing/conformance/real_time.ts";
 import { writeBackup } from "../../toolkit/store/backup_file.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
+import { LAST_RELEASE } from "../../tools/releases.ts";
 import { releasesSince } from "./stored/fixture.ts";
 import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
 import { spawnOn } from "../support/processes.ts";
@@ -159,6 +160,8 @@ for (const { old, contents } of bundled) {
     }
   }
 
+  // Only the last release must run beside the current code.
+  if (old.commit !== LAST_RELEASE) continue;
   for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
     test(
       `${old.commit}: the ${from} Worker sends to the queue of the ${to} one, and uses its Durable Objects`,
@@ -177,11 +180,7 @@ for (const { old, contents } of bundled) {
         await workers.printed(new RegExp(`${to} got news 7`));
         await call(workers, "Write");
         assert.deepEqual((await call(workers, "Read")).orders, ["row3", "row2"]);
-        // An object that does not know `offset` must not return the first row instead.
-        if (from === "new") {
-          const knowsOffset = releasesSince("1fa12b9b").includes(old.commit);
-          assert.deepEqual(await call(workers, "SecondRow"), knowsOffset ? ["row2"] : "unimplemented");
-        }
+        if (from === "new") assert.deepEqual(await call(workers, "SecondRow"), ["row2"]);
         const [valid, revoked] = await call(workers, "Tokens");
         await call(workers, "Revoke", revoked);
         await until(async () => await call(workers, "Verify", revoked) === "unauthenticated", {
