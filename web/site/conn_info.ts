@@ -23,6 +23,8 @@ export interface ConnInfo {
 /** The key in `c.env` of the client's address. Behind trusted proxies, this is the address that they report. If the site does not know its proxies, the key has the request's headers. */
 const CLIENT_ADDRESS_KEY = Symbol.for("muon.web.client");
 
+type SiteEnv = { readonly [CLIENT_ADDRESS_KEY]?: string | Headers; readonly peer?: Peer } | undefined;
+
 /**
  * Returns the client of a request to a site, on every runtime and at every entry point. With `trustedProxies`, that is
  * the client which the outermost proxy has seen.
@@ -35,15 +37,19 @@ const CLIENT_ADDRESS_KEY = Symbol.for("muon.web.client");
  * ```
  */
 export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
-  const env = context.env as
-    | { readonly [CLIENT_ADDRESS_KEY]?: string | Headers; readonly peer?: Peer }
-    | undefined;
-  const client = env?.[CLIENT_ADDRESS_KEY] ?? "";
-  if (typeof client !== "string" && PROXY_HEADERS.some((name) => client.has(name))) {
+  const client = (context.env as SiteEnv)?.[CLIENT_ADDRESS_KEY];
+  if (typeof client === "object" && PROXY_HEADERS.some((name) => client.has(name))) {
     throw new TypeError(`The address of the client is not known, because ${UNKNOWN_ADDRESS_TEXTS.forwarded}`);
   }
-  const address = ipOf(typeof client === "string" ? client : "") ?? ipOf(env?.peer?.address ?? "");
+  const address = nearestAddressOf(context);
   return { remote: address === undefined ? {} : { address, addressType: familyOf(address) } };
+}
+
+/** Returns the address that trusted proxies report, or else that of the connection, which may be a proxy's. */
+export function nearestAddressOf(context: { readonly env: unknown }): string | undefined {
+  const env = context.env as SiteEnv;
+  const client = env?.[CLIENT_ADDRESS_KEY];
+  return ipOf(typeof client === "string" ? client : "") ?? ipOf(env?.peer?.address ?? "");
 }
 
 /**

@@ -27,7 +27,7 @@ import { type Page, pageHeaders } from "../../runtime/system/cors.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
 import { UNKNOWN_ADDRESS } from "../../runtime/system/peer_address.ts";
 import { PROXY_HEADERS, unknownAddressOf } from "../access/unknown_address.ts";
-import { getConnInfo } from "./conn_info.ts";
+import { nearestAddressOf } from "./conn_info.ts";
 import { middlewareCorsOf } from "./hono.ts";
 import { appPatternOf } from "./last_route.ts";
 import { ROUTE_REQUEST_KEY, type RouteRequestState } from "./middleware.ts";
@@ -119,7 +119,7 @@ function metadataOf(
   );
   const { request: { headers }, requestContext: { peer } } = handler.appRequest;
   const addressMetadata = {
-    [CLIENT_ADDRESS]: getConnInfo(honoContext).remote.address,
+    [CLIENT_ADDRESS]: nearestAddressOf(honoContext),
     [UNKNOWN_ADDRESS]: unknownAddressOf(headers, peer, trustedProxies),
   };
   const metadataEntries = [
