@@ -6,6 +6,7 @@
  */
 
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
+import { LinkedList } from "../../runtime/util/linked_list.ts";
 import { type OpenedResponse, openWithReconnect } from "./reopen.ts";
 import {
   abortError,
@@ -45,6 +46,13 @@ export interface SocketRequest {
 
 /** The message that ends the input. */
 const END_OF_INPUT = "";
+/**
+ * The size at which a buffer takes no further message, in characters of JSON. It equals the site's default limit for
+ * unread messages. A limit is needed because a page cannot pause a WebSocket.
+ */
+const MAX_BUFFER_SIZE = 67_108_864;
+/** What a buffered message counts in addition to its length, so that tiny messages have a bound too. */
+const MESSAGE_OVERHEAD = 64;
 
 /** A running call. Its socket opens at once. */
 export class SocketCall implements Stream<unknown> {
@@ -54,14 +62,17 @@ export class SocketCall implements Stream<unknown> {
   readonly #endController = new AbortController();
   /** Resolves when the method has ended, and rejects with the error of the call. */
   readonly #result: Promise<void>;
-  readonly #outputs: unknown[] = [];
+  readonly #outputs = new LinkedList<{ readonly output: unknown; readonly size: number }>();
+  #outputsSize = 0;
   /** Messages that wait for a socket. */
   #unsentMessages: string[] = [];
+  #unsentSize = 0;
   /**
    * Messages that were sent before the handler was known to be running. They are sent again if the site reports that
    * the handler has not run.
    */
   #unconfirmedMessages: string[] | undefined;
+  #unconfirmedSize = 0;
   /** The current socket. It is set only after the site has admitted the call. */
   #socket: WebSocket | undefined;
   /** The token of the last socket, if `reconnect` may reopen that socket. */
@@ -92,13 +103,18 @@ export class SocketCall implements Stream<unknown> {
   readonly send = (item: unknown): void => {
     this.#endController.signal.throwIfAborted();
     if (this.#isInputEnded) throw new CallError("failed_precondition", "the input has ended");
+    if (this.#unsentSize + (this.#socket?.bufferedAmount ?? 0) >= MAX_BUFFER_SIZE) {
+      throw new CallError("resource_exhausted", "64 MiB of items wait to be sent: send more slowly");
+    }
     this.#sendMessage(buildOrRefuse("the item", () => JSON.stringify(tag(item))));
   };
 
   readonly end = (): Promise<unknown> => {
     if (!this.#isInputEnded) this.#sendMessage(END_OF_INPUT);
     this.#isInputEnded = true;
-    const output = this.#result.then(() => this.#hasOneOutput ? this.#outputs[0] : undefined);
+    const output = this.#result.then(() =>
+      this.#hasOneOutput ? this.#outputs.first?.value.output : undefined
+    );
     // Prevent an unhandled rejection. If the method streams, the loop over its outputs gets the error, and nobody
     // awaits this promise.
     output.catch(() => {});
@@ -110,13 +126,13 @@ export class SocketCall implements Stream<unknown> {
   [Symbol.asyncIterator](): AsyncIterator<unknown, void> {
     return {
       next: async () => {
-        while (this.#outputs.length === 0 && !this.#endController.signal.aborted) {
+        while (this.#outputs.size === 0 && !this.#endController.signal.aborted) {
           const previousWake = this.#wakeReader;
           await new Promise<void>((resolve) =>
             this.#wakeReader = () => (previousWake?.(), resolve(), this.#wakeReader = undefined)
           );
         }
-        if (this.#outputs.length > 0) return { done: false, value: this.#outputs.shift() };
+        if (this.#outputs.size > 0) return { done: false, value: this.#takeOutput() };
         return { done: true, value: await this.#result };
       },
       return: () => {
@@ -126,14 +142,42 @@ export class SocketCall implements Stream<unknown> {
     };
   }
 
+  /** @throws {CallError} `resource_exhausted`, if the loop is too far behind. */
+  #addOutput(output: unknown, length: number): void {
+    if (this.#outputsSize >= MAX_BUFFER_SIZE) {
+      const error = new CallError("resource_exhausted", "64 MiB of items wait for the loop: read faster");
+      // Give the error an id. Without an id it would count as an interruption, and items would be lost silently.
+      SITE_ERROR_HINTS.set(error, { id: "socket" });
+      throw error;
+    }
+    const size = length + MESSAGE_OVERHEAD;
+    this.#outputsSize += size;
+    this.#outputs.add({ output, size });
+    this.#wakeReader?.();
+  }
+
+  #takeOutput(): unknown {
+    const oldest = this.#outputs.first!;
+    this.#outputs.delete(oldest);
+    this.#outputsSize -= oldest.value.size;
+    return oldest.value.output;
+  }
+
   #stop(error: CallError): void {
-    if (!this.#endController.signal.aborted) this.#outputs.length = 0;
+    while (!this.#endController.signal.aborted && this.#outputs.size > 0) this.#takeOutput();
     this.#endController.abort(error);
   }
 
   #sendMessage(message: string): void {
+    const size = message.length + MESSAGE_OVERHEAD;
     // Queue the message unless the socket is open, because a closing socket would drop it.
-    if (this.#socket?.readyState !== WebSocket.OPEN) return void this.#unsentMessages.push(message);
+    if (this.#socket?.readyState !== WebSocket.OPEN) {
+      this.#unsentSize += size;
+      return void this.#unsentMessages.push(message);
+    }
+    // Drop the copies at the limit. A refusal then fails the call, because its input cannot be sent again.
+    if (this.#unconfirmedSize >= MAX_BUFFER_SIZE) this.#unconfirmedMessages = undefined;
+    this.#unconfirmedSize += size;
     this.#unconfirmedMessages?.push(message);
     this.#socket.send(message);
   }
@@ -183,10 +227,9 @@ export class SocketCall implements Stream<unknown> {
           if (endless) this.#reconnectToken = callToken;
           this.#sendFirstMessages(socket, first);
         },
-        onOutput: (output) => {
+        onOutput: (output, length) => {
           this.#unconfirmedMessages = undefined;
-          this.#outputs.push(output);
-          this.#wakeReader?.();
+          this.#addOutput(output, length);
         },
       });
       return undefined;
@@ -199,6 +242,7 @@ export class SocketCall implements Stream<unknown> {
       }
       if (!error.notProcessed || this.#unconfirmedMessages === undefined) throw error;
       this.#unsentMessages = this.#unconfirmedMessages.concat(this.#unsentMessages);
+      this.#unsentSize += this.#unconfirmedSize;
       return error;
     } finally {
       this.#socket = undefined;
@@ -211,6 +255,7 @@ export class SocketCall implements Stream<unknown> {
     this.#socket = socket;
     this.#unsentMessages = [];
     this.#unconfirmedMessages = [];
+    this.#unsentSize = this.#unconfirmedSize = 0;
     if (first !== tag(undefined)) socket.send(JSON.stringify(first));
     for (const message of queuedMessages) this.#sendMessage(message);
     if (this.#isInputEnded) this.#sendMessage(END_OF_INPUT);

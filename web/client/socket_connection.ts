@@ -34,7 +34,8 @@ export interface ConnectionOptions {
   readonly signal: AbortSignal;
   /** Called when the site has admitted the call, and then with each heartbeat. */
   onMethod(method: NonNullable<SocketNotice["method"]>, socket: WebSocket): void;
-  onOutput(output: unknown): void;
+  /** Called with each output and the length of its message. If it throws, the socket is closed. */
+  onOutput(output: unknown, length: number): void;
 }
 
 /**
@@ -59,7 +60,7 @@ export async function runSocket(url: string, options: ConnectionOptions): Promis
   let abort!: () => void;
   const whenEnded = new Promise<void>((resolve, reject) => {
     const receiveMessage = (text: string): void => {
-      if (text[0] === TYPED_OUTPUT_MARK) return options.onOutput(parseTaggedOutput(text));
+      if (text[0] === TYPED_OUTPUT_MARK) return options.onOutput(parseTaggedOutput(text), text.length);
       const notice = parseNotice(text);
       if (notice.error) throw parseCallError(JSON.stringify(notice.error)) ?? unreadableResponseError();
       if (notice.end) resolve();

@@ -32,7 +32,7 @@ export interface Socket<Input, Output, Ended = void> extends Stream<Output> {
   /**
    * Sends an item of the input. The item waits while the socket is not open.
    *
-   * @throws {CallError} If the item cannot be sent, or the call or its input has ended.
+   * @throws {CallError} If the item cannot be sent, 64 MiB already wait to be sent, or the call or its input has ended.
    */
   send(item: Input): void;
   /** Ends the input. If the method returns one output, resolves with that output. */
