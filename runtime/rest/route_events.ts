@@ -67,14 +67,15 @@ export function alwaysReconnects({ endless, resumeBy }: StreamTarget): boolean {
 }
 
 /**
- * Like {@link restErrorJson}, but adds the two fields by which the AI SDK recognizes an error. The SDK ignores the names of
- * events.
+ * Like {@link restErrorJson}, but adds the fields by which clients that ignore the names of events recognize an error:
+ * `error` for OpenAI's clients, some of which need it first, and `type` and `errorText` for the AI SDK.
  */
 export function errorTextForChat(error: MuonError): string {
   const json = restErrorJson(error);
   // Take the text from the JSON, because its secrets have been removed there.
-  const detail = JSON.stringify(JSON.parse(json).detail);
-  return `${json.slice(0, -1)},"type":"error","errorText":${detail}}`;
+  const message = JSON.stringify(JSON.parse(json).detail);
+  const fields = json.slice(1, -1);
+  return `{"error":{"message":${message},"code":"${error.status}"},${fields},"type":"error","errorText":${message}}`;
 }
 
 /**

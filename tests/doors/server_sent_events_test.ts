@@ -38,6 +38,9 @@ async function assertEvents(door) {
     const { type, errorText, detail } = JSON.parse(data);
     assert.deepEqual([type, errorText], ["error", detail]);
     assert.ok(errorText.startsWith(reason), errorText);
+    // OpenAI's clients look for the key `error`, and some only at the start of the data.
+    const error = { message: detail, code: JSON.parse(data).status };
+    assert.ok(data.startsWith(`{"error":${JSON.stringify(error)},`), data);
   }
   const refused = await ask(door, { id: 7 });
   assert.deepEqual([refused.status, (await refused.json()).status], [400, "invalid_argument"]);
