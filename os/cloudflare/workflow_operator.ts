@@ -4,6 +4,7 @@
  * @module
  */
 
+import { parsePlainValue } from "../../runtime/config/flag_values.ts";
 import type { EdgeInvocation } from "../../runtime/edge/invocation.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -107,7 +108,7 @@ async function performRequest(
     noEffect: noEffect === "true" || noEffect,
     force: force === "true" || force,
     latest: latest === "true" || latest,
-    olderThan: olderThan && Number(olderThan),
+    olderThan: olderThan && ageOf(olderThan, action === "delete" || query.for === "delete"),
   } as OperatorRequest;
   if (action === "values") {
     return recordedValuesOf(await target.ask({ ...operatorRequest, action: "export" }));
@@ -117,6 +118,16 @@ async function performRequest(
   return isBulk
     ? await changeFirstRuns(target.ask, operatorRequest, request)
     : await target.ask(operatorRequest);
+}
+
+/** Parses `olderThan` into ms. A bare number is ms, but only if the request is no part of a deletion. */
+function ageOf(text: string, isDeletion: boolean): number {
+  if (!isDeletion && Number.isFinite(Number(text))) return Number(text);
+  try {
+    return Math.ceil(parsePlainValue("retention", [text], "olderThan") as number);
+  } catch (error) {
+    throw ownError("invalid_argument", (error as Error).message);
+  }
 }
 
 /** Returns the runs that match a filter, with their count. */

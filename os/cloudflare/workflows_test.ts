@@ -121,6 +121,12 @@ test("an operator counts the failed runs of a Worker, reads their values, and re
   const second = await ask(`${group}&action=retry`, first);
   assert.deepEqual([selected.count, first.done, first.count, second.done, second.count], [52, 50, 2, 2, 0]);
   await until(async () => (await ask(`${fulfil}&state=done&limit=99`)).runs.length === 52);
+
+  const deletable = (age) => ask(`${fulfil}&action=select&for=delete&olderThan=${age}`);
+  assert.match((await deletable("30")).message, /olderThan must be a duration with a unit/);
+  assert.equal((await ask(`${fulfil}&action=delete&olderThan=0`, selected)).code, "invalid_argument");
+  assert.deepEqual([(await deletable("30d")).count, (await deletable("0s")).count], [0, 52]);
+  assert.equal((await ask(`${fulfil}&olderThan=0&limit=99`)).runs.length, 52);
 });
 
 describe("the first request of a service with a workflow fails", () => {

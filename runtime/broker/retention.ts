@@ -15,7 +15,7 @@ export const UNSET_RETENTION = 0;
 
 /** The definition of the `--broker_retention` flag. Each broker has its own default. */
 export const RETENTION_FLAG = {
-  type: "period",
+  type: "retention",
   help: "How long the events of this service's topics can be read again, as 7d",
 } as const;
 

@@ -14,6 +14,7 @@ const CUSTOM_FLAG_TYPES: readonly OwnFlag["type"][] = [
   "number",
   "duration",
   "period",
+  "retention",
   "pairs",
 ];
 

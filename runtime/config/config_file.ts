@@ -111,6 +111,7 @@ const SCALAR_KINDS: readonly FlagKind[] = [
   "positive",
   "duration",
   "period",
+  "retention",
   "interval",
   "subset",
 ];

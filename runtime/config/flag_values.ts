@@ -32,6 +32,7 @@ export type FlagKind =
   | "positive"
   | "duration"
   | "period"
+  | "retention"
   | "interval"
   | "pairs"
   | "routes"
@@ -124,6 +125,10 @@ export function parsePlainValue(kind: PlainKind, values: readonly string[], from
       return Number(value);
     case "duration":
       return duration(value, { from, most: MAX_DURATION });
+    case "retention":
+      // Guess no unit, because what is older is deleted, and whoever writes 30 may mean days.
+      if (!WITH_UNITS.test(value)) throw wrong(from, "a duration with a unit, as 30d, 12h or 90s", value);
+      return duration(value, { from, most: Infinity });
     case "period":
       return duration(value, { from, most: Infinity });
     case "interval": {
@@ -183,6 +188,7 @@ const UNITS: Readonly<Record<string, number>> = {
   h: 3_600_000,
   d: 86_400_000,
 };
+const WITH_UNITS = /^(?:\d+(?:\.\d+)?(?:ms|s|m|h|d))+$/;
 const PART = /(\d+(?:\.\d+)?)(ms|s|m|h|d)/g;
 
 /** Parses a duration in Go's format, `500ms`, `5s` or `1m30s`, or in days, `7d`, into ms. A bare number is seconds. */
@@ -190,7 +196,7 @@ function duration(value: string, { from, most }: { readonly from: string; readon
   let ms = 0;
   if (/^\d+(?:\.\d+)?$/.test(value)) {
     ms = Number(value) * 1_000;
-  } else if (/^(?:\d+(?:\.\d+)?(?:ms|s|m|h|d))+$/.test(value)) {
+  } else if (WITH_UNITS.test(value)) {
     for (const [, amount, unit] of value.matchAll(PART)) ms += Number(amount) * UNITS[unit!]!;
   } else {
     throw wrong(from, "a duration as 500ms, 5s or 1m30s (a bare number is seconds)", value);

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { RETENTION_FLAG } from "../broker/retention.ts";
 import { utf8 } from "../util/bytes.ts";
 import { CALL_POLICY } from "../model/policy.ts";
 import type { PolicyProvider } from "../model/policy_provider.ts";
@@ -578,6 +579,16 @@ describe("custom flags", () => {
     await refused(["--times=x"], /--times must be a number/, { own });
     await refused(["--run_clent"], /did you mean "--run_client"/, { own });
     await refused(["--times=1", "--times=2"], /given 2 times/, { own });
+  });
+
+  test("a retention needs a unit, because it deletes, but a period does not", async () => {
+    const flags = { own: { ...own, kept: { ...RETENTION_FLAG, env: "KEPT" } } };
+    const given = await read({ args: ["--kept=30d", "--keep=30"] }, flags);
+    assert.deepEqual([given.own.kept, given.own.keep], [2_592_000_000, 30_000]);
+    for (const value of ["30", "0", "1.5", "1d12", "1w"]) {
+      await refused([`--kept=${value}`], /--kept must be a duration with a unit, as 30d/, flags);
+    }
+    await assert.rejects(read({ env: { KEPT: "30" } }, flags), /KEPT must be a duration with a unit/);
   });
 
   test("custom flags with a wrong definition or the name of a muon flag are rejected", () => {

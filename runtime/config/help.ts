@@ -53,7 +53,7 @@ export function helpText(what: {
     "Flags of muon; each is a variable, too: --server_name is MUON_SERVER_NAME or MICRO_SERVER_NAME.",
     "A flag beats MUON_*, then come MICRO_*, the file of --config_file, and code. - and _ are alike.",
     "Only a flag beats a registry, broker, transport or selector that code passes as an object or plugin.",
-    "A duration is 500ms, 5s, 1m30s; a bare number is seconds.",
+    "A duration is 500ms, 5s, 1m30s; a bare number is seconds, but one that deletes needs a unit.",
     ...flags,
     ...(what.scope === "mesh"
       ? []
@@ -65,7 +65,7 @@ export function helpText(what: {
 
 function customFlags(flags: OwnFlags): readonly string[] {
   return Object.entries(flags).map(([name, { type, help, env, default: initial }]) => {
-    const value = (type === "duration" || type === "period") && typeof initial === "number"
+    const value = ["duration", "period", "retention"].includes(type) && typeof initial === "number"
       ? seconds(initial)
       : initial;
     const variable = env === undefined ? "" : ` [$${env}]`;
@@ -106,6 +106,7 @@ const PLACEHOLDERS: Readonly<Record<Exclude<FlagKind, readonly string[]> | "stri
   positive: "N",
   duration: "TIME",
   period: "TIME",
+  retention: "TIME",
   interval: "TIME",
   origins: "ORIGIN",
   pairs: "K=V",

@@ -8,10 +8,10 @@
 export interface OwnFlag {
   /**
    * Type of the value. A `duration` is written as `500ms` or `5s` and returned in ms, at most what a timer takes (24
-   * days). A `period` is the same without a limit. `pairs` are written as `key=value`, can be repeated, and are
-   * returned as an object.
+   * days). A `period` is the same without a limit. A `retention` is a period after which data is deleted, so it needs
+   * a unit. `pairs` are written as `key=value`, can be repeated, and are returned as an object.
    */
-  readonly type: "boolean" | "string" | "number" | "duration" | "period" | "pairs";
+  readonly type: "boolean" | "string" | "number" | "duration" | "period" | "retention" | "pairs";
   /** Text for `--help`. */
   readonly help: string;
   /** Environment variable that also sets it. Unlike muon's flags, it has no variable `MUON_…` by itself. @default {none} */
@@ -29,6 +29,7 @@ type Types = {
   readonly number: number;
   readonly duration: number;
   readonly period: number;
+  readonly retention: number;
   readonly pairs: Readonly<Record<string, string>>;
 };
 
@@ -43,5 +44,6 @@ export type OwnFlagValues<F extends OwnFlags> = {
 
 /** Returns the JavaScript type of a flag's value, as `typeof` does. */
 export function typeOfFlag({ type }: OwnFlag): "boolean" | "string" | "number" | "object" {
-  return type === "duration" || type === "period" ? "number" : type === "pairs" ? "object" : type;
+  if (type === "duration" || type === "period" || type === "retention") return "number";
+  return type === "pairs" ? "object" : type;
 }

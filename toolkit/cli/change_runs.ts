@@ -55,7 +55,9 @@ export async function changeManyRuns(
   const selectedRuns = await bulkChange.select((runCount) =>
     reportProgress(`Searching: ${runCountText(runCount)} so far`)
   );
-  if (selectedRuns.length > 0 && !isConfirmed) await confirmBulkChange(io, bulkChange, selectedRuns.length);
+  if (selectedRuns.length > 0 && !isConfirmed) {
+    await confirmBulkChange(io, bulkChange, { runCount: selectedRuns.length, now: clock.wall() });
+  }
   let summary: BulkChangeSummary = {
     action,
     selected: selectedRuns.length,
@@ -77,8 +79,8 @@ export async function changeManyRuns(
 
 async function confirmBulkChange(
   io: Io,
-  { action, noEffect: repeatsWithNewKeys }: BulkChange,
-  runCount: number,
+  { action, noEffect: repeatsWithNewKeys, criteria: { olderThan } }: BulkChange,
+  { runCount, now }: { readonly runCount: number; readonly now: number },
 ): Promise<void> {
   const effectText = action === "cancel"
     ? " and undo their steps"
@@ -87,7 +89,8 @@ async function confirmBulkChange(
     : repeatsWithNewKeys
     ? " and repeat their calls with new keys"
     : "";
-  const changeDescription = `${action} ${runCountText(runCount)}${effectText}`;
+  const cutOffText = olderThan ? ` (ended by ${new Date(now - olderThan).toISOString().slice(0, 19)}Z)` : "";
+  const changeDescription = `${action} ${runCountText(runCount)}${effectText}${cutOffText}`;
   if (!io.terminal || io.json) {
     throw wrongUse(`This would ${changeDescription}. Nothing is changed`, "add --yes to confirm");
   }

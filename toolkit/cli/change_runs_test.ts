@@ -83,7 +83,11 @@ test("delete asks, and takes only the runs that ended long enough ago", async ()
   await shop.clock.advance(60_000);
   await shop.startOrders({ declined: 2 });
   const command = "workflows delete orders fulfil --older_than 30s";
-  assert.match((await shop.muon(command, { stdin: "n\n" })).err, /delete 120 runs for good/);
+  const cutOff = new Date(shop.clock.wall() - 30_000).toISOString().replace(/\.\d+Z/, "Z");
+  const question = RegExp(`delete 120 runs for good \\(ended by ${cutOff}\\)`);
+  assert.match((await shop.muon(command, { stdin: "n\n" })).err, question);
+  assert.match((await shop.muon(`${command} --json`)).err, question);
+  assert.match((await shop.muon(`${command.slice(0, -1)} --yes`)).err, /--older_than must be .* with a unit/);
   for (const filter of ["", "--prefix=", "--older_than=", "--older_than=-1s", "--state done --latest"]) {
     assert.equal((await shop.muon(`workflows delete orders fulfil --yes ${filter}`.trim())).code, 2, filter);
   }

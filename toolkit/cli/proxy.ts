@@ -176,6 +176,6 @@ function argumentsOf(flagDefinitions: OwnFlags, flagValues: CommandLine["flags"]
     if (value === undefined || value === false) return [];
     if (value === true) return [`--${name}`];
     if (typeof value === "object") return Object.entries(value).map((pair) => `--${name}=${pair.join("=")}`);
-    return [`--${name}=${value}${type === "duration" || type === "period" ? "ms" : ""}`];
+    return [`--${name}=${value}${["duration", "period", "retention"].includes(type) ? "ms" : ""}`];
   });
 }

@@ -41,7 +41,7 @@ export const WORKFLOW_FLAGS = {
   step: { type: "string", help: "Only runs that have failed or are blocked in this step" },
   group: { type: "string", help: "Only runs of this group of failures, as the overview names it" },
   account: { type: "string", help: "Only runs of this account; with ID, whose run is meant" },
-  older_than: { type: "period", help: "Only runs that ended at least this long ago, such as 30d" },
+  older_than: { type: "retention", help: "Only runs that ended at least this long ago, such as 30d" },
   latest: { type: "boolean", help: "List the latest runs first, by their start" },
   after: { type: "string", help: "Continue a list after this id" },
   first: { type: "number", help: `List so many runs (default: ${PAGE_SIZE.usual})` as string },

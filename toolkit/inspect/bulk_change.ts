@@ -39,10 +39,10 @@ export interface BulkChangeOptions {
 export class BulkChange {
   readonly action: BulkAction;
   readonly noEffect: true | undefined;
+  readonly criteria: RunCriteria;
   readonly #force: true | undefined;
   readonly #line: CommandLine;
   readonly #nodes: WorkflowOperatorClient;
-  readonly #criteria: RunCriteria;
   readonly #signal: AbortSignal;
   #workflow: DeployedWorkflow;
 
@@ -57,7 +57,7 @@ export class BulkChange {
     this.#nodes = new WorkflowOperatorClient(line, signal);
     // Always send `olderThan` with `delete`. A node that cannot delete in bulk does not know this field and refuses the
     // request as too new, so another node gets it.
-    this.#criteria = action === "delete" ? { ...criteria, olderThan: criteria.olderThan ?? 0 } : criteria;
+    this.criteria = action === "delete" ? { ...criteria, olderThan: criteria.olderThan ?? 0 } : criteria;
     this.#signal = signal;
     this.#workflow = deployedWorkflow;
   }
@@ -71,7 +71,7 @@ export class BulkChange {
     let afterCursor: string | undefined;
     for (;;) {
       const page = await this.#requestWithRetries({
-        ...this.#criteria,
+        ...this.criteria,
         action: "select",
         for: this.action,
         after: afterCursor,
@@ -92,7 +92,7 @@ export class BulkChange {
     for (let offset = 0; offset < selected.length; offset += MAX_CHANGED_RUNS) {
       const runs = selected.slice(offset, offset + MAX_CHANGED_RUNS);
       const batchOutcome = await this.#requestWithRetries({
-        ...this.#criteria,
+        ...this.criteria,
         action: this.action,
         noEffect: this.noEffect,
         force: this.#force,

@@ -14,6 +14,7 @@ const VALUE_PLACEHOLDERS = {
   number: " N",
   duration: " TIME",
   period: " TIME",
+  retention: " TIME",
   pairs: " K=V",
 } as const;
 
