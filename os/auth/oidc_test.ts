@@ -88,7 +88,7 @@ test("roles count as scopes, and client_id as audience, only by a setting", asyn
       [{ aud: "other", client_id: "app" }, refused, refused],
       [{ aud: "app", token_use: "id" }, refused, refused],
       [{ aud: "app", typ: "ID" }, refused, refused],
-      [{ aud: "app", typ: "Refresh" }, refused, refused],
+      ...["Refresh", "Offline", "Logout"].map((typ) => [{ aud: "app", typ }, refused, refused]),
       [{ aud: "app", at_hash: "abc" }, refused, refused],
       [
         { aud: "app", events: { "http://schemas.openid.net/event/backchannel-logout": {} } },
