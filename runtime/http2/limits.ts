@@ -45,7 +45,7 @@ export function http2Limits({ maxStreams, window, maxMetadata, maxMessage }: Lim
 }
 
 /** The sustained rate at which a peer may send frames that make no progress, per second. */
-const FLOOD_TOKENS_PER_SECOND = 1_000;
+export const FLOOD_TOKENS_PER_SECOND = 1_000;
 
 /**
  * A token bucket for frames that cause work but no progress: resets, pings, settings, empty or invalid frames.
@@ -66,7 +66,7 @@ export class FloodGuard {
 
   /**
    * Adds a token. Call this for each DATA frame that is sent, because gRPC libraries respond to DATA with a ping to
-   * measure the bandwidth.
+   * measure the bandwidth, and for each reset that is expected.
    */
   addToken(): void {
     if (this.#tokens < this.#capacity) this.#tokens++;

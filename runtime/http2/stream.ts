@@ -318,6 +318,10 @@ export class Http2Stream implements HttpStream, WaitingStream {
     this.#close(code);
   }
 
+  expectReset(): void {
+    this.#owner.floodGuard.addToken();
+  }
+
   /** Resets the stream, and notifies its listener. */
   fail(code: number, reason: string): void {
     this.#close(code);

@@ -148,6 +148,8 @@ export interface HttpStream {
   write(bytes: Uint8Array, end: boolean, prefix?: Uint8Array): boolean;
   /** Ends both sides at once with an HTTP/2 error code. The listener is not called. */
   reset(code: number): void;
+  /** Lets the peer reset this stream without counting that as part of a flood. Call it at most once. */
+  expectReset?(): void;
 }
 
 /** Method, path and headers of a request. A {@link Protocol} uses them to recognize its requests. */

@@ -15,6 +15,7 @@ import { WheelTimer } from "../../util/timer_wheel.ts";
 import { writeError } from "../mucp/errors.ts";
 import { withProtobufDetails } from "../protobuf_details.ts";
 import type { CallHandler, CallWatcher, IncomingCall } from "../transport.ts";
+import type { AbandonedHandlers } from "./abandoned.ts";
 import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 import { appendPairs, GZIP_ENCODING_FIELD, metadataRefusal, withFields } from "./headers.ts";
 import {
@@ -33,6 +34,8 @@ const OK_TRAILERS = [indexedField("grpc-status", "0")];
  * of trailers.
  */
 const MAX_ERROR_LENGTH = 7_000;
+/** A reset counts as part of a flood if its call is younger than this, in ms, and has not reached its deadline. */
+const MIN_TIMEOUT = 5;
 
 /** What a call needs of its server. */
 export interface CallOwner {
@@ -61,6 +64,9 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   readonly #owner: CallOwner;
   readonly #stream: HttpStream;
   readonly #writer: MessageWriter;
+  readonly #abandoned: AbandonedHandlers;
+  /** Whether `#abandoned` counts the handler of this call. */
+  #isAbandoned = false;
   #phase: "reading" | "decompressing" | "handled" = "reading";
   #header = Metadata.EMPTY;
   #headersSent = false;
@@ -69,8 +75,14 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   /** The error, if the call ended early. */
   #abortError: MuonError | undefined = undefined;
 
-  constructor(owner: CallOwner, stream: HttpStream, head: GrpcRequest, peer: Peer) {
+  constructor(
+    owner: CallOwner,
+    stream: HttpStream,
+    head: GrpcRequest,
+    { peer, abandoned }: { readonly peer: Peer; readonly abandoned: AbandonedHandlers },
+  ) {
     super();
+    this.#abandoned = abandoned;
     this.#owner = owner;
     this.#stream = stream;
     this.#writer = new MessageWriter(stream, head.gzip);
@@ -85,6 +97,13 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     const { error, timeout, client, inputStream, service, endpoint } = this.head;
     const { accept, context, streamingCalls } = this.#owner;
     if (error !== undefined) return this.stop(error);
+    if (this.#abandoned.blocks(this.head)) {
+      this.#stream.expectReset?.();
+      const detail = `too many handlers of ${endpoint} still run although their calls have ended`;
+      return this.stop(
+        new MuonError("resource_exhausted", detail, { id: GRPC_ERROR_ID, notProcessed: true }),
+      );
+    }
     if (timeout > 0) this.deadline = this.arrived + timeout;
     // Treat an unknown endpoint as taking a stream, so that the call fails at once. Its caller may wait for a response
     // before it ends the input.
@@ -180,7 +199,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   }
 
   reply(body: Uint8Array, trailer: Metadata = Metadata.EMPTY): void {
-    if (!this.#canSend(trailer)) return;
+    if (!this.#canSend(trailer)) return this.#onLateReturn();
     this.#sendHeaders(this.head.format.value);
     void this.#writer.send(body);
     this.#finishCall(withFields(OK_TRAILERS, trailer));
@@ -209,13 +228,14 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   }
 
   end(trailer: Metadata = Metadata.EMPTY): void {
-    if (!this.#canSend(trailer)) return;
+    if (!this.#canSend(trailer)) return this.#onLateReturn();
     this.#sendHeaders(this.head.format.stream);
     this.#finishCall(withFields(OK_TRAILERS, trailer));
   }
 
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
-    if (this.over) return;
+    if (this.over) return this.#onLateReturn();
+    this.#expectResetAfterTimeout();
     const { client, format: { standardResponseHeaders } } = this.head;
     // For Go Micro's client, put the error as Go Micro's JSON into the message and send no details. That client panics
     // on details of other types.
@@ -270,6 +290,24 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
         id: GRPC_ERROR_ID,
       }),
     );
+  }
+
+  /**
+   * Keeps the reset of a call that may have timed out from the flood guard, and counts its running handler instead. That
+   * applies even if the call ends here first, because the client has often sent its reset already.
+   */
+  #expectResetAfterTimeout(): void {
+    const { arrived, deadline = Infinity } = this;
+    if (this.#owner.context.clock.now() < Math.min(arrived + MIN_TIMEOUT, deadline)) return;
+    const isHandlerRunning = this.#abortError !== undefined && this.#phase === "handled";
+    this.#isAbandoned = isHandlerRunning && this.#abandoned.add(this.head);
+    if (this.#isAbandoned || !isHandlerRunning) this.#stream.expectReset?.();
+  }
+
+  /** Called when the handler returns after the end of its call. */
+  #onLateReturn(): void {
+    if (this.#isAbandoned) this.#abandoned.remove(this.head);
+    this.#isAbandoned = false;
   }
 
   #metadataError(metadata: Metadata): MuonError | undefined {

@@ -11,6 +11,7 @@ import type { HttpStream, Peer } from "../../system/host.ts";
 import { untilAborted } from "../../util/async.ts";
 import { STOPPED } from "../muon_v1/errors.ts";
 import type { CallHandler } from "../transport.ts";
+import { AbandonedHandlers } from "./abandoned.ts";
 import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 import { appendPairs } from "./headers.ts";
 import { type CallOwner, InboundCall } from "./inbound.ts";
@@ -26,6 +27,8 @@ export class GrpcServer implements CallOwner {
   readonly reader: MessageReader;
   readonly accept: CallHandler;
   readonly streamingCalls: Set<InboundCall> = new Set();
+  /** The abandoned handlers of each connection. All streams of a connection have the same peer object. */
+  readonly #abandoned = new WeakMap<Peer, AbandonedHandlers>();
   #runningCalls = 0;
   /** The parsed headers of the last request. They are cached because consecutive calls often have the same headers. */
   #lastRequest: GrpcRequest | undefined;
@@ -50,7 +53,9 @@ export class GrpcServer implements CallOwner {
     if (head.method !== "POST") return stream.writeHeaders(METHOD_NOT_ALLOWED_HEADERS, true);
     const owner = isTunnel(head) ? this.#tunnelServer ??= new TunnelServer(this) : this;
     if (owner === this) this.#runningCalls++;
-    new InboundCall(owner, stream, head, peer).start();
+    let abandoned = this.#abandoned.get(peer);
+    if (abandoned === undefined) this.#abandoned.set(peer, abandoned = new AbandonedHandlers(this.context));
+    new InboundCall(owner, stream, head, { peer, abandoned }).start();
   }
 
   finished(): void {

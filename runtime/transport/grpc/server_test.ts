@@ -2,11 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
-import { frame, headers, REQUEST, ScriptedPeer } from "../../../tests/support/fakes/http2.ts";
+import { frame, headers, REQUEST, ScriptedPeer, uint32s } from "../../../tests/support/fakes/http2.ts";
 import { ErrorCode } from "../../http2/errors.ts";
 import { Flag, Frame, PREFACE } from "../../http2/frames.ts";
 import { HpackDecoder } from "../../http2/hpack.ts";
 import { Http2Server } from "../../http2/server.ts";
+import { MuonError } from "../../model/errors.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { ProtocolRouter } from "../../system/protocol_router.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
@@ -94,6 +95,60 @@ test("grpc-timeout limits a whole stream", async () => {
   await peer.clock.advance(2_000);
   assert.match(response(), /grpc-status: 4;/);
   assert.equal(calls[0]!.signal.reason.status, "deadline_exceeded");
+});
+
+/** Makes 3,000 calls at a time, and resets their streams after `ms`. */
+function serveCanceledCalls() {
+  const served = serve();
+  const { peer, call } = served;
+  let nextId = 1;
+  const start = (fields: Record<string, string>) => (call(fields, MESSAGE, nextId), (nextId += 2) - 2);
+  const cancelWave = async (ms: number, fields: Record<string, string> = {}) => {
+    const ids = Array.from({ length: 3_000 }, () => start(fields));
+    await peer.clock.advance(ms);
+    peer.write(...ids.map((id) => frame(Frame.RST_STREAM, 0, id, uint32s(ErrorCode.CANCEL))));
+  };
+  return { ...served, start, cancelWave };
+}
+
+for (const fields of [{}, { "grpc-timeout": "50m" }] as Record<string, string>[]) {
+  test(`many timeouts close no connection and refuse no call, with ${JSON.stringify(fields)}`, async () => {
+    const { peer, calls, cancelWave } = serveCanceledCalls();
+    for (let wave = 0; wave < 4; wave++) {
+      await cancelWave(100, fields);
+      assert.equal(calls.length, 3_000);
+      for (const call of calls.splice(0)) {
+        if (wave === 0) call.reply(Uint8Array.of(1));
+        else if (wave === 1) call.end();
+        else call.fail(new MuonError("canceled", "too late"));
+      }
+    }
+    assert.deepEqual([peer.goAways, peer.state], [[], "open"]);
+  });
+}
+
+test("handlers that outlive their calls pile up only slowly, and only their method is refused", async () => {
+  const { peer, calls, start, cancelWave, response } = serveCanceledCalls();
+  for (let wave = 0; wave < 4; wave++) await cancelWave(100);
+  assert.equal(calls.splice(0).length, 6_000);
+  assert.match(response(), /grpc-status: 8;.*still run/);
+  start({ ":path": "/shop.Shop/Other" });
+  assert.equal(calls.length, 1);
+  await peer.clock.advance(1_000);
+  start({});
+  assert.deepEqual([calls.length, peer.goAways], [2, []]);
+});
+
+test("a flood of calls that are reset at once ends the connection", async () => {
+  const { peer, cancelWave } = serveCanceledCalls();
+  for (let wave = 0; wave < 2; wave++) await cancelWave(0);
+  assert.equal(peer.goAways[0]?.[1], ErrorCode.ENHANCE_YOUR_CALM);
+});
+
+test("a flood of resets that leaves the handlers of many methods running ends the connection", async () => {
+  const { peer, cancelWave } = serveCanceledCalls();
+  for (let wave = 0; wave < 6; wave++) await cancelWave(10, { ":path": `/shop.Shop/Method${wave}` });
+  assert.equal(peer.goAways[0]?.[1], ErrorCode.ENHANCE_YOUR_CALM);
 });
 
 test("a drain refuses new calls, and at its signal ends open streams with unavailable", async () => {
