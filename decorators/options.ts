@@ -100,8 +100,8 @@ export interface MethodOptions<
   readonly kind?: K;
   /**
    * Whether the output stream never ends by itself, such as a feed of live prices. When the service stops, it ends such
-   * a stream at once, and the reader calls the method again. Without `resumeBy`, the new stream starts from the
-   * beginning.
+   * a stream at once. The reader then calls the method again, as it does after a lost connection. Without `resumeBy`,
+   * the new stream starts from the beginning.
    *
    * @default {false: a stop waits for the stream, up to `stopTimeout`}
    */

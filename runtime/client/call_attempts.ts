@@ -24,7 +24,7 @@ import type { MadeCall } from "./made_calls.ts";
 import type { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
 import { hasOneNode, hasUntriedNode, selectorOf, tryPickNode, waitAndPickNode } from "./pick_node.ts";
-import { isReopened, type ReopenedStream } from "./reopened_stream.ts";
+import { isInterruption, isReopened, isRepeatable, type ReopenedStream } from "./reopened_stream.ts";
 import { FailedAttempts, judgeRetry, mayRetry } from "./retries.ts";
 import { choosesNode, type Route, whereOf } from "./target.ts";
 
@@ -41,7 +41,7 @@ export interface RetriedCall extends Invocation {
   readonly life: CallLifetime;
   /** Sends the input to the picked node, and returns the response. */
   send(): Promise<unknown>;
-  /** Calls a method with the option `endless` again, because a shutdown has ended its stream before the first item. */
+  /** Calls an endless or resumable method again, because its stream was interrupted before the first item. */
   reopen(): ReopenedStream;
   /** Receives the output of the attempt that has succeeded. */
   resolve(output: unknown): void;
@@ -356,11 +356,16 @@ export class CallAttempts implements AttemptedCall {
   /** Retries after a failed attempt, as long as a retry is allowed and may help. Throws the error of the last attempt. */
   async #retry(thrown: unknown): Promise<unknown> {
     for (;;) {
-      if (isEndlessStreamStop(thrown) && isReopened(this.#plan, this) && this.ended === undefined) {
-        this.current!.end(canceled());
+      const error = this.ended ?? MuonError.from(thrown, { id: "muon.client" });
+      // A call that has reached no handler has no stream yet, so the rules for retries apply to it.
+      const isStop = isEndlessStreamStop(error);
+      if (
+        (isStop || isInterruption(error) && !error.notProcessed) && this.ended === undefined &&
+        isReopened(this.#plan, this) && isRepeatable(this)
+      ) {
+        this.current?.end(isStop ? canceled() : error);
         return this.#call.reopen();
       }
-      const error = this.ended ?? MuonError.from(thrown, { id: "muon.client" });
       try {
         await this.#beforeRetry(error);
         this.current = undefined;

@@ -30,7 +30,13 @@ import { explainedTimeout } from "./inputs.ts";
 import { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
 import { missingError } from "./pick_node.ts";
-import { furtherCalls, isReopened, type OpenedStream, ReopenedStream } from "./reopened_stream.ts";
+import {
+  furtherCalls,
+  isReopened,
+  isRepeatable,
+  type OpenedStream,
+  ReopenedStream,
+} from "./reopened_stream.ts";
 
 /** One call of a client, with all its attempts. Interceptors get it as their {@link Invocation}. */
 export class ClientCall implements RetriedCall, CallHandle, EndableCall {
@@ -45,7 +51,7 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
   readonly #life: CallLifetime;
   readonly #attempts: CallAttempts;
   #values: Values | undefined = undefined;
-  /** Takes the place of the attempt's stream, if the method is endless. */
+  /** Takes the place of the attempt's stream, if the method is endless or resumable. */
   #reopened: ReopenedStream | undefined = undefined;
   /** Settles the promise that `run` returned to the call's interceptors. */
   #outcome: PromiseWithResolvers<unknown> | undefined = undefined;
@@ -170,7 +176,7 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
     }
   }
 
-  /** Takes the place of an endless method's stream. `first` is that stream, if it has begun. */
+  /** Takes the place of an endless or resumable stream. `first` is that stream, if it has begun. */
   reopen(first?: OpenedStream): ReopenedStream {
     const call = furtherCalls(this.#plan, this.#attempts, (plan) => {
       const next = new ClientCall(plan);
@@ -180,7 +186,8 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
     return this.#reopened = new ReopenedStream(first, {
       client: this.#plan.client,
       call,
-      resumeBy: this.#attempts.route?.resumeBy,
+      route: this.#attempts.route!,
+      mayRepeat: isRepeatable(this.#attempts),
     });
   }
 
@@ -220,8 +227,14 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
       this.#count(client.aroundCall === undefined ? answered! : this.#now());
       return pending.succeed(output, trailer, header);
     }
-    if (this.#plan.options?.totalTimeout === undefined) this.#life.unwatch();
-    else this.#life.watch();
+    if (this.#plan.options?.totalTimeout !== undefined) this.#life.watch();
+    else if (this.#attempts.current?.answers !== undefined || this.#attempts.hasDefaultTimeout) {
+      this.#life.unwatch();
+    } else {
+      // The stream was interrupted before its first item, so the timeout goes on until a further call brings one.
+      this.#life.watch();
+      answers.header().then(() => this.#life.unwatch(), () => {});
+    }
     answers.trailer
       .then(
         () => this.#count(this.#now()),
@@ -290,13 +303,12 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
   /** Ends the call at its deadline. If the call waits only for the response, the connection does this instead. */
   expire(): void {
     if (this.#attempts.liftDefaultTimeout()) return;
+    const isTotal = this.#plan.pending.settled && this.#plan.options?.totalTimeout !== undefined;
     const unknown = this.attempt > 0 && this.node === undefined;
     this.cancel(
       new MuonError(
         "deadline_exceeded",
-        `${this.#plan.pending.settled ? "The stream did not end" : "No answer"} within ${
-          Math.round(this.#life.timeout)
-        } ms` +
+        `${isTotal ? "The stream did not end" : "No answer"} within ${Math.round(this.#life.timeout)} ms` +
           (unknown ? `: the registry has not said who serves "${this.service}"` : ""),
         { id: "muon.client" },
       ),

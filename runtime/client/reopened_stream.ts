@@ -1,12 +1,13 @@
 /**
- * The stream of a method with the option `endless`, as its reader sees it. When a shutdown ends the stream, the method
- * is called again and the stream continues.
+ * The stream of a method with the option `endless` or `resumeBy`, as its reader sees it. After a lost connection or a
+ * shutdown, the method is called again and the stream continues.
  *
  * @module
  */
 
 import { isEndlessStreamStop, NO_STREAM_RECONNECT } from "../model/endless.ts";
-import { MuonError } from "../model/errors.ts";
+import { errorReason, MuonError } from "../model/errors.ts";
+import { ENDED_BY_STOP } from "../model/http_response.ts";
 import type { Metadata } from "../model/metadata.ts";
 import { encodeEventId, isEventId, LAST_EVENT_ID } from "../model/resume.ts";
 import type { Stream } from "../model/call.ts";
@@ -46,11 +47,24 @@ export interface FirstCall {
 }
 
 /**
- * Whether the method is called again when a shutdown ends its stream. This is not possible if the input is a stream,
+ * Whether the method is called again when its stream is interrupted. This is not possible if the input is a stream,
  * which cannot be sent twice.
  */
 export function isReopened({ options }: CallPlan, { route, passed }: FirstCall): boolean {
-  return route?.endless === true && !passed.isStream && !(NO_STREAM_RECONNECT in (options ?? {}));
+  return (route?.endless === true || route?.resumeBy !== undefined) && !passed.isStream &&
+    !(NO_STREAM_RECONNECT in (options ?? {}));
+}
+
+/** Whether the call may be repeated before an item has had an id. An id that the caller has passed is sent again. */
+export function isRepeatable({ route, metadata }: FirstCall): boolean {
+  return route?.endless === true || route?.idempotent === true || Boolean(metadata.get(LAST_EVENT_ID));
+}
+
+/** Whether an error reports a lost connection or a shutdown, and not a failure of the handler. */
+export function isInterruption(error: unknown): boolean {
+  return isEndlessStreamStop(error) ||
+    error instanceof MuonError && error.status === "unavailable" && error.id.startsWith("muon.") &&
+      errorReason(error) !== "dependency_unavailable";
 }
 
 /**
@@ -68,7 +82,13 @@ export function furtherCalls(
   const input = passed.copy();
   return (lastId) => {
     const sentMetadata = lastId === undefined ? metadata : metadata.with({ [LAST_EVENT_ID]: lastId });
-    const options = { ...plan.options, metadata: sentMetadata, [NO_STREAM_RECONNECT]: true };
+    // The call has no limit for its first item, because a reader that is up to date may not get one for hours.
+    const options = {
+      ...plan.options,
+      timeout: Infinity,
+      metadata: sentMetadata,
+      [NO_STREAM_RECONNECT]: true,
+    };
     const pendingCall = new PendingCall(() => {});
     const client: ClientCore = { ...plan.client, aroundCall: undefined };
     start({ ...plan, client, span: undefined, input: input(), options, pending: pendingCall });
@@ -81,8 +101,10 @@ interface ReopenOptions {
   readonly client: ClientCore;
   /** The result of {@link furtherCalls}. */
   readonly call: (lastId: string | undefined) => PendingCall;
-  /** The name of the field that holds an item's id. If it is `undefined`, each call starts from the beginning. */
-  readonly resumeBy: string | undefined;
+  /** The endpoint's options. */
+  readonly route: Route;
+  /** The result of {@link isRepeatable}. */
+  readonly mayRepeat: boolean;
 }
 
 /**
@@ -92,22 +114,24 @@ interface ReopenOptions {
 export class ReopenedStream implements Answers {
   readonly #client: ClientCore;
   readonly #callAgain: ReopenOptions["call"];
-  readonly #resumeBy: string | undefined;
+  readonly #route: Route;
   readonly #cancelController = new AbortController();
   readonly #trailer = Promise.withResolvers<Metadata>();
   readonly #firstStream: Promise<OpenedStream>;
   readonly #items: AsyncGenerator<unknown, void>;
   #currentStream: Pick<OpenedStream, "cancel"> | undefined;
   #lastId: string | undefined;
+  #mayRepeat: boolean;
 
-  /** @param first The stream of the original call, or `undefined` if the shutdown came before the first item. */
+  /** @param first The stream of the original call, or `undefined` if it was interrupted before the first item. */
   constructor(
     first: OpenedStream | undefined,
-    { client, call, resumeBy }: ReopenOptions,
+    { client, call, route, mayRepeat }: ReopenOptions,
   ) {
     this.#client = client;
     this.#callAgain = call;
-    this.#resumeBy = resumeBy;
+    this.#route = route;
+    this.#mayRepeat = mayRepeat;
     this.#firstStream = first === undefined ? this.#reopen() : Promise.resolve(this.#switchToStream(first));
     this.#firstStream.catch(this.#trailer.reject);
     // Prevent an unhandled rejection: the reader gets the error from its loop, and may never read the trailer.
@@ -139,17 +163,27 @@ export class ReopenedStream implements Answers {
   }
 
   async *#readItems(): AsyncGenerator<unknown, void> {
+    const { resumeBy } = this.#route;
     try {
       for (let openedStream = await this.#firstStream;; openedStream = await this.#reopen()) {
         try {
           for await (const item of openedStream.items) {
-            const id: unknown = this.#resumeBy && Object(item)[this.#resumeBy];
-            if (isEventId(id)) this.#lastId = encodeEventId(id);
+            const id: unknown = resumeBy === undefined ? undefined : Object(item)[resumeBy];
+            if (isEventId(id)) {
+              this.#lastId = encodeEventId(id);
+              this.#mayRepeat = true;
+            }
             yield item;
           }
-          return;
+          const { trailer } = openedStream;
+          const isEndedByStop = await trailer.then((metadata) => metadata.has(ENDED_BY_STOP), () => false);
+          if (!isEndedByStop || !this.#mayRepeat) {
+            return void trailer.then(this.#trailer.resolve, this.#trailer.reject);
+          }
         } catch (error) {
-          if (!isEndlessStreamStop(error)) throw error;
+          if (!isInterruption(error) || !this.#mayRepeat) throw error;
+          // The client has closed the connection itself, so no further call can work.
+          if (this.#client.connections.isClosed && !isEndlessStreamStop(error)) throw error;
         }
       }
     } catch (error) {
@@ -161,7 +195,7 @@ export class ReopenedStream implements Answers {
   async #reopen(): Promise<OpenedStream> {
     const { system: { clock, random }, connections } = this.#client;
     const { signal } = this.#cancelController;
-    const deadline = clock.now() + REOPEN_TIMEOUT;
+    let deadline = clock.now() + REOPEN_TIMEOUT;
     for (;;) {
       const pause = Promise.withResolvers<void>();
       const timer = clock.after(Math.ceil(random.next() * MAX_REOPEN_DELAY), pause.resolve, {
@@ -169,9 +203,10 @@ export class ReopenedStream implements Answers {
       });
       await untilAborted(pause.promise, signal).finally(() => timer.cancel());
       signal.throwIfAborted();
-      // Do not call again while the reader's own service is shutting down. The service cancels this stream when it
-      // closes its connections.
-      if (connections.isDraining) continue;
+      // Do not call an endless method again while the reader's own service is shutting down. The service cancels this
+      // stream when it closes its connections.
+      if (connections.isDraining && this.#route.endless) continue;
+      const calledAt = clock.now();
       const call = this.#currentStream = this.#callAgain(this.#lastId);
       try {
         await call;
@@ -185,6 +220,10 @@ export class ReopenedStream implements Answers {
         const { status, notProcessed } = MuonError.from(error);
         const isTransient = isEndlessStreamStop(error) || status === "unavailable" ||
           status === "resource_exhausted" && notProcessed;
+        // A quiet stream may have been open for hours without an item. Its interruption begins a new outage.
+        if (!notProcessed && isInterruption(error) && clock.now() - calledAt > MAX_REOPEN_DELAY) {
+          deadline = clock.now() + REOPEN_TIMEOUT;
+        }
         if (!isTransient || connections.isClosed || clock.now() >= deadline) throw error;
       }
     }
@@ -192,8 +231,11 @@ export class ReopenedStream implements Answers {
 
   #switchToStream(opened: OpenedStream): OpenedStream {
     this.#currentStream = opened;
-    opened.trailer.then(this.#trailer.resolve, (error) => {
-      if (!isEndlessStreamStop(error)) this.#trailer.reject(error);
+    // After an interruption, only the loop can decide, because the unread items may have ids.
+    opened.trailer.then((trailer) => {
+      if (!trailer.has(ENDED_BY_STOP)) this.#trailer.resolve(trailer);
+    }, (error) => {
+      if (!isInterruption(error)) this.#trailer.reject(error);
     });
     return opened;
   }

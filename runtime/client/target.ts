@@ -46,7 +46,7 @@ export interface Route {
   readonly kind: Kind | undefined;
   /** Whether the method has declared its stream endless. @default {false} */
   readonly endless?: boolean;
-  /** The field of an item by which the stream resumes. Only a record says so: other versions may not. @default {none} */
+  /** The field of an item by which the stream resumes. @default {none} */
   readonly resumeBy?: string | undefined;
   /** Timeout of a call in ms, if the definition sets one. */
   readonly timeout: number | undefined;
@@ -115,6 +115,7 @@ export class Target {
         requiresKey: false,
         kind: defined.kind,
         ...isEndless(defined.metadata) && { endless: true },
+        ...defined.metadata?.[RESUME_BY] && { resumeBy: defined.metadata[RESUME_BY] },
         timeout: defined.timeout,
         listed: true,
       };

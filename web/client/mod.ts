@@ -238,12 +238,12 @@ async function openCall(
     // Without an event id, a repeated call runs the method from its beginning, which is safe only if the method is
     // endless or idempotent.
     const mayRepeat = isEndless || resumesHeader === "true" || resumesHeader && lastId;
-    if (client.reconnect && mayRepeat && isStream(response)) reconnectToken = callToken;
+    if (mayRepeat && isStream(response)) reconnectToken = callToken;
     return response;
   };
   const onId = (id: string): void => {
     lastId = id;
-    if (client.reconnect) reconnectToken = callToken;
+    reconnectToken = callToken;
   };
   const attempt = async (token: string | undefined): Promise<OpenedResponse> => {
     // `sendForCall` is not `async`, so that invalid options throw before other calls can share the request.
@@ -267,7 +267,14 @@ async function openCall(
     );
   };
   const openOnce = (): Promise<OpenedResponse> => withToken(callToken = client.token(whenStopped), attempt);
-  return await openWithReconnect(openOnce, whenStopped, () => reconnectToken);
+  const response = await openWithReconnect(
+    openOnce,
+    whenStopped,
+    () => client.reconnect === false ? undefined : reconnectToken,
+  );
+  // Further calls have no limit for their first item, because a reader that is up to date may not get one for hours.
+  invocation = { ...invocation, timeout: Infinity };
+  return response;
 }
 
 /** Returns the encoded `lastEventId` of a call, after which its stream should begin. */

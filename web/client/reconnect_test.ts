@@ -1,4 +1,4 @@
-/** With the option `reconnect`, the client opens an endless stream again, unless its handler has ended or refused it. */
+/** The client opens an endless stream again, unless its handler has ended or refused it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
@@ -63,7 +63,7 @@ function clientOf(faults, options = {}, named = "prices") {
     const fault = request.url.includes("/routes") ? undefined : faults.shift();
     return await (fault ?? ((respond) => respond()))(() => site.fetch(request), request);
   };
-  return createClient(named, { url: "http://localhost", routes: true, reconnect: true, fetch, ...options });
+  return createClient(named, { url: "http://localhost", routes: true, fetch, ...options });
 }
 
 /** The response ends after some events, with or without an error of the network. */
@@ -100,14 +100,14 @@ test("after a crash, the stream is opened again for as long as it takes", async 
   assert.ok(pauses.every((ms) => ms >= 1_000 && ms <= 3_000) && new Set(pauses).size > 1, `${pauses}`);
 });
 
-test("it takes the option, and the word of the site or of the contract that the method is endless", async (t) => {
+test("it needs `reconnect` on, and the word of the site or of the contract that the method is endless", async (t) => {
   pausesOf(t);
   const silentSite = () => [cutOff(FIRST, { without: "muon-endless" })];
   const contractOf = (endless) =>
     contract("prices", { watch: { http: "GET /prices", kind: "server", endless } });
   const calls = {
     "cut off": [
-      clientOf([cutOff(FIRST)], { reconnect: undefined }).watch(),
+      clientOf([cutOff(FIRST)], { reconnect: false }).watch(),
       clientOf([cutOff(FIRST)]).report(),
       clientOf(silentSite(), {}, contractOf(false)).watch(),
     ],
@@ -122,6 +122,22 @@ test("it takes the option, and the word of the site or of the contract that the 
   await assert.rejects(readerOf(t, clientOf([offline], {}, contractOf(true)).watch())(), {
     status: "unavailable",
   });
+});
+
+test("only the first item of the loop has a time limit", async (t) => {
+  pausesOf(t);
+  const limits = [];
+  const noting = (fault) => (respond, request) => {
+    limits.push(request.headers.get("connect-timeout-ms"));
+    return fault(respond);
+  };
+  // The site applies a method's own timeout to each call.
+  const error = { id: "muon.client", status: "deadline_exceeded", detail: "late" };
+  const late = cutOff(`event: error\ndata: ${JSON.stringify(error)}\n\n`);
+  const faults = [cutOff(FIRST), late, (respond) => respond()].map(noting);
+  const next = readerOf(t, clientOf(faults, { timeout: 9_000 }).watch());
+  assert.deepEqual([await next(), await next(), limits], ["first", "open", ["9000", null, null]]);
+  await assert.rejects(readerOf(t, clientOf([late]).watch())(), { status: "deadline_exceeded" });
 });
 
 test("the loop ends if the handler ends or refuses the stream", async (t) => {

@@ -1,7 +1,6 @@
 /**
- * Calls a method again after its stream was interrupted. By default, this happens only if a stopping server asks for
- * it, which it does for an endless method. With the option `reconnect`, it happens after any interruption that the
- * handler did not cause, and also for a resumable stream.
+ * Calls an endless or resumable method again after any interruption of its stream that the handler did not cause. With
+ * `reconnect: false`, this happens only if a stopping server asks for it, which it does for an endless method.
  *
  * @module
  */
@@ -13,7 +12,7 @@ import type { CallToken } from "./tokens.ts";
 /** The delay before each new call, in ms. */
 const REOPEN_DELAY = 1_000;
 /**
- * Without `reconnect`, the number of calls that may find the service unavailable before the stream fails. The service's
+ * With `reconnect: false`, the number of calls that may find the service unavailable before the stream fails. The service's
  * only node may be restarting.
  */
 const MAX_REOPEN_ATTEMPTS = 60;
@@ -45,8 +44,14 @@ export async function openWithReconnect(
 ): Promise<OpenedResponse> {
   let openedResponse!: OpenedResponse;
   const openFirstItem = (attemptsLeft: number): Promise<OpenedResponse["first"]> =>
-    open().then((next) => (openedResponse = next).first, (error) => reopenOrThrow(error, attemptsLeft));
-  const reopenOrThrow = async (error: unknown, attemptsLeft = 0): Promise<OpenedResponse["first"]> => {
+    open().then((next) => (openedResponse = next).first, (error) =>
+      // The site applies a method's own timeout to each call, but it is meant only for the first item of the loop.
+      reopenOrThrow(error, attemptsLeft, openedResponse && error.status === "deadline_exceeded"));
+  const reopenOrThrow = async (
+    error: unknown,
+    attemptsLeft = 0,
+    isQuiet?: boolean,
+  ): Promise<OpenedResponse["first"]> => {
     const token = reconnectToken();
     const { id = "", repeat } = SITE_ERROR_HINTS.get(error as object) ?? {};
     // Judge the error by its cause if it has one, because the user's token function may also fail for lack of a
@@ -60,9 +65,10 @@ export async function openWithReconnect(
     // again.
     if (token && id === "muon.permission") token.renew().catch(() => {});
     else if (
-      token
+      !isQuiet &&
+      (token
         ? repeat !== "later" && !INTERRUPTION_PATTERN.test(`${id} ${status}`)
-        : attemptsLeft === 0 || status !== "unavailable"
+        : attemptsLeft < 1 || status !== "unavailable")
     ) throw error;
     // The pause is random, so that the pages of a site do not all reconnect at once.
     const pauseMs = REOPEN_DELAY * (token ? 1 + 2 * Math.random() : 1);

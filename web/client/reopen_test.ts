@@ -1,4 +1,4 @@
-/** The browser's client calls an endless method again after a stop, and no other method. */
+/** With `reconnect: false`, the browser's client calls only an endless method again, and only after a stop. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
@@ -58,7 +58,7 @@ async function site(t, first = "old") {
   };
   return Object.assign(world, {
     start,
-    prices: createClient("prices", { url: "http://localhost", fetch, routes: true }),
+    prices: createClient("prices", { url: "http://localhost", fetch, routes: true, reconnect: false }),
   });
 }
 

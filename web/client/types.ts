@@ -68,7 +68,9 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
    * the expiry of its token. With `resumeBy`, the method gets the last id; otherwise it starts from the beginning. The
    * loop still ends if the handler ends or refuses the stream, or if no new token is accepted.
    *
-   * @default {false: only an endless stream, after a graceful stop}
+   * With `false`, only an endless stream is opened again, and only after a graceful stop.
+   *
+   * @default {true}
    */
   readonly reconnect?: boolean | undefined;
   /** `include` sends cookies to a gateway of another origin. @default {"same-origin"} */

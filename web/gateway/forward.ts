@@ -30,6 +30,7 @@ import { jsonOfOutput, jsonOutputOptionFor } from "./json_outputs.ts";
 import type { Forward } from "./queued_calls.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";
 import type { SocketCall } from "../calls/sockets.ts";
+import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
 import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
 
 /** Options of {@link createForwarder}. */
@@ -48,7 +49,7 @@ export interface ForwardOptions {
   readonly clock?: Clock;
   /**
    * Tracks the running streams, so that they can be ended when the gateway stops.
-   * @default {the mesh reopens an endless stream, and its reader does not notice}
+   * @default {the mesh reopens an endless or resumable stream, and its reader does not notice}
    */
   readonly streams?: RunningStreams;
 }
@@ -93,7 +94,7 @@ export function createForwarder(options: ForwardOptions): Forward {
       // Request ready-made JSON only without `resumeBy`, because the mesh must read the id of each item in case it
       // reopens the stream.
       ...(!target.tagged && target.resumeBy === undefined && jsonOutputOptionFor(mesh)),
-      ...(streams && target.endless && NO_REOPEN_OPTION),
+      ...(streams && alwaysReconnects(target) && NO_REOPEN_OPTION),
     };
     const value = target.tagged
       ? taggedCodec.decode(call.body!)
@@ -197,10 +198,10 @@ export function createSocketForwarder(options: ForwardOptions): (call: SocketCal
     const callOptions = {
       metadata,
       signal: target.endless ? AbortSignal.any([signal, stopController.signal]) : signal,
-      ...streams && target.endless && NO_REOPEN_OPTION,
+      ...streams && alwaysReconnects(target) && NO_REOPEN_OPTION,
       ...timeoutOptionFor(target),
       ...target.weights && { weights: target.weights },
-      ...!target.tagged && jsonOutputOptionFor(mesh),
+      ...!target.tagged && target.resumeBy === undefined && jsonOutputOptionFor(mesh),
     };
     try {
       const value = input instanceof Uint8Array ? decodeInput(input) : new MappedStream(input, decodeInput);
