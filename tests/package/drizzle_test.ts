@@ -61,10 +61,44 @@ for (const runtime of RUNTIMES) {
       assert.match(await shop.script("generate"), /No schema changes/);
     });
 
+    await t.test("muon check opens no database", async () => {
+      await shop.muon("check --save before_dev.json");
+      assert.doesNotMatch(await shop.sh("ls -a"), /^\.pglite$/m);
+    });
+
+    await t.test("migrate applies the older migration of a merged branch, and refuses a changed one", async () => {
+      await using database = await ownedDatabase("postgres");
+      const migrate = () => shop.script("migrate", { env: { MUON_SQL: database.url } });
+      const journal = JSON.parse(await shop.sh("cat migrations/meta/_journal.json"));
+      const merge = async (tag, day) => {
+        journal.entries.push({ ...journal.entries[0], tag, when: Date.UTC(2026, 5, day) });
+        await shop.write("migrations/meta/_journal.json", JSON.stringify(journal));
+        await shop.write(`migrations/${tag}.sql`, `ALTER TABLE customers\nADD ${tag} text;\n`);
+      };
+      await shop.sh("cp -r migrations original");
+      try {
+        await merge("newer", 2);
+        await migrate();
+        await merge("older", 1);
+        await migrate();
+        assert.equal(await psql(database, "SELECT count(newer) + count(older) FROM customers"), "0");
+        await shop.write("migrations/older.sql", "ALTER TABLE customers\r\nADD older text;\r\n");
+        await migrate();
+        await shop.write("migrations/older.sql", "ALTER TABLE customers ADD other text;");
+        await assert.rejects(migrate(), /The migration older has changed/);
+      } finally {
+        await shop.sh("rm -r migrations && mv original migrations");
+      }
+      // The previous release can be deployed again.
+      await migrate();
+      assert.equal(await psql(database, "SELECT count(*) FROM drizzle.__drizzle_migrations"), "3");
+    });
+
     await t.test("muon dev keeps its data when the guide adds a table", async () => {
       await using dev = shop.startMuon("dev --api_address 127.0.0.1:0 --web_address 127.0.0.1:0");
       await dev.ready(/ready +dev\.ts/);
       const id = await assertWelcomes(shop);
+      await shop.muon("check --save while_dev.json");
       await shop.addInvoices();
       // The migration comes last, so only its own restart can apply it.
       await until(() => shop.muon("get billing").then(() => true, () => false));
@@ -85,9 +119,9 @@ for (const runtime of RUNTIMES) {
       await shop.sh(
         "cp migrations/0000_first.sql first.sql && echo '-- Custom SQL' > migrations/0000_first.sql",
       );
-      await assert.rejects(shop.sh(start), /A migration is empty\. Write/);
+      await assert.rejects(shop.sh(start), /The migration 0000_first is empty\. Write/);
       await shop.sh("echo 'SELECT 1;' >> migrations/0000_first.sql");
-      await assert.rejects(shop.sh(start), /An applied migration has changed\. Delete \.pglite/);
+      await assert.rejects(shop.sh(start), /The migration 0000_first has changed/);
       await shop.sh("mv first.sql migrations/0000_first.sql");
     });
 

@@ -9,7 +9,7 @@ import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { jsonFileText, type ProjectFiles } from "../project_sources.ts";
 
 const MIGRATION_TAG = "0000_first";
-/** Drizzle applies only migrations that are newer than the last applied one. A date in the past precedes all later migrations. */
+/** A date in the past, because drizzle-kit applies only migrations that are newer than the last applied one. */
 const MIGRATION_CREATED_AT = Date.UTC(2026, 0, 1);
 
 const CREATE_CUSTOMERS_SQL = `CREATE TABLE "customers" (

@@ -61,30 +61,75 @@ export const db: Resource<Database> = {
 export const events = outbox(db);
 `;
 
-const MIGRATE_SOURCE = `import process from "node:process";
+const MIGRATE_SOURCE = `import { createHash } from "node:crypto";
+import process from "node:process";
 import { fileURLToPath } from "node:url";
+import { sql } from "drizzle-orm";
+import { readMigrationFiles } from "drizzle-orm/migrator";
 import { drizzle } from "drizzle-orm/postgres-js";
-import { migrate } from "drizzle-orm/postgres-js/migrator";
 import postgres from "postgres";
+import type { Database } from "./db.ts";
+// This import also makes muon dev restart when you generate a migration.
+import journal from "./migrations/meta/_journal.json" with { type: "json" };
 
-export function migrationOptions() {
-  const folder = new URL("migrations", import.meta.url);
-  return { migrationsFolder: fileURLToPath(folder) };
+const TABLE = sql\`drizzle.__drizzle_migrations\`;
+
+/**
+ * Applies each migration that the database lacks. Drizzle's own migrator skips
+ * one that is older than the newest applied one, as after a merge. Returns
+ * whether the database also has migrations that this project lacks.
+ */
+export function applyMigrations(database: Database) {
+  const folder = fileURLToPath(new URL("migrations", import.meta.url));
+  const files = readMigrationFiles({ migrationsFolder: folder });
+  return database.transaction(async (tx) => {
+    // Without the lock, two replicas would both apply a migration.
+    await tx.execute("SELECT pg_advisory_xact_lock(hashtext('migrations'))");
+    await tx.execute("CREATE SCHEMA IF NOT EXISTS drizzle");
+    await tx.execute(sql\`CREATE TABLE IF NOT EXISTS \${TABLE}
+      (id serial PRIMARY KEY, hash text NOT NULL, created_at bigint)\`);
+    const applied = await tx.select({
+      hash: sql<string>\`hash\`,
+      time: sql\`created_at\`.mapWith(Number),
+    }).from(TABLE);
+    for (const [index, file] of files.entries()) {
+      const name = \`The migration \${journal.entries[index]?.tag}\`;
+      const rows = applied.filter(({ time }) => time === file.folderMillis);
+      const hashes = [file.hash, ...hashesWithEachLineEnd(file.sql)];
+      if (rows.some(({ hash }) => hashes.includes(hash))) continue;
+      if (!/^(?!--)\\s*\\S/m.test(file.sql.join(""))) {
+        throw new Error(\`\${name} is empty. Write its SQL, and start again\`);
+      }
+      if (rows.length > 0) {
+        throw new Error(
+          \`\${name} has changed since it was applied. Restore it, and \` +
+            "generate a new one. In development, you can delete .pglite",
+        );
+      }
+      for (const statement of file.sql) await tx.execute(sql.raw(statement));
+      await tx.execute(sql\`INSERT INTO \${TABLE} (hash, created_at)
+        VALUES (\${file.hash}, \${file.folderMillis})\`);
+    }
+    const times = files.map(({ folderMillis }) => folderMillis);
+    return applied.some(({ time }) => !times.includes(time));
+  }, { isolationLevel: "read committed" });
 }
 
-/** Applies the migrations that the database lacks. */
+/** A checkout may change the line ends of a file, and with them its hash. */
+function hashesWithEachLineEnd(statements: string[]) {
+  const lines = statements.join("--> statement-breakpoint").split(/\\r?\\n/);
+  return ["\\n", "\\r\\n"].map((end) =>
+    createHash("sha256").update(lines.join(end)).digest("hex")
+  );
+}
+
+/** Migrates the database on a server. */
 export async function migrateDatabase(url = process.env.MUON_SQL) {
   if (!url) throw new Error("Set MUON_SQL to the URL of your database");
-  // This pool has no timeout, because a migration may take long.
-  const client = postgres(url, { max: 2, onnotice() {} });
+  // This connection has no timeout, because a migration may take long.
+  const client = postgres(url, { max: 1, onnotice() {} });
   try {
-    // Drizzle takes no lock, so two replicas would both apply a migration.
-    // One connection holds a lock while the other connection migrates.
-    await client.begin(async (lock) => {
-      await lock\`SET LOCAL idle_in_transaction_session_timeout = 0\`;
-      await lock\`SELECT pg_advisory_xact_lock(hashtext('migrations'))\`;
-      await migrate(drizzle(client), migrationOptions());
-    });
+    await applyMigrations(drizzle(client));
   } finally {
     await client.end();
   }
@@ -92,28 +137,22 @@ export async function migrateDatabase(url = process.env.MUON_SQL) {
 `;
 
 const PGLITE_SOURCE = `import { PGlite } from "@electric-sql/pglite";
-import { readMigrationFiles } from "drizzle-orm/migrator";
 import { drizzle } from "drizzle-orm/pglite";
-import { migrate } from "drizzle-orm/pglite/migrator";
-import { migrationOptions } from "./migrate.ts";
+import { applyMigrations } from "./migrate.ts";
 
 /** Opens PostgreSQL in this process. Without a folder, it is in memory. */
 export async function openPglite(folder?: string) {
-  // Drizzle applies a migration once, and ignores later changes of its file.
-  const files = readMigrationFiles(migrationOptions());
-  if (files.some(({ sql }) => !/^(?!--)\\s*\\S/m.test(sql.join("")))) {
-    throw new Error("A migration is empty. Write its SQL, and start again");
-  }
   const client = await PGlite.create(folder);
   const database = drizzle(client);
-  await migrate(database, migrationOptions());
   const close = () => client.close();
-  const applied = await client.query<{ hash: string }>(
-    "SELECT hash FROM drizzle.__drizzle_migrations ORDER BY id",
-  );
-  if (applied.rows.some(({ hash }, index) => hash !== files[index]?.hash)) {
+  try {
+    const hasRemovedMigration = await applyMigrations(database);
+    if (hasRemovedMigration) {
+      throw new Error(\`An applied migration is gone. Delete \${folder}\`);
+    }
+  } catch (error) {
     await close();
-    throw new Error(\`An applied migration has changed. Delete \${folder}\`);
+    throw error;
   }
   return Object.assign(database, { [Symbol.asyncDispose]: close });
 }
@@ -275,28 +314,33 @@ import { run } from "@muon/muon";
 import { replace } from "@muon/muon/testing";
 import { db } from "./db.ts";
 import { services } from "./main.ts";
-// This import makes muon dev restart when you generate a migration.
-import "./migrations/meta/_journal.json" with { type: "json" };
 import project from "./${PROJECT_FILE}" with { type: "json" };
 import { openPglite } from "./pglite.ts";
 import web from "./web.ts";
 
-// Two processes would damage the folder, so any fixed port serves as a lock.
-// If the port is in use at a restart, muon dev stops the old process first.
-await new Promise<void>((resolve) => {
-  const lock = createServer().listen(${lockPort}, "127.0.0.1", resolve).unref();
-  lock.on("error", ({ message }) => {
-    console.error(\`Another process still has .pglite: \${message}\`);
-    process.exit(1);
+async function optionsWithPglite() {
+  // Two processes would damage the folder, so any fixed port serves as a lock.
+  // If the port is in use at a restart, muon dev stops the old process first.
+  await new Promise<void>((resolve) => {
+    const lock = createServer().listen(${lockPort}, "127.0.0.1", resolve).unref();
+    lock.on("error", ({ message }) => {
+      console.error(\`Error: Another process still has .pglite: \${message}\`);
+      process.exit(1);
+    });
   });
-});
+  const database = await openPglite(".pglite");
+  return {
+    uses: [replace(db, database)],
+    afterStop: () => database.$client.close(),
+  };
+}
 
-const database = await openPglite(".pglite");
+// Commands such as muon check only ask for a description of the services.
+const isDescribing = process.argv.some((arg) => arg.startsWith("--describe"));
 await run(services, {
   namespace: project.namespace,
   web,
-  uses: [replace(db, database)],
-  afterStop: () => database.$client.close(),
+  ...isDescribing ? {} : await optionsWithPglite(),
 });
 `;
 }
