@@ -7,7 +7,6 @@
 import type { Peer } from "../../runtime/system/host.ts";
 import { UNKNOWN_ADDRESS_TEXTS } from "../../runtime/system/peer_address.ts";
 import { ipOf } from "../access/client_address.ts";
-import { PROXY_HEADERS } from "../access/unknown_address.ts";
 
 /** The client of a request, in the format of Hono's helper `getConnInfo`. */
 export interface ConnInfo {
@@ -20,10 +19,10 @@ export interface ConnInfo {
   };
 }
 
-/** The key in `c.env` of the client's address. Behind trusted proxies, this is the address that they report. If the site does not know its proxies, the key has the request's headers. */
+/** The key in `c.env` of the client's address. Behind trusted proxies, this is the address that they report. It is `null` if an unknown proxy has forwarded the request. */
 const CLIENT_ADDRESS_KEY = Symbol.for("muon.web.client");
 
-type SiteEnv = { readonly [CLIENT_ADDRESS_KEY]?: string | Headers; readonly peer?: Peer } | undefined;
+type SiteEnv = { readonly [CLIENT_ADDRESS_KEY]?: string | null; readonly peer?: Peer } | undefined;
 
 /**
  * Returns the client of a request to a site, on every runtime and at every entry point. With `trustedProxies`, that is
@@ -37,8 +36,7 @@ type SiteEnv = { readonly [CLIENT_ADDRESS_KEY]?: string | Headers; readonly peer
  * ```
  */
 export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
-  const client = (context.env as SiteEnv)?.[CLIENT_ADDRESS_KEY];
-  if (typeof client === "object" && PROXY_HEADERS.some((name) => client.has(name))) {
+  if ((context.env as SiteEnv)?.[CLIENT_ADDRESS_KEY] === null) {
     throw new TypeError(`The address of the client is not known, because ${UNKNOWN_ADDRESS_TEXTS.forwarded}`);
   }
   const address = nearestAddressOf(context);
@@ -48,20 +46,19 @@ export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
 /** Returns the address that trusted proxies report, or else that of the connection, which may be a proxy's. */
 export function nearestAddressOf(context: { readonly env: unknown }): string | undefined {
   const env = context.env as SiteEnv;
-  const client = env?.[CLIENT_ADDRESS_KEY];
-  return ipOf(typeof client === "string" ? client : "") ?? ipOf(env?.peer?.address ?? "");
+  return ipOf(env?.[CLIENT_ADDRESS_KEY] ?? "") ?? ipOf(env?.peer?.address ?? "");
 }
 
 /**
  * Returns the `c.env` of a request, with the values for {@link getConnInfo}. `forwarded` is the client address that
- * trusted proxies report, or the request's headers if the number of proxies is not known.
+ * trusted proxies report, or `null` if an unknown proxy has forwarded the request.
  */
 export function siteBindings(
   peer: Peer,
   stopping: AbortSignal,
-  forwarded: string | Headers | undefined,
+  forwarded: string | null | undefined,
 ): Record<string | symbol, unknown> {
-  return { peer, stopping, [CLIENT_ADDRESS_KEY]: forwarded ?? peer.address };
+  return { peer, stopping, [CLIENT_ADDRESS_KEY]: forwarded === undefined ? peer.address : forwarded };
 }
 
 /**

@@ -21,6 +21,7 @@ import { wantsSocket } from "../calls/sockets.ts";
 import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../calls/typed_socket.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import { forwardedAddress } from "../access/client_address.ts";
+import { unknownAddressOf } from "../access/unknown_address.ts";
 import { RouteChecks, type RouteCheckSettings } from "./route_checks.ts";
 import { canonicalPathOf } from "../static/canonical_path.ts";
 import { hasStaleRoute, refuseMisroutedCall } from "../calls/typed_call.ts";
@@ -209,7 +210,9 @@ export class MiddlewareRunner {
   ): object {
     const [{ trustedProxies }, { headers }] = [this.#options, request];
     const stopSignal = this.#stoppingFor(connection);
-    const forwarded = trustedProxies === undefined ? headers : forwardedAddress(headers, trustedProxies);
+    const forwarded = unknownAddressOf(headers, peer, trustedProxies) === "forwarded"
+      ? null
+      : forwardedAddress(headers, trustedProxies ?? 0);
     const bindings = siteBindings(peer, stopSignal, forwarded);
     // Assign the function to a variable first. V8 allocates a function that is assigned directly to a property in its
     // old space, where the function would keep the whole request alive.
