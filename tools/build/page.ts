@@ -4,12 +4,21 @@
  * @module
  */
 
-import { build } from "esbuild";
+import { build, type Plugin } from "esbuild";
 import { readFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { ROOT } from "../runtimes.ts";
 
 const PAGE = join(ROOT, "toolkit", "dashboard", "page");
+
+/** Removes the indentation of the page's scripts. The minifier keeps it in templates, where htm ignores it. */
+const WITHOUT_INDENTATION: Plugin = {
+  name: "without indentation",
+  setup: ({ onLoad }) =>
+    onLoad({ filter: /[\\/]page[\\/]\w+\.js$/ }, async ({ path }) => ({
+      contents: (await readFile(path, "utf8")).replaceAll(/^ +/gm, ""),
+    })),
+};
 
 /**
  * Returns the source of a module with the page's files, minified, and with Preact and htm inside.
@@ -30,6 +39,7 @@ export async function bundlePage(without: readonly string[] = []): Promise<strin
     target: "es2023",
     write: false,
     logLevel: "warning",
+    plugins: [WITHOUT_INDENTATION],
   });
   const files: Record<string, { readonly type: string; readonly text: string }> = {};
   for (const { path, text } of outputFiles) {

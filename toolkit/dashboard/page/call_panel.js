@@ -5,9 +5,11 @@
  * @module
  */
 
+import { requestLines } from "./asked.js";
+import { ConfirmPrompt } from "./buttons.js";
 import { Field, Fields, initialValueOf, JsonField, simplifySchema } from "./form.js";
 import { formatDuration } from "./format.js";
-import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
+import { html, useEffect, useRef, useState } from "./preact.js";
 import { parseJsonExactly, RecordedInput } from "./recorded_input.js";
 import { nodesOf } from "./state.js";
 import { NodeChoiceExplanation } from "./why.js";
@@ -58,7 +60,7 @@ export function CallPanel({ state, service, method, recorded }) {
       const inputValue = recorded === undefined ? value : parseJsonExactly(text);
       const inputFields = { [takesStream ? "inputs" : "input"]: inputValue, asJson: recorded !== undefined };
       for await (
-        const event of postAndReadLines(
+        const event of requestLines(
           "-/call",
           { service, endpoint, node, token, ...inputFields },
           stop.signal,
@@ -73,7 +75,10 @@ export function CallPanel({ state, service, method, recorded }) {
       }
     } catch (error) {
       if (!stop.signal.aborted) {
-        setResult({ ...currentResult, error: { status: "unavailable", detail: error.message } });
+        setResult({
+          ...currentResult,
+          error: { status: error.isPassing ? "unavailable" : "refused", detail: error.message },
+        });
       }
     }
     setRunningCall(undefined);
@@ -131,7 +136,7 @@ export function CallPanel({ state, service, method, recorded }) {
         </div>
         ${isConfirming
           ? html`
-            <${ConfirmPrompt} verb="call" onYes=${makeCall}
+            <${ConfirmPrompt} yes="Yes, call it" onYes=${makeCall}
               onNo=${() =>
                 setConfirming(false)}>${member} may change something. Call it? You are asked only once.<//>
           `
@@ -152,26 +157,6 @@ export function CallPanel({ state, service, method, recorded }) {
       ${result !== undefined &&
         html`<${CallResponse} state=${state} result=${result} isRunning=${runningCall !== undefined} />`}
     </section>
-  `;
-}
-
-/**
- * Asks the user to confirm an action that may change something.
- *
- * @param {{ verb: string, children: any, onYes: () => void, onNo: () => void }} props
- */
-export function ConfirmPrompt({ verb, children, onYes, onNo }) {
-  const yesButtonRef = useRef(/** @type {HTMLButtonElement | null} */ (null));
-  // Focus the button before the question is painted, so that a quick second Enter reaches the button.
-  useLayoutEffect(() => yesButtonRef.current?.focus(), []);
-  return html`
-    <div class="question" role="group" aria-label="Please confirm">
-      <p>${children}</p>
-      <div class="actions">
-        <button type="button" class="main" ref=${yesButtonRef} onClick=${onYes}>Yes, ${verb} it</button>
-        <button type="button" onClick=${onNo}>No</button>
-      </div>
-    </div>
   `;
 }
 
@@ -265,27 +250,4 @@ export function shellCommandOf({ service, member, node = "" }, input) {
   } else if (input !== undefined) words.push(quoteForShell(JSON.stringify(input)));
   if (node !== "") words.push("--node", node);
   return words.join(" ");
-}
-
-/**
- * Posts a JSON body, and yields each line of the response, parsed as JSON, as it arrives.
- *
- * @param {string} path
- * @param {unknown} body
- * @param {AbortSignal} signal
- * @returns {AsyncGenerator<any>}
- */
-export async function* postAndReadLines(path, body, signal) {
-  const headers = { "content-type": "application/json" };
-  const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(body), signal });
-  if (!response.ok || response.body === null) throw new Error((await response.json()).detail);
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let incompleteLine = "";
-  for (;;) {
-    const { value, done } = await reader.read();
-    if (done) return;
-    const lines = (incompleteLine + value).split("\n");
-    incompleteLine = lines.pop() ?? "";
-    for (const line of lines) yield JSON.parse(line);
-  }
 }

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { ConfirmPrompt, postAndReadLines } from "./call_panel.js";
+import { requestLines } from "./asked.js";
+import { ActionButton, ConfirmPrompt } from "./buttons.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
 
 /** The most characters of output that the page retains. */
@@ -45,7 +46,7 @@ export function Console() {
     );
     try {
       for await (
-        const { out = "", err = "", ...end } of postAndReadLines(
+        const { out = "", err = "", ...end } of requestLines(
           "-/command",
           { text, width: widthInCharacters, confirmed },
           stop.signal,
@@ -82,13 +83,14 @@ export function Console() {
   return html`
     <section class="panel console">
       <form class="actions" onSubmit=${submit}>
-        <input ref=${inputRef} aria-label="Command" placeholder="A muon command, such as get SERVICE" autocomplete="off"
+        <input ref=${inputRef} aria-label="Command" placeholder="A muon command, such as get SERVICE"
+          autocomplete="off"
           autocapitalize="off" spellcheck=${false} onKeyDown=${onKeyDown} />
-        <button class="main">Run</button>
-        ${runController && html`<button type="button" onClick=${() => runController.abort()}>Stop</button>`}
+        <${ActionButton} class="main">Run<//>
+        <${ActionButton} disabled=${!runController} action=${() => runController?.abort()}>Stop<//>
       </form>
       <p>${EXAMPLE_COMMANDS.map((text) =>
-        html`<button class="plain" onClick=${() => start(text)}>${text}</button>`
+        html`<${ActionButton} class="plain" action=${() => void start(text)}>${text}<//>`
       )}</p>
       ${run && html`
         <div class="response">
@@ -98,7 +100,8 @@ export function Console() {
               html`<b role="status" class=${run.code ? "broken" : ""}>${statusOf(run, runController)}</b>`}
           </header>
           ${run.confirm && html`
-            <${ConfirmPrompt} verb="run" onYes=${() => start(run.text, true)} onNo=${declineConfirmation}>
+            <${ConfirmPrompt} yes="Yes, run it" onYes=${() =>
+              start(run.text, true)} onNo=${declineConfirmation}>
               ${run.confirm} may change something. Run it?
             <//>
           `}

@@ -4,18 +4,21 @@
  * @module
  */
 
+import { readAddress } from "./address.js";
 import { Calls } from "./calls.js";
 import { Console } from "./console.js";
 import { Events } from "./events.js";
 import { SearchBox } from "./find.js";
-import { formatCount } from "./format.js";
+import { formatCount, formatTime } from "./format.js";
+import { useLiveState } from "./live.js";
 import { Logs } from "./logs.js";
 import { Overview } from "./overview.js";
+import { isPaused, useUnlessPaused } from "./pause.js";
 import { html, render, useEffect, useState } from "./preact.js";
 import { Requests } from "./requests.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
-import { applyUpdate, nodesOf, prefixIn, subscribeToUpdates, withoutPrefix } from "./state.js";
+import { nodesOf, prefixIn, withoutPrefix } from "./state.js";
 import { Workflows } from "./workflows.js";
 
 /** @import { State } from "./state.js" */
@@ -32,27 +35,13 @@ const PAGES = [
   ["console", "Console", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
 
-/** Returns the segments of the URL's path after `#/`. */
-function readRoute() {
-  return location.hash.replace(/^#\/?/, "").split("/").map(decodeURIComponent);
-}
-
 function App() {
-  const [state, setState] = useState(/** @type {State | undefined} */ (undefined));
-  const [isLive, setLive] = useState(true);
-  const [route, setRoute] = useState(readRoute);
-  useEffect(
-    () => subscribeToUpdates((update) => setState((previous) => applyUpdate(previous, update)), setLive),
-    [],
-  );
-  useEffect(() => {
-    const onChange = () => {
-      setRoute(readRoute());
-      scrollTo(0, 0);
-    };
-    addEventListener("hashchange", onChange);
-    return () => removeEventListener("hashchange", onChange);
-  }, []);
+  const { state: latestState, outage } = useLiveState();
+  const state = useUnlessPaused(latestState);
+  const [, renderAgain] = useState({});
+  useEffect(() => addEventListener("hashchange", () => renderAgain({})), []);
+  const route = readAddress().segments;
+  useEffect(() => void scrollTo(0, 0), [route.join("/")]);
   const [page = "", name, detail] = route;
   const title = page === "services" && name ? name : PAGES.find(([path]) => path === page)?.[1] ?? "Map";
   useEffect(() => {
@@ -81,12 +70,19 @@ function App() {
           `
         )}
       </nav>
-      <p class=${`live ${isLive ? "" : "broken"}`} role="status">
-        ${!isLive
-          ? "muon web does not respond"
+      <p class=${`live ${outage ? "broken" : ""}`}>
+        ${outage
+          ? "stale"
           : state === undefined
           ? "connecting"
-          : `live, ${state.registry.name} registry`}
+          : `${isPaused() ? "paused" : "live"}, ${state.registry.name} registry`}
+      </p>
+      <p class=${`notice ${outage ? "broken" : ""}`} role="status">
+        ${outage
+          ? `${state ? `Stale since ${formatTime(state.time)}: ` : ""}${outage}. Trying again…`
+          : isPaused()
+          ? "Paused while you are in the list"
+          : ""}
       </p>
     </header>
     <main id="main" tabindex="-1">

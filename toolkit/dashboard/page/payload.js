@@ -4,30 +4,18 @@
  * @module
  */
 
+import { queryOf } from "./address.js";
+import { useRequest } from "./asked.js";
 import { CallPanel, HighlightedJson } from "./call_panel.js";
-import { html, useEffect, useState } from "./preact.js";
+import { html, useState } from "./preact.js";
 
 /** @import { PayloadView, SpanView, VersionDetails } from "../model.ts" */
 /** @import { State } from "./state.js" */
 
-/**
- * Fetches JSON once. The result is `undefined` until it arrives, and `null` after a failure.
- *
- * @param {string} path
- * @returns {any}
- */
-function useJson(path) {
-  const [value, setValue] = useState(/** @type {unknown} */ (undefined));
-  useEffect(() => {
-    fetch(path).then((response) => response.ok ? response.json() : null).then(setValue, () => setValue(null));
-  }, []);
-  return value;
-}
-
 /** @param {{ state: State, span: SpanView }} props */
 export function Payload({ state, span }) {
-  /** @type {PayloadView | null | undefined} */
-  const payload = useJson(`-/payload?span=${encodeURIComponent(span.id ?? "")}`);
+  /** @type {{ value?: PayloadView | null }} */
+  const { value: payload } = useRequest(`-/payload${queryOf({ span: span.id })}`, { interval: Infinity });
   const [isSending, setSending] = useState(false);
   if (payload === undefined) return null;
   if (payload === null) {
@@ -59,10 +47,10 @@ function RecordedValues({ title, values, isCut }) {
 
 /** @param {{ state: State, span: SpanView, input: PayloadView["input"] }} props */
 function ResendForm({ state, span: { service, endpoint }, input }) {
-  /** @type {readonly VersionDetails[] | null | undefined} */
-  const versions = useJson(`-/service?name=${encodeURIComponent(service)}`);
+  /** @type {{ value?: readonly VersionDetails[] }} */
+  const { value: versions } = useRequest(`-/service${queryOf({ name: service })}`, { interval: Infinity });
   if (versions === undefined) return null;
-  const method = versions?.flatMap(({ methods }) => methods).findLast((each) => each.endpoint === endpoint);
+  const method = versions.flatMap(({ methods }) => methods).findLast((each) => each.endpoint === endpoint);
   if (method === undefined) return html`<p>No running node of ${service} has this method.</p>`;
   return html`<${CallPanel} state=${state} service=${service} method=${method} recorded=${input} />`;
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { usePolledRequest } from "./asked.js";
+import { useRequest } from "./asked.js";
 import { useFreezeOnHover } from "./calls.js";
 import { formatDuration, formatTime } from "./format.js";
 import { html, useState } from "./preact.js";
@@ -21,7 +21,7 @@ const POLL_INTERVAL = 1_000;
 export function Requests({ state }) {
   const [searchText, setSearchText] = useState("");
   const [showsOnlyFailed, setShowsOnlyFailed] = useState(false);
-  const polledResponse = usePolledRequest("-/requests", undefined, POLL_INTERVAL);
+  const polledResponse = useRequest("-/requests", { interval: POLL_INTERVAL });
   const allRequests = /** @type {readonly RecordedRequest[]} */ (polledResponse.value ?? []);
   const searchWords = searchText.toLowerCase().split(/\s+/).filter(Boolean);
   const matchingRequests = allRequests.filter(

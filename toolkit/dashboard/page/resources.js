@@ -4,32 +4,19 @@
  * @module
  */
 
-import { html, useEffect, useState } from "./preact.js";
+import { queryOf } from "./address.js";
+import { useRequest } from "./asked.js";
+import { html } from "./preact.js";
 
 /** @import { Usage } from "../model.ts" */
-
-/** The pause between two polls, in ms. Each poll makes a node query its stores. */
-const POLL_INTERVAL = 3_000;
 
 /**
  * @param {{ name: string, listed: readonly string[] }} props `listed` has the names of the service's resources, which
  *   any caller may see.
  */
 export function Resources({ name, listed }) {
-  const [usages, setUsages] = useState(/** @type {readonly Usage[]} */ ([]));
-  useEffect(() => {
-    let isActive = true;
-    (async () => {
-      while (isActive) {
-        const fetchedUsages = await fetch(`-/resources?name=${encodeURIComponent(name)}`).then((response) =>
-          response.json()
-        ).catch(() => {});
-        if (isActive) setUsages(Array.isArray(fetchedUsages) ? fetchedUsages : []);
-        await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL));
-      }
-    })();
-    return () => isActive = false;
-  }, [name]);
+  /** @type {{ value?: readonly Usage[] }} */
+  const { value: usages = [] } = useRequest(`-/resources${queryOf({ name })}`);
   const shownUsages = usages.filter(({ resources, error }) =>
     resources.length > 0 || error !== undefined && listed.length > 0
   );

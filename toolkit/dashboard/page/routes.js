@@ -4,7 +4,9 @@
  * @module
  */
 
-import { html, useEffect, useState } from "./preact.js";
+import { queryOf } from "./address.js";
+import { useRequest } from "./asked.js";
+import { html } from "./preact.js";
 import { nodesOf } from "./state.js";
 import { Table } from "./table.js";
 
@@ -13,14 +15,11 @@ import { Table } from "./table.js";
 
 /** @param {{ state: State, service: ServiceView }} props */
 export function Routes({ state, service: { name, methods } }) {
-  const [appRoutes, setAppRoutes] = useState(/** @type {readonly string[]} */ ([]));
-  useEffect(() => {
-    let isActive = true;
-    fetch(`-/routes?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
-      if (isActive && Array.isArray(found)) setAppRoutes(found);
-    }, () => {});
-    return () => isActive = false;
-  }, [nodesOf(state, name).map(({ id }) => id).join()]);
+  /** @type {{ value?: readonly string[] }} */
+  const { value: appRoutes = [] } = useRequest(`-/routes${queryOf({ name })}`, {
+    interval: Infinity,
+    key: nodesOf(state, name).map(({ id }) => id).join(),
+  });
   const rows = [...methods, ...appRoutes.map((route) => ({ route, member: "" }))].flatMap(
     ({ route, member }) => {
       if (route === undefined) return [];

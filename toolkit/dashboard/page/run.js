@@ -4,7 +4,7 @@
  * @module
  */
 
-import { requestJson, usePolledRequest } from "./asked.js";
+import { requestJson, useRequest } from "./asked.js";
 import { formatDateTime, formatLongDuration } from "./format.js";
 import { html, useState } from "./preact.js";
 import { RunValues } from "./run_values.js";
@@ -50,7 +50,7 @@ export function describeWait({ signals, until, child }) {
 /** @param {{ names: { service: string, workflow: string, id: string, account?: string } }} props */
 export function Run({ names }) {
   /** @type {{ value?: RunDetails, error?: string, refresh: () => void }} */
-  const { value: run, error, refresh } = usePolledRequest("-/runs", { ...names, action: "show" });
+  const { value: run, error, refresh } = useRequest("-/runs", { body: { ...names, action: "show" } });
   const [isConfirming, setConfirming] = useState(false);
   const [refusalMessage, setRefusalMessage] = useState("");
   const actionHandler = (/** @type {string} */ action) => async () => {

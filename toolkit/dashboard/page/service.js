@@ -4,6 +4,8 @@
  * @module
  */
 
+import { linkTo, queryOf } from "./address.js";
+import { useRequest } from "./asked.js";
 import { CallPanel } from "./call_panel.js";
 import { Sparkline, TrafficChart } from "./charts.js";
 import {
@@ -14,7 +16,7 @@ import {
   formatNumber,
   formatPercent,
 } from "./format.js";
-import { html, useEffect, useState } from "./preact.js";
+import { html } from "./preact.js";
 import { Resources } from "./resources.js";
 import { Routes } from "./routes.js";
 import { callsAndDeliveriesOf, nodesOf, pointsOf, summarizePoints, withoutPrefix } from "./state.js";
@@ -31,15 +33,8 @@ export function Service({ state, name, member }) {
   const key = service === undefined
     ? ""
     : `${service.versions} ${service.methods.map((each) => each.endpoint)}`;
-  const [versions, setVersions] = useState(/** @type {readonly VersionDetails[]} */ ([]));
-  useEffect(() => {
-    let isActive = true;
-    setVersions([]);
-    fetch(`-/service?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
-      if (isActive && Array.isArray(found)) setVersions(found);
-    }, () => {});
-    return () => isActive = false;
-  }, [name, key]);
+  /** @type {{ value?: readonly VersionDetails[] }} */
+  const { value: versions = [] } = useRequest(`-/service${queryOf({ name })}`, { interval: Infinity, key });
   if (service === undefined) {
     return html`
       <section class="panel welcome">
@@ -49,13 +44,15 @@ export function Service({ state, name, member }) {
     `;
   }
   const methods = methodsOf(versions);
-  const selectedMethod = methods.find((each) => each.member === member) ?? methods[0];
+  const selectedMethod = member ? methods.find((each) => each.member === member) : methods[0];
   return html`
     <div class="columns service">
       <div class="stack">
         <section class="panel">
           <header>
             <h2>Traffic</h2>
+            <a href=${linkTo(["calls"], { service: name, show: "failed" })}>Failed calls</a>
+            <a href=${linkTo(["logs"], { service: name })}>Log</a>
           </header>
           <${TrafficChart} points=${callsAndDeliveriesOf(state, name)} />
           ${state.nodes.some((node) => node.service === name && node.sidecar) &&
@@ -70,6 +67,12 @@ export function Service({ state, name, member }) {
         ]} />
       </div>
       <div class="stack">
+        ${selectedMethod === undefined && methods.length > 0 &&
+          html`
+            <section class="panel welcome">
+              <h2>${name} has no method ${member}</h2>
+            </section>
+          `}
         ${selectedMethod !== undefined && html`
           <${CallPanel} key=${`${name} ${selectedMethod.endpoint}`} state=${state} service=${name} method=${selectedMethod} />
         `}

@@ -87,24 +87,6 @@ export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], lines
   };
 }
 
-/**
- * Subscribes to the server's updates. Reconnects if the connection is lost.
- *
- * @param {(update: Update) => void} onUpdate
- * @param {(isLive: boolean) => void} onLive Called with `true` when the connection works, and with `false` when it is
- *   lost.
- * @returns {() => void} A function that closes the connection.
- */
-export function subscribeToUpdates(onUpdate, onLive) {
-  const eventSource = new EventSource("-/live");
-  eventSource.onmessage = ({ data }) => {
-    onLive(true);
-    onUpdate(JSON.parse(data));
-  };
-  eventSource.onerror = () => onLive(false);
-  return () => eventSource.close();
-}
-
 /** @type {Point} */
 const EMPTY_POINT = [0, 0, null, null];
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { usePolledRequest } from "./asked.js";
+import { useRequest } from "./asked.js";
 import { BULK_ACTION_LABELS, BulkActionDialog } from "./bulk.js";
 import { formatDateTime, formatLongDuration } from "./format.js";
 import { html, useState } from "./preact.js";
@@ -40,7 +40,7 @@ export function Workflows({ route: [service, workflow, id, account] }) {
 /** @param {{ service?: string, workflow?: string }} selection */
 function WorkflowList(selection) {
   /** @type {{ value?: WorkflowOverview[], error?: string, refresh: () => void }} */
-  const { value: overviews, error, refresh } = usePolledRequest("-/workflows");
+  const { value: overviews, error, refresh } = useRequest("-/workflows");
   if (!overviews?.length) {
     const emptyListText = error ??
       (overviews ? "No service has a method with @Workflow." : "Looking for workflows…");
@@ -162,13 +162,15 @@ function Runs({ overview, recount }) {
     /** @type {{ action: BulkAction, key: object } | undefined} */ (undefined),
   );
   /** @type {{ value?: RunPage, error?: string, refresh: () => void }} */
-  const { value: page, error, refresh } = usePolledRequest("-/runs", {
-    service,
-    workflow,
-    action: "list",
-    ...filter,
-    latest: showsLatestFirst || undefined,
-    after: cursors.at(-1),
+  const { value: page, error, refresh } = useRequest("-/runs", {
+    body: {
+      service,
+      workflow,
+      action: "list",
+      ...filter,
+      latest: showsLatestFirst || undefined,
+      after: cursors.at(-1),
+    },
   });
   const { runs = [], next } = page ?? {};
   // Changing the filter resets the paging and the bulk action, because a bulk action's count of runs is valid only for

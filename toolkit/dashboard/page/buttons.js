@@ -1,0 +1,54 @@
+/**
+ * The buttons that do something. One click has one effect.
+ *
+ * @module
+ */
+
+import { html, useLayoutEffect, useRef, useState } from "./preact.js";
+
+/**
+ * A button that is disabled until the promise of its action has settled. It ignores the second click of a double click,
+ * also if the first click was on another button that it has replaced.
+ *
+ * @param {object} props All other properties become attributes.
+ * @param {(event: MouseEvent) => unknown} [props.action] Without an action, the button submits its form.
+ * @param {boolean} [props.disabled]
+ * @param {unknown} props.children
+ */
+export function ActionButton({ action, disabled = false, children, ...attributes }) {
+  const [isRunning, setRunning] = useState(false);
+  const onClick = async (/** @type {MouseEvent} */ event) => {
+    // Prevent the default for an action too, because the action may turn this element into a submit button.
+    if (event.detail > 1 || action !== undefined) event.preventDefault();
+    if (event.detail > 1 || action === undefined) return;
+    const pending = action(event);
+    if (!(pending instanceof Promise)) return;
+    setRunning(true);
+    await pending.finally(() => setRunning(false));
+  };
+  return html`
+    <button type=${action ? "button" : "submit"} disabled=${disabled || isRunning} onClick=${onClick}
+      ...${attributes}>${children}</button>
+  `;
+}
+
+/**
+ * Asks the user to confirm an action that may change something.
+ *
+ * @param {{ yes: string, no?: string, children: unknown, onYes: () => unknown, onNo: () => void }} props `yes` and `no`
+ *   are the labels of the buttons.
+ */
+export function ConfirmPrompt({ yes, no = "No", children, onYes, onNo }) {
+  const promptRef = useRef(/** @type {HTMLElement | null} */ (null));
+  // Focus the button before the question is painted, so that a quick second Enter reaches the button.
+  useLayoutEffect(() => promptRef.current?.querySelector("button")?.focus(), []);
+  return html`
+    <div class="question" role="group" aria-label="Please confirm" ref=${promptRef}>
+      <p>${children}</p>
+      <div class="actions">
+        <${ActionButton} class="main" action=${onYes}>${yes}<//>
+        <${ActionButton} action=${onNo}>${no}<//>
+      </div>
+    </div>
+  `;
+}
