@@ -126,7 +126,7 @@ export function parsePlainValue(kind: PlainKind, values: readonly string[], from
     case "duration":
       return duration(value, { from, most: MAX_DURATION });
     case "retention":
-      // Guess no unit, because what is older is deleted, and whoever writes 30 may mean days.
+      // Require a unit, because older data is deleted, and a bare 30 could mean seconds or days.
       if (!WITH_UNITS.test(value)) throw wrong(from, "a duration with a unit, as 30d, 12h or 90s", value);
       return duration(value, { from, most: Infinity });
     case "period":
