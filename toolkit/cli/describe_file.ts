@@ -23,6 +23,11 @@ import { sanitize } from "./view/style.ts";
 /** The minimum time that a file gets to describe its services, in ms. A larger `--timeout` extends it. */
 const MIN_DESCRIBE_TIMEOUT = 15_000;
 
+/** The number of last lines of stderr that are shown for a failure in which no error message is found. */
+const SHOWN_STDERR_LINES = 5;
+
+type Output = Readonly<Record<"stdout" | "stderr", string> & Record<"hasFailed" | "hasTimedOut", boolean>>;
+
 /** Options of {@link describeFile}. */
 export interface DescribeOptions {
   /** The command-line flag that is passed to the file. */
@@ -86,15 +91,20 @@ async function describeOnRuntime<T>(
     NO_COLOR: "1",
   };
   const effectiveTimeout = Math.max(MIN_DESCRIBE_TIMEOUT, Math.ceil(timeout));
-  const [stdout, stderr, hasTimedOut] = await new Promise<[string, string, boolean]>((resolveOutput) => {
+  const { stdout, stderr, hasFailed, hasTimedOut } = await new Promise<Output>((resolveOutput) => {
     const args = isWorker
       ? evalArguments(workerScript(path), { file: path, runtime })
       : entryArguments(path, { runtime, flag });
     const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
     let didTimerFire = false;
-    const child = execFile(runtime.path, args, options, (_error, stdoutText, stderrText) => {
+    const child = execFile(runtime.path, args, options, (error, stdout, stderr) => {
       timer.cancel();
-      resolveOutput([stdoutText, stderrText, didTimerFire]);
+      resolveOutput({
+        stdout,
+        stderr,
+        hasFailed: error !== null && !didTimerFire,
+        hasTimedOut: didTimerFire,
+      });
     });
     const timer = clock.after(effectiveTimeout, () => {
       didTimerFire = true;
@@ -125,8 +135,8 @@ async function describeOnRuntime<T>(
     /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+(?:\n {2}- .+)*)/im.exec(
       stderr,
     )
-      ?.[1];
-  if (errorMessage !== undefined) {
+      ?.[1] ?? (hasFailed ? stderr.trim().split("\n").slice(-SHOWN_STDERR_LINES).join("\n") : "");
+  if (errorMessage !== "") {
     const runtimeHintText = runtimeHint(path, runtime);
     const applicableRuntimeHints = runtimeHintText === undefined || await nodeCanLoad(path)
       ? []

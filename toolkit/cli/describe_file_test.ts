@@ -46,3 +46,12 @@ test("the file is the main module, and gets the flag", async () => {
     }]);
   }
 });
+
+test("a file that fails without the word error is reported with its last output", async () => {
+  const source = `console.error("starting\\nThe folder is locked\\n"); process.exit(1);`;
+  await assert.rejects(describe("locked.mjs", source), {
+    status: "failed_precondition",
+    message: /failed before it described its services: starting The folder is locked$/,
+  });
+  await assert.rejects(describe("warns.mjs", `console.error("a warning");`), /does not describe a service/);
+});
