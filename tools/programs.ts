@@ -18,6 +18,7 @@ import "./test/without_runner.ts";
 /** All programs, by the name that tests use. */
 export const PROGRAMS = {
   ...SERVERS,
+  bash: { program: "bash", debian: "bash" },
   cargo: { program: "cargo", hint: "Rust, from rustup.rs" },
   chromium: { program: "chromium", debian: "chromium" },
   curl: { program: "curl", debian: "curl" },

@@ -54,7 +54,7 @@ function commandsOf({ language, code, path }) {
 
 test(
   "docs/tutorial.md leads from muon new to binaries on gossip, as printed",
-  { skip: without("curl") },
+  { skip: without("bash", "curl") },
   async () => {
     const [api, web] = await freePorts(2);
     const page = await readFile(join(ROOT, "docs/tutorial.md"), "utf8");

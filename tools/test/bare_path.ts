@@ -9,9 +9,9 @@ import { delimiter, join } from "node:path";
 import process from "node:process";
 import { which } from "../programs.ts";
 
-/** What every test may use: Node, npm, and tools that even the smallest Debian has. */
+/** What every test may use: Node, npm, and tools that even Alpine has. */
 const ALWAYS =
-  `node npm npx sh bash basename cat chmod cp cut dirname echo env false grep gzip head ln ls mkdir mkfifo
+  `node npm npx sh basename cat chmod cp cut dirname echo env false grep gzip head ln ls mkdir mkfifo
   mv nohup readlink rm sed seq sleep tail tar touch tr true uname`.split(/\s+/);
 
 /** Creates `folder` with links to those programs. Returns a `PATH` of it and of what npm has installed. */

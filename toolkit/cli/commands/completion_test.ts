@@ -26,7 +26,7 @@ const names = [
 
 test(
   "bash offers names as text, and the completed line passes them on unchanged",
-  { skip: NEEDS_POSIX },
+  { skip: NEEDS_POSIX || without("bash") },
   async () => {
     const script = `${(await runMuon(["completion", "bash"])).text}
     names=("$@")
