@@ -11,7 +11,6 @@ import { once } from "node:events";
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { get } from "node:http";
 import { createRequire } from "node:module";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -24,6 +23,7 @@ import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registr
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
 import { forEdge } from "../../tools/build/edge.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
+import { freePorts } from "../../tools/servers/server.ts";
 import { ownSystem } from "../support/own_adapter.ts";
 import { type Clock, type Environment, type Greeter, serve } from "../fixtures/edge/greeter.ts";
 import { ShopService } from "../fixtures/proto_shop.ts";
@@ -124,15 +124,6 @@ async function bundle(
   };
 }
 
-/** A port that was free a moment ago: workerd needs its port and its address before it starts. */
-async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  const { port } = server.address() as { port: number };
-  await new Promise((resolve) => server.close(resolve));
-  return port;
-}
-
 const place = PLACES[currentRuntime()]!;
 
 describe(`the edge on ${place.name}`, () => {
@@ -186,7 +177,7 @@ describe(`the edge on ${place.name}`, () => {
     );
     await phrases.start();
 
-    const port = await freePort();
+    const [port] = await freePorts();
     url = `http://127.0.0.1:${port}`;
     stack.use(await place.serve(port, { REGISTRY: os.address!, SECRET, ADVERTISE: url }));
     mesh = stack.use(await connect({ registry, broker, transport: http(), log: SILENT }));

@@ -13,6 +13,7 @@ import { pathToFileURL } from "node:url";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
+import { freePorts } from "../../../tools/servers/server.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import { rawRequest } from "../../../tests/support/raw_http.ts";
 
@@ -24,14 +25,6 @@ const service = (options = {}, before = "") =>
   await createService({ name: "hello", ...${
     JSON.stringify(options)
   } }).app((app) => app.get("/", (c) => c.text(word))).run();`;
-
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await once(server.close(), "close");
-  return port;
-}
 
 async function dev(t: TestContext, files: Record<string, string>, { runtimeArgs = [], env = {} } = {}) {
   const cwd = await realpath(await mkdtemp(join(tmpdir(), "muon-dev-")));
@@ -77,7 +70,7 @@ const FIXED = {
 };
 for (const [name, source] of Object.entries(FIXED)) {
   test(`${name} survives saves`, async (t) => {
-    const port = await freePort();
+    const [port] = await freePorts();
     const { muon, write, ready } = await dev(t, { "main.ts": source(port) });
     await ready(1);
     for (const count of [2, 3]) {
@@ -91,7 +84,7 @@ for (const [name, source] of Object.entries(FIXED)) {
 }
 
 test("an attached debugger does not hold up a save, and can attach again", async (t) => {
-  const address = `127.0.0.1:${await freePort()}`;
+  const address = `127.0.0.1:${(await freePorts())[0]}`;
   const { muon, write, ready } = await dev(t, { "main.ts": service() }, {
     runtimeArgs: [`--inspect=${address}`],
   });
