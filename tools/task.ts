@@ -41,8 +41,11 @@ try {
 
 const { file, args: before, env } = runCommand("deno", script, args);
 const child = spawn(file, before, { stdio: "inherit", env: { ...process.env, ...env } });
-// The terminal also sends these signals to the child process. Wait until it exits.
-for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => {});
+// Pass signals on, because only a terminal sends them to the child process, too. Then wait until it exits.
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
+  // On Windows, `kill` would end the child before it has cleaned up.
+  process.on(signal, () => process.platform === "win32" || process.kill(child.pid!, signal));
+}
 child.on("exit", (code, signal) => {
   if (signal !== null) console.error(`${script} was ended by ${signal}.`);
   process.exit(code ?? 1);

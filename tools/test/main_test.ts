@@ -302,6 +302,17 @@ describe("the test runner", () => {
     assert.match(stdout, /^Failed on bun: hangs\/hang_test\.ts: it had not ended .* Its last line:/m);
   });
 
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
+    test(`${signal} to the task alone ends the run`, async () => {
+      await using task = spawnOn("deno", "tools/task.ts", {
+        args: ["test", `--root=${root}`, "--runtime=bun", "--timeout=60", "hangs/"],
+      });
+      await task.ready(/0\/1 runs/);
+      assert.equal(await task.stop(signal), 130);
+      assert.doesNotMatch(task.stdout, /was killed/);
+    });
+  }
+
   test("passes on what is said to tests, and no settings of services", async () => {
     const env = { MUON_REQUIRE_BACKENDS: "1", MUON_KV_URL: "u", MUON_OTHER: "x", MICRO_REGISTRY: "kv" };
     const { last } = await runIn(env, "environment/");
