@@ -17,6 +17,7 @@ import type { NodeResponse } from "./nodes.ts";
 import { servicesWithOtherBrokers } from "./other_backends.ts";
 import { eventCountText } from "./view/backlog.ts";
 import { formatDuration } from "./view/duration.ts";
+import { shell } from "../shell.ts";
 
 /**
  * A queue that has consumers is reported if its oldest event is older than this, in ms. The limit allows for retries,
@@ -157,7 +158,7 @@ function* queueFindings(
     } else if (consumerCount === 0 && waitingCount > 0) {
       yield {
         what: `${problemText}, which has no member`,
-        next: `start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,
+        next: shell`start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,
       };
     } else if (now - oldestEventAt > MAX_EVENT_AGE) {
       const consumerServiceName = snapshot.answers.find(({ value: nodeStats }) =>
@@ -229,7 +230,7 @@ function* outboxFindings(
         } for the broker ${brokerName}, the oldest due for ${formatDuration((now - stuckAt) / 1_000)}`,
         next: brokerName === ownBrokerName || brokerName === ANY_BROKER
           ? "start a service that uses the outbox, or look at its log"
-          : `start a service with that broker, or: muon events --reassign ${brokerName}`,
+          : shell`start a service with that broker, or: muon events --reassign ${brokerName}`,
       };
     }
   }

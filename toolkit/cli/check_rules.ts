@@ -15,6 +15,7 @@ import { openAuthenticator } from "../../web/access/tokens.ts";
 import { existingDefaultFile } from "../inspect/backlog.ts";
 import { readResourceUsage } from "../inspect/resources.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
+import { quoteForShell } from "../shell.ts";
 
 /** Compares the stored access rules with the running services, and returns a finding for each rule that has no effect. */
 export async function checkRules(
@@ -51,7 +52,9 @@ export async function checkRules(
       const advicePrefix = typeof rule.scope === "string" && scopeProblem(rule)
         ? ""
         : "start the service, or ";
-      const advice = `${advicePrefix}correct the rule: muon call muon.auth Rule.Update id=${rule.id} …`;
+      const advice = `${advicePrefix}correct the rule: muon call muon.auth Rule.Update id=${
+        quoteForShell(rule.id)
+      } …`;
       findings.push({
         ok: "warn",
         what: `the rule "${rule.id}" matches nothing: ${problemText}`,

@@ -24,6 +24,7 @@ import { reportUnreadNodes } from "./recordings.ts";
 import { eventCountText } from "./view/backlog.ts";
 import { jsonLine } from "./view/json.ts";
 import { sanitize } from "./view/style.ts";
+import { shell } from "../shell.ts";
 
 type EventAction<T> = (io: Io, commandLine: CommandLine, options: NodeQueryOptions & T) => Promise<number>;
 
@@ -46,10 +47,10 @@ export const redeliverAction: EventAction<DeadLetterSelection> = async (io, comm
     throw missingDeadLetterError(options.id, unreachedSources);
   }
   for (const { id, letterId: deadLetterId = id, topic, reason } of skippedDeadLetters) {
-    writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${deadLetterId}`);
+    writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, shell`muon events --discard ${deadLetterId}`);
   }
   for (const { id, letterId = id, reason } of unremovedDeadLetters) {
-    writeNote(io, reason, `muon events --discard ${letterId}`);
+    writeNote(io, reason, shell`muon events --discard ${letterId}`);
   }
   const skippedText = skippedCount === 0 ? "" : `, and skipping ${skippedCount}`;
   printResult(io, {
@@ -99,7 +100,7 @@ export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: 
     if (matchingQueue !== undefined && otherMatches.length > 0) {
       throw wrongUse(
         `Several topics have a queue ${queue}`,
-        `muon events --delete_queue ${queue} --topic ${matchingQueue.topic}`,
+        shell`muon events --delete_queue ${queue} --topic ${matchingQueue.topic}`,
       );
     }
     if (matchingQueue !== undefined && matchingQueue.members > 0) {
@@ -169,7 +170,7 @@ function reportUnreachedSources(
   reportUnreadBrokers(io, unreadBrokers);
   for (const queue of [...foreignQueueNames].sort()) {
     const queueDescription = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
-    const filterFlagsText = `--queue ${queue || "''"}${topic === undefined ? "" : ` --topic ${topic}`}`;
+    const filterFlagsText = shell`--queue ${queue}` + (topic === undefined ? "" : shell` --topic ${topic}`);
     writeNote(
       io,
       `Left out the dead letters of ${queueDescription}, which no running service has. They may be another team's`,

@@ -21,6 +21,7 @@ import { readInput } from "./input.ts";
 import { jsonLine, jsonText } from "./view/json.ts";
 import { sanitize } from "./view/style.ts";
 import { formatTable } from "./view/table.ts";
+import { shell } from "../shell.ts";
 
 /** Number of rows that `find` prints if the query has no limit. */
 const DEFAULT_ROW_LIMIT = 20;
@@ -69,12 +70,12 @@ export async function printEntry(
   [bucketName = "", key = ""]: readonly string[],
   chosenStores: ChosenStores,
 ): Promise<0> {
-  await checked(() => fullKeyOf(bucketName, key), `muon store find ${bucketName}`);
+  await checked(() => fullKeyOf(bucketName, key), shell`muon store find ${bucketName}`);
   const entry = await (await openTable(bucketName, chosenStores)).entry(key);
   if (entry === undefined) {
     throw new CommandError(`${bucketName} has no entry ${key}`, {
       status: "not_found",
-      next: `muon store find ${bucketName}`,
+      next: shell`muon store find ${bucketName}`,
     });
   }
   io.out(`${io.json ? jsonLine(entry) : jsonText(entry.value)}\n`);

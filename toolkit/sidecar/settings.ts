@@ -18,6 +18,7 @@ import { endpointsFromOpenApi } from "./openapi.ts";
 import { freePort } from "./program.ts";
 import type { ProgramDescription } from "./program_node.ts";
 import { Workload } from "./workload.ts";
+import { shell } from "../shell.ts";
 
 /** The flags that describe the program, in addition to `--server_name` and `--server_address`. */
 export const PROGRAM_FLAGS = {
@@ -87,7 +88,7 @@ export async function readProgramSettings(
   if (invalidSubscription !== undefined) {
     throw wrongUse(
       `--subscribe takes a path: current value is ${invalidSubscription.join("=")}`,
-      `--subscribe ${invalidSubscription[0]}=/events`,
+      shell`--subscribe ${invalidSubscription[0]}=/events`,
     );
   }
   if (flags.healthcheck_interval === 0) {

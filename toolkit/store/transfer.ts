@@ -22,6 +22,7 @@ import type {
   TransferSource,
 } from "./transfer_types.ts";
 import { checkUniqueFields, uniqueFieldsOf } from "./unique_fields.ts";
+import { quoteForShell } from "../shell.ts";
 
 export type { OpenStore, TransferContext, TransferEntry, TransferOptions, TransferSource };
 
@@ -211,7 +212,9 @@ export async function deleteWhere(
 
 function unsupportedBucketsError({ kv, url }: OpenStore, buckets: string): MuonError {
   const message =
-    `${url} ${storeWeaknessOf(kv.can)}, so it cannot keep ${buckets}. Add --except ${buckets}, and ` +
+    `${url} ${storeWeaknessOf(kv.can)}, so it cannot keep ${buckets}. Add --except ${
+      quoteForShell(buckets)
+    }, and ` +
     "write those entries to another store with --buckets";
   return new MuonError("unimplemented", message, { id: "muon.kv" });
 }

@@ -11,6 +11,7 @@ import { fieldValueOf } from "../../os/store/memory_search.ts";
 import { notUniqueError, notUniqueField } from "../../os/store/unique.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { OpenStore, TransferContext, TransferOptions, TransferSource } from "./transfer_types.ts";
+import { shell } from "../shell.ts";
 
 /** Returns the unique fields of a store. */
 export async function uniqueFieldsOf(kv: Kv & Partial<Db>): Promise<readonly DbField[]> {
@@ -101,7 +102,7 @@ async function checkField(
   if (duplicateGroups.length === 0) return conflictingKeys;
   const { status, detail, id, details } = notUniqueError({ table, field }, duplicateGroups);
   const advice = violatesOwnConstraint
-    ? `. To write all rows first, run muon store drop_unique ${table} ${field}`
+    ? shell`. To write all rows first, run muon store drop_unique ${table} ${field}`
     : "";
   throw new MuonError(status, `${target.url} would get duplicates. ${detail}${advice}`, { id, details });
 }

@@ -18,6 +18,7 @@ import { API_FLAGS } from "./flags.ts";
 import { serveApi, type ServeOptions } from "./serve.ts";
 import { gatewayMessageLine } from "./dev_messages.ts";
 import { checkSiteVariables } from "./site.ts";
+import { shell } from "../../shell.ts";
 
 /** How long running calls have to finish after Ctrl-C or SIGTERM, in ms. */
 const DRAIN_TIMEOUT = 10_000;
@@ -60,7 +61,7 @@ export function apiCommand({ web, withScope, onStarted }: ApiCommandOptions = {}
       if (unexpectedArgument !== undefined) {
         throw wrongUse(
           `api takes no name, and ${unexpectedArgument} was given`,
-          `muon api --expose ${unexpectedArgument}`,
+          shell`muon api --expose ${unexpectedArgument}`,
         );
       }
       const { flags } = commandLine;

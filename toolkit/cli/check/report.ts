@@ -3,6 +3,7 @@ import type { Io } from "../command.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import type { Comparison, VersionPair } from "./version_pairs.ts";
 import { type BreakingChangeFinding, warningsOf } from "./breaking_changes.ts";
+import { quoteForShell } from "../../shell.ts";
 
 /** Returns advice on how to make a breaking change safely. */
 function adviceFor({ data: dataChange }: BreakingChangeFinding): string {
@@ -78,7 +79,7 @@ export function printReport(
   }
   const changedDataNames = new Set(findings.flatMap(({ data: dataChange }) => dataChange?.name ?? []));
   if (changedDataNames.size > 0) {
-    const acceptFlagValue = sanitize([...acceptedNames, ...changedDataNames].join(","));
+    const acceptFlagValue = quoteForShell(sanitize([...acceptedNames, ...changedDataNames].join(",")));
     io.err(
       `    → once no such data is left, add --accept ${acceptFlagValue}: docs/guides/versions.md#stored-data\n`,
     );

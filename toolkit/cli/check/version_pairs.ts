@@ -12,6 +12,7 @@ import { writeNote } from "../errors.ts";
 import { describeRecord } from "../nodes.ts";
 import { readServices, toStableFormat } from "../saved_services.ts";
 import { allServices, findService } from "../services.ts";
+import { shell } from "../../shell.ts";
 
 /** The command line of `muon check`, with the flags that all commands have. */
 export type CheckCommandLine = CommandLine<typeof COMMON_FLAGS>;
@@ -71,7 +72,7 @@ export async function pairsWithSaved(
 ): Promise<Comparison> {
   const savedServices = baselinePath === undefined
     ? undefined
-    : await readServices(baselinePath, `muon check --save ${baselinePath}`);
+    : await readServices(baselinePath, shell`muon check --save ${baselinePath}`);
   const entryPaths = commandLine.words.length > 0 ? commandLine.words : await projectFiles("dev");
   const checkedServices: ServiceDescription[] = [];
   for (const file of await requireEntries(entryPaths, ({ message }) => writeNote(io, message))) {

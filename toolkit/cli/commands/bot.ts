@@ -12,6 +12,7 @@ import { defineCommand, listOf, wrongUse } from "../command.ts";
 import { reportBug } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
+import { shell } from "../../shell.ts";
 
 const FLAGS = {
   inputs: {
@@ -50,7 +51,7 @@ export default defineCommand({
     if (unexpectedArgument !== undefined) {
       throw wrongUse(
         `bot takes no name, and ${unexpectedArgument} was given`,
-        `muon bot --inputs ${unexpectedArgument}`,
+        shell`muon bot --inputs ${unexpectedArgument}`,
       );
     }
     const inputNames = [...new Set(listOf(flags.inputs))];

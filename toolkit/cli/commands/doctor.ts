@@ -11,6 +11,7 @@ import { callEachNode, isAlive } from "../nodes.ts";
 import { allServices, shortNodeIdsOf, unreadableRecordText } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
+import { shell } from "../../shell.ts";
 
 const RUNTIME_NAMES: Readonly<Record<string, string>> = { deno: "Deno", bun: "Bun", node: "Node" };
 
@@ -26,7 +27,7 @@ export default defineCommand({
     if (unexpectedArgument !== undefined) {
       throw wrongUse(
         `doctor takes no name, and ${unexpectedArgument} was given`,
-        `muon health ${unexpectedArgument}`,
+        shell`muon health ${unexpectedArgument}`,
       );
     }
     const { clock, platform } = commandLine.system;

@@ -19,6 +19,7 @@ import { backlogJson, backlogText } from "../view/backlog.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
+import { shell } from "../../shell.ts";
 
 /** The most dead letters that are listed without `--json`. */
 const MAX_SHOWN_DEAD_LETTERS = 20;
@@ -158,7 +159,7 @@ export default defineCommand({
       readBacklog(commandLine, { ...queryOptions, topic, patience: timeout }),
     ]);
     const filterArguments = (["topic", "queue"] as const).flatMap((flagName) =>
-      deadLetterQuery[flagName] === undefined ? [] : ` --${flagName} ${deadLetterQuery[flagName]}`
+      deadLetterQuery[flagName] === undefined ? [] : shell` --${flagName} ${deadLetterQuery[flagName]}`
     ).join("");
     const broker = await commandLine.broker();
     printTopics(io, {

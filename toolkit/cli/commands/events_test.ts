@@ -55,6 +55,22 @@ for (const broker of ["sqlite", "http"]) {
   });
 }
 
+test("advice quotes a topic for the shell", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const code = { registry: "memory", broker: "sqlite", brokerAddress: join(folder, "events.db") };
+  const old = createService({ ...code, name: "mailer", log: SILENT })
+    .subscribe("order>placed", () => {}, { queue: "old", durable: false });
+  await old.start();
+  await old.stop();
+  await using shop = await connect(code);
+  await shop.publish("order>placed", 1);
+  assert.match(
+    await runMuon("doctor --timeout 30s", { code }),
+    /--delete_queue old --topic 'order>placed'$/m,
+  );
+});
+
 test("muon events shows a queue without members, also after a move to another broker, and deletes it", async () => {
   const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
   await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };

@@ -8,6 +8,7 @@ import { writeNote } from "../errors.ts";
 import { writeOutput } from "../output_file.ts";
 import { jsonLine } from "../view/json.ts";
 import { pathExists } from "../local_file.ts";
+import { shell } from "../../shell.ts";
 
 const PLUGIN_OPTIONS = "target=ts,import_extension=ts";
 
@@ -34,7 +35,7 @@ export default defineCommand({
     }
     if (!pathExists(folder)) throw wrongUse(`There is no folder ${folder}`, "muon help gen");
     if (!statSync(folder).isDirectory()) {
-      throw wrongUse("gen takes a folder, not a file", `muon gen ${dirname(folder)}`);
+      throw wrongUse("gen takes a folder, not a file", shell`muon gen ${dirname(folder)}`);
     }
     const { out: outputFolder = folder } = commandLine.flags;
     const nodeModulesPath = join(folder, "node_modules");

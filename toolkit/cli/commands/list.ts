@@ -14,6 +14,7 @@ import {
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
+import { shell } from "../../shell.ts";
 
 export default defineCommand({
   summary: "Lists the services that are running",
@@ -28,7 +29,7 @@ export default defineCommand({
     if (unexpectedArgument !== undefined) {
       throw wrongUse(
         `list takes no name, and ${unexpectedArgument} was given`,
-        `muon get ${unexpectedArgument}`,
+        shell`muon get ${unexpectedArgument}`,
       );
     }
     const registry = await commandLine.registry();

@@ -16,6 +16,7 @@ import { writeNote } from "../errors.ts";
 import { registryLabelOf } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
+import { shell } from "../../shell.ts";
 
 export default defineCommand({
   summary: "Makes methods tools of AI assistants, with the Model Context Protocol",
@@ -50,7 +51,7 @@ export default defineCommand({
     if (unexpectedArgument !== undefined) {
       throw wrongUse(
         `mcp takes no name, and ${unexpectedArgument} was given`,
-        `muon mcp --expose ${unexpectedArgument}`,
+        shell`muon mcp --expose ${unexpectedArgument}`,
       );
     }
     const {

@@ -11,6 +11,7 @@ import { OUT_FLAG, writeOutput } from "../output_file.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { pathExists } from "../local_file.ts";
+import { shell } from "../../shell.ts";
 
 export default defineCommand({
   summary: "Writes the .proto file of a service, for gRPC clients in other languages",
@@ -74,7 +75,7 @@ function chooseProtoSource(
   const serviceNames = protoSources.map(({ name }) => name);
   throw wrongUse(
     `Name one of the services of ${file}: ${serviceNames.join(", ")}`,
-    `muon proto ${file} ${serviceNames[0]}`,
+    shell`muon proto ${file} ${serviceNames[0]!}`,
   );
 }
 

@@ -21,6 +21,7 @@ import { reportBug } from "../errors.ts";
 import { withoutOwnRecord } from "../own_record.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
+import { quoteForShell } from "../../shell.ts";
 
 /**
  * The content types that requests may have. Forms are included because Python's `urllib` and `curl -d` label JSON as a
@@ -81,7 +82,7 @@ export default defineCommand({
     if (positionalArgs.length > programCommand.length) {
       throw wrongUse(
         "The program comes after --",
-        `muon sidecar --server_name NAME -- ${positionalArgs.join(" ")}`,
+        `muon sidecar --server_name NAME -- ${positionalArgs.map(quoteForShell).join(" ")}`,
       );
     }
     const corsOrigins = await checked(

@@ -20,6 +20,7 @@ import { formatDuration } from "./duration.ts";
 import { jsonText } from "./json.ts";
 import { sanitize, styleOf } from "./style.ts";
 import { type Cell, formatTable } from "./table.ts";
+import { quoteForShell } from "../../shell.ts";
 
 /** The width of the time line, in columns. */
 const TIME_LINE_WIDTH = 20;
@@ -303,12 +304,4 @@ function dateText(time: number): string {
 
 function durationText(ms: number): string {
   return ms < 1_000 ? `${Math.max(0, ms)}ms` : formatDuration(ms / 1_000);
-}
-
-/**
- * Quotes a text for a shell if needed. Run ids are chosen by users, and an operator pastes the printed command into a
- * shell.
- */
-function quoteForShell(text: string): string {
-  return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
