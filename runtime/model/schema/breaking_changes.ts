@@ -38,6 +38,8 @@ export interface DescribedEndpoint {
   readonly once?: boolean | undefined;
   /** Whether the endpoint rejects calls without an idempotency key. @default {false} */
   readonly requiresKey?: boolean | undefined;
+  /** The field of a stream's items from which a reader resumes. @default {none} */
+  readonly resumeBy?: string | undefined;
   /** The errors that the endpoint declares, by name. @default {none} */
   readonly errors?: Readonly<Record<string, ErrorDescription>> | undefined;
 }
@@ -100,6 +102,9 @@ function endpointDifferences(before: DescribedEndpoint, after: DescribedEndpoint
   }
   if (before.once && !after.once) {
     differences.push({ path: "", reason: "no longer has once(), so a repeated call runs again" });
+  }
+  if (before.resumeBy !== undefined && after.resumeBy === undefined) {
+    differences.push({ path: "", reason: "no longer has resumeBy, so its readers cannot resume" });
   }
   if (after.input !== null) {
     const inputComparison = new SchemaComparison({

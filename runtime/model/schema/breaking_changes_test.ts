@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
 import type { EndpointDefinition } from "../definition.ts";
+import { RESUME_BY } from "../resume.ts";
 import { breakingChanges } from "./breaking_changes.ts";
 import { describeEndpoint } from "./description.ts";
 import type { AnySchema } from "./schema.ts";
@@ -298,6 +299,13 @@ test("a declared error that is gone or has changed breaks callers, and a new one
   assert.deepEqual(withErrors({ Taken: { ...taken, data: z.object({}) } }), [
     "errors.Taken.data.seat is gone",
   ]);
+});
+
+test("a stream that loses resumeBy breaks its readers", () => {
+  const plain = { kind: "server_stream" };
+  const resumable = { ...plain, metadata: { [RESUME_BY]: "id" } };
+  assert.deepEqual(breaks(resumable, plain), ["no longer has resumeBy, so its readers cannot resume"]);
+  assert.deepEqual([...breaks(plain, resumable), ...breaks(resumable, resumable)], []);
 });
 
 test("a method that begins to require an idempotency key breaks its callers", () => {
