@@ -1,4 +1,5 @@
 /** Finds the old and new versions of services that `muon check` compares. */
+import { isDeepStrictEqual } from "node:util";
 import { processKey, registeredNodesOf } from "../../../os/nodes/registered_nodes.ts";
 import type { Description } from "../../../runtime/server/debug.ts";
 import type { CommandLine } from "../../process/command_line.ts";
@@ -18,6 +19,8 @@ import { shell } from "../../shell.ts";
 export type CheckCommandLine = CommandLine<typeof COMMON_FLAGS>;
 /** The description of a service, without the node that sent it. */
 export type ServiceDescription = Omit<Description, "node">;
+
+type Bucket = NonNullable<ServiceDescription["buckets"]>[number];
 
 /** An old and a new version of a service. */
 export interface VersionPair {
@@ -181,11 +184,37 @@ async function pairWithRunningVersions(
  * buckets of its whole process. A bucket stays if the service lists it in `uses`, or if the new version has it too.
  */
 function withOwnBuckets({ before: oldDescription, after: newDescription }: VersionPair): ServiceDescription {
-  const buckets = oldDescription.buckets?.filter(({ kind, name }) =>
-    oldDescription.uses?.includes(`${kind === "table" ? kind : "kv"} ${name}`) ||
-    newDescription.buckets?.some((newBucket) => newBucket.name === name)
+  const buckets = oldDescription.buckets?.filter((bucket) =>
+    usesBucket(oldDescription, bucket) || newDescription.buckets?.some(({ name }) => name === bucket.name)
   );
   return { ...oldDescription, buckets };
+}
+
+function usesBucket({ uses = [] }: ServiceDescription, { kind, name }: Bucket): boolean {
+  return uses.includes(`${kind === "table" ? kind : "kv"} ${name}`);
+}
+
+/**
+ * Returns pairs that have each change once. Two entry files may have the same service, and each service describes the
+ * buckets of its whole process. A bucket stays with the services that list it in `uses`, or else with the first one.
+ */
+export function withoutRepeats(allPairs: readonly VersionPair[]): readonly VersionPair[] {
+  const pairs = allPairs.filter((pair) => allPairs.find((other) => isDeepStrictEqual(other, pair)) === pair);
+  return pairs.map((pair) => {
+    const repeatedNames = pair.before.buckets?.filter((bucket) => {
+      const versionsIn = ({ before, after }: VersionPair) =>
+        [before, after].map(({ buckets }) => buckets?.filter(({ name }) => name === bucket.name));
+      const alike = pairs.filter((other) => isDeepStrictEqual(versionsIn(other), versionsIn(pair)));
+      const users = alike.filter(({ before }) => usesBucket(before, bucket));
+      // A bucket that is gone stays in each pair, because only its own process shows its new name.
+      return versionsIn(pair)[1]?.length && !(users.length > 0 ? users : alike.slice(0, 1)).includes(pair);
+    }).map(({ name }) => name);
+    const trimmed = (service: ServiceDescription): ServiceDescription => ({
+      ...service,
+      buckets: service.buckets?.filter(({ name }) => !repeatedNames?.includes(name)),
+    });
+    return { ...pair, before: trimmed(pair.before), after: trimmed(pair.after) };
+  });
 }
 
 async function pairsOfService(

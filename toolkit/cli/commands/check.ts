@@ -4,7 +4,7 @@ import { writeNote } from "../errors.ts";
 import { saveServices } from "../saved_services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
-import { pairsWithRunning, pairsWithSaved } from "../check/version_pairs.ts";
+import { pairsWithRunning, pairsWithSaved, withoutRepeats } from "../check/version_pairs.ts";
 import { dataFindings, findingsIn, warningsOf, withCallers } from "../check/breaking_changes.ts";
 import { printReport, titleOf } from "../check/report.ts";
 
@@ -26,8 +26,9 @@ export default defineCommand({
   async run(io, commandLine) {
     const { save: savePath, against: baselinePath } = commandLine.flags;
     const isOffline = (savePath ?? baselinePath) !== undefined;
-    const { versionPairs, unpairedServices, checkedServices } =
+    const { versionPairs: allPairs, unpairedServices, checkedServices } =
       await (isOffline ? pairsWithSaved(io, commandLine, baselinePath) : pairsWithRunning(io, commandLine));
+    const versionPairs = withoutRepeats(allPairs);
     const acceptedNames = commandLine.flags.accept?.split(",").map((name) => name.trim()) ?? [];
     const findings = [
       ...isOffline ? findingsIn(versionPairs) : await withCallers(io, commandLine, findingsIn(versionPairs)),

@@ -168,3 +168,26 @@ test("one file is not compared with the tables of the other services in its runn
   });
   assert.deepEqual(text.match(/\S+(?= is no longer declared)/g), ["own.table", "own.bucket"]);
 });
+
+test("a changed bucket is reported once, under the service that uses it", async () => {
+  await using cleanup = new AsyncDisposableStack();
+  const folder = await mkdtemp(join(ROOT, "toolkit", ".scratch-check-"));
+  cleanup.defer(() => rm(folder, { recursive: true }));
+  const files = ["main.ts", "worker.ts"].map((name) => join(folder, name));
+  async function check(schema, flag) {
+    const source = `import { z } from "zod";
+      import { Method, run, Service } from "../../mod.ts";
+      import { kv } from "../../os/mod.ts";
+      kv("unlisted", ${schema});
+      @Service("a") class A { @Method() get() {} }
+      @Service("b", { uses: [kv("plans", ${schema})] }) class B { @Method() get() {} }
+      await run([A, B]);`;
+    for (const file of files) await writeFile(file, source);
+    const args = ["check", ...files, flag, join(folder, "saved.json"), `--timeout=${realLimit(120_000)}ms`];
+    return await runMuon(args, { code: { registry: "memory", broker: "memory" } });
+  }
+  await check("z.string()", "--save");
+  const { text, code } = await check("z.int()", "--against");
+  assert.equal(code, 1, text);
+  assert.deepEqual(text.match(/[✓✗] \w+|bucket \w+/g), ["✗ a", "bucket unlisted", "✗ b", "bucket plans"]);
+});
