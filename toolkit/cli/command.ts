@@ -104,6 +104,8 @@ export interface Command<F extends OwnFlags = OwnFlags> {
    * @default {false}
    */
   readonly hasProjectSection?: boolean;
+  /** Runs before any flag or variable is read, and returns the arguments to use. @default {they stay as they are} */
+  readonly prepare?: (args: readonly string[]) => readonly string[];
   /**
    * The command's flags that cannot be set by an environment variable, because those variables are meant for another
    * command. @default {[]}

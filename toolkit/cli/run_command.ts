@@ -52,11 +52,12 @@ export function reportFailure(io: Io, error: unknown, command?: CommandFlags): n
 /** Runs a command with the arguments that follow its name, and returns the exit code. */
 export async function runCommandEntry(
   commandEntry: CommandEntry,
-  args: readonly string[],
+  typedArgs: readonly string[],
   io: Io,
   options: MainOptions,
 ): Promise<number> {
   const { default: command } = await commandEntry.load();
+  const args = command.prepare?.(typedArgs) ?? typedArgs;
   const { name: commandName, remote: canRunRemotely = false } = commandEntry;
   const { serviceFlags = [], logLevel = "error", withoutVariables: flagsWithoutVariables = [] } = command;
   const flagsWithVariableMatcher = {

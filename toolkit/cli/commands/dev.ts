@@ -6,6 +6,7 @@ import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
 import { dashboardAccess, WEB_TOKEN_FLAG } from "../../dashboard/token.ts";
 import { checked, defineCommand, type Io, untilInterrupted, wrongUse } from "../command.ts";
 import { findEntries, NAME_ENTRIES_ADVICE, requireEntries } from "../dev/entries.ts";
+import { adoptRegistryVariables, withJoinedEnvFiles } from "../dev/env_files.ts";
 import type { DevServers } from "../dev/servers.ts";
 import { type DevEvent, NO_SERVICE_DETAIL, Supervisor } from "../dev/supervisor.ts";
 import { Watcher } from "../dev/watcher.ts";
@@ -40,6 +41,11 @@ export default defineCommand({
   needs: "mesh",
   hasProjectSection: true,
   withoutVariables: Object.keys(API_FLAGS).filter((name) => name !== "api_address" && name !== "api_cors"),
+  prepare(typedArgs) {
+    const args = withJoinedEnvFiles(typedArgs);
+    adoptRegistryVariables(args);
+    return args;
+  },
   async run(io, commandLine) {
     const fileArguments = commandLine.words.slice(
       0,

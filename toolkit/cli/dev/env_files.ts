@@ -1,12 +1,14 @@
 /**
- * Gives a restarted service the current values from the project's `.env` files.
+ * Gives `muon dev` and its services the current values from the project's `.env` files.
  *
  * @module
  */
 
 import { readFileSync } from "node:fs";
+import { resolve } from "node:path";
 import process from "node:process";
 import { isDeepStrictEqual, parseEnv } from "node:util";
+import { projectRuntime } from "./file_runtime.ts";
 
 /** The files in the working directory from which Bun and most libraries load variables. A later file wins. */
 export const ENV_FILES: readonly string[] = [
@@ -40,6 +42,35 @@ export function inheritedVariables(): NodeJS.ProcessEnv {
     values[name] !== value && !(isBun && values[name]?.includes("$"))
   );
   return { ...!isBun && currentValues, ...Object.fromEntries(shellVariables) };
+}
+
+/** Joins `--env-file` and its path with `=`, because Deno would run a separate path as the program. */
+export function withJoinedEnvFiles(args: readonly string[]): readonly string[] {
+  const takesNext = (index: number): boolean =>
+    args[index] === "--env-file" && args[index + 1]?.startsWith("-") === false;
+  return args.flatMap((arg, index) =>
+    takesNext(index - 1) ? [] : takesNext(index) ? `${arg}=${args[index + 1]}` : arg
+  );
+}
+
+/**
+ * Gives this process the namespace and the registry from the files that its services will load. Otherwise it would wait
+ * for them in another registry. As in each runtime, a variable of the shell wins.
+ */
+export function adoptRegistryVariables(runtimeArgs: readonly string[]): void {
+  const namedFiles = runtimeArgs.flatMap((arg) =>
+    arg === "--env-file" ? ".env" : /^--env-file(?:-if-exists)?=(.+)/.exec(arg)?.[1] ?? []
+  );
+  const isLoadedByBun = namedFiles.length === 0 && !("Bun" in globalThis) &&
+    projectRuntime(resolve(".env")) === "bun";
+  // Note first which files this process has loaded by itself.
+  inheritedVariables();
+  for (const [name, value] of Object.entries(valuesIn(isLoadedByBun ? ENV_FILES : namedFiles))) {
+    // Leave a value with `$` to the runtime, which may expand it.
+    if (/^(MUON|MICRO)_(NAMESPACE$|REGISTRY)/.test(name) && !value?.includes("$")) {
+      process.env[name] ??= value;
+    }
+  }
 }
 
 function valuesIn(files: readonly string[]): NodeJS.ProcessEnv {

@@ -96,7 +96,7 @@ async function otherRuntimes(
 }
 
 /** Returns the runtime that the project uses, judged by the nearest manifest or lock file above a file. */
-function projectRuntime(file: string): "deno" | "bun" | undefined {
+export function projectRuntime(file: string): "deno" | "bun" | undefined {
   for (const folder of foldersAbove(file)) {
     const projectFileName = Object.keys(RUNTIME_BY_PROJECT_FILE).find((name) =>
       existsSync(join(folder, name))

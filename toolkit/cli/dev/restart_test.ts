@@ -7,12 +7,13 @@ import { once } from "node:events";
 import { access, mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { delimiter, dirname, join } from "node:path";
+import process from "node:process";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
-import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
+import { binaryOf, currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 import { freePorts } from "../../../tools/servers/server.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import { rawRequest } from "../../../tests/support/raw_http.ts";
@@ -26,7 +27,11 @@ const service = (options = {}, before = "") =>
     JSON.stringify(options)
   } }).app((app) => app.get("/", (c) => c.text(word))).run();`;
 
-async function dev(t: TestContext, files: Record<string, string>, { runtimeArgs = [], env = {} } = {}) {
+async function dev(
+  t: TestContext,
+  files: Record<string, string>,
+  { runtimeArgs = [], env = {}, runtime = currentRuntime() } = {},
+) {
   const cwd = await realpath(await mkdtemp(join(tmpdir(), "muon-dev-")));
   const write = (name: string, text: string) => writeFile(join(cwd, name), text);
   const defaults = {
@@ -35,7 +40,7 @@ async function dev(t: TestContext, files: Record<string, string>, { runtimeArgs 
     "word.ts": word("old"),
   };
   for (const [name, text] of Object.entries({ ...defaults, ...files })) await write(name, text);
-  const onDeno = currentRuntime() === "deno" ? [`--config=${join(ROOT, "deno.json")}`] : [];
+  const onDeno = runtime === "deno" ? [`--config=${join(ROOT, "deno.json")}`] : [];
   const args = [
     "dev",
     "--registry_address",
@@ -45,7 +50,7 @@ async function dev(t: TestContext, files: Record<string, string>, { runtimeArgs 
     ...onDeno,
     ...runtimeArgs,
   ];
-  const muon = spawnOn(currentRuntime(), "toolkit/cli/muon.ts", { args, cwd, env });
+  const muon = spawnOn(runtime, "toolkit/cli/muon.ts", { args, cwd, env });
   t.after(async () => {
     await muon.stop("SIGINT");
     await rm(cwd, { recursive: true, force: true });
@@ -125,6 +130,25 @@ test("after SIGKILL, a service stops gracefully, and a process that ignores SIGT
   muon.signal("SIGKILL");
   await until(() => connections.every((socket) => socket.destroyed));
   await access(join(cwd, "stopped"));
+});
+
+test("the namespace of a file after --env-file is the command's, too", async (t) => {
+  const { muon, ready } = await dev(t, { "main.ts": service(), "own.env": "MUON_NAMESPACE=own" }, {
+    runtimeArgs: ["--env-file", "own.env"],
+    runtime: "deno",
+  });
+  await ready(1);
+  assert.match(muon.stdout + muon.stderr, /namespace\W+own/);
+});
+
+test("on Node, the command reads the namespace that Bun loads from .env", async (t) => {
+  const files = { "main.ts": service(), "bun.lock": "{}", ".env": "MUON_NAMESPACE=own" };
+  // Only Bun can load this file.
+  files["main.ts"] += `import "bun:sqlite";`;
+  const env = { PATH: dirname(binaryOf("bun")) + delimiter + process.env.PATH };
+  const { muon, ready } = await dev(t, files, { runtime: "node", env });
+  await ready(1);
+  assert.match(muon.stdout + muon.stderr, /namespace\W+own/);
 });
 
 test("each file keeps a debugger port of its own", () => {
