@@ -7,14 +7,13 @@
 
 import { TYPED_CALL_HEADER } from "../model/call.ts";
 import { errorReason, MuonError } from "../model/errors.ts";
-import { ENDED_BY_STOP } from "../model/http_response.ts";
 import type { BareAnswer, BareRequest } from "../system/host.ts";
 import type { StreamFormat } from "../transport/http/stream_format.ts";
 import { SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { utf8 } from "../util/bytes.ts";
 import { andThen } from "../util/async.ts";
-import { refusal, restErrorJson, restStatusOf } from "./errors.ts";
-import { errorTextForChat, eventStreamFormatFor, type StreamTarget } from "./route_events.ts";
+import { restErrorJson, restStatusOf } from "./errors.ts";
+import { errorAtEnd, errorTextForChat, eventStreamFormatFor, type StreamTarget } from "./route_events.ts";
 
 /**
  * Returns a format of server-sent events that lets the client reconnect after an interruption. The error event of an
@@ -25,7 +24,7 @@ export function reconnectingEvents(target: StreamTarget): StreamFormat {
   return {
     ...events,
     end(end, writeError) {
-      const error = end.trailer.has(ENDED_BY_STOP) ? refusal("unavailable", "this node stops") : end.error;
+      const error = errorAtEnd(end);
       return error !== undefined && isStreamInterruption(error)
         ? retryEvent(error, target)
         : events.end(end, writeError);

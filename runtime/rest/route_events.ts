@@ -5,12 +5,13 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import { ENDED_BY_STOP } from "../model/http_response.ts";
 import { encodeEventId, isEventId } from "../model/resume.ts";
 import type { StreamFormat } from "../transport/http/stream_format.ts";
 import { LAST_EVENT, SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { concat, text, utf8 } from "../util/bytes.ts";
 import { readJson } from "../util/json.ts";
-import { REST_ERROR_ID, restErrorJson } from "./errors.ts";
+import { refusal, REST_ERROR_ID, restErrorJson } from "./errors.ts";
 
 /** What a method declares about its stream. */
 export interface StreamTarget {
@@ -49,13 +50,20 @@ export function eventStreamFormatFor(target: StreamTarget): StreamFormat {
     const event = SERVER_SENT_EVENTS.item(json, compressed);
     return id === undefined ? event : concat([utf8(`id: ${id}\n`), event]);
   };
-  const formatEnd: StreamFormat["end"] = (ended) =>
-    ended.error === undefined ? DONE_EVENT : SERVER_SENT_EVENTS.end(ended, errorTextForChat);
+  const formatEnd: StreamFormat["end"] = (ended) => {
+    const error = errorAtEnd(ended);
+    return error === undefined ? DONE_EVENT : SERVER_SENT_EVENTS.end({ ...ended, error }, errorTextForChat);
+  };
   return {
     ...SERVER_SENT_EVENTS,
     ...resumeBy !== undefined && { item: formatItem },
     ...serverSentEvents && { end: formatEnd },
   };
+}
+
+/** Returns the error that ends a stream. A handler that has returned because its node stops has not sent all items. */
+export function errorAtEnd({ error, trailer }: Parameters<StreamFormat["end"]>[0]): MuonError | undefined {
+  return trailer.has(ENDED_BY_STOP) ? refusal("unavailable", "this node stops") : error;
 }
 
 /**

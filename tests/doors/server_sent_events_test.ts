@@ -1,13 +1,14 @@
 /** The option `serverSentEvents` at each door. */
 // test: heavy
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import * as z from "zod";
 import { edge } from "../../edge.ts";
-import { contract, Method, Service, SILENT } from "../../mod.ts";
+import { contract, createService, Method, Service, SILENT } from "../../mod.ts";
 import { describeEndpoint } from "../../runtime/model/schema/description.ts";
 import { routeOptions } from "../../runtime/rest/rest_server.ts";
-import { createVirtualSystem, VirtualClock } from "../../testing.ts";
+import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { metadataOf } from "../../web/gateway/unlisted_methods.ts";
 import { Answers, web } from "../fixtures/answers.ts";
@@ -65,6 +66,22 @@ test("so does a public port without web, but a program at a sidecar gets JSON li
   await using sidecar = await commandDoor("sidecar");
   const lines = await (await ask(sidecar, {}, {}, "/answers/chat")).text();
   assert.deepEqual(lines.trim().split("\n").map((line) => JSON.parse(line)), ITEMS);
+});
+
+test("an answer that its handler ends because the node stops fails, and has no [DONE]", async () => {
+  @Service("cut")
+  class Cut {
+    @Method({ output: z.string(), http: "POST /api/chat", serverSentEvents: true })
+    async *chat(_, { stopping }) {
+      yield "Half";
+      if (!stopping.aborted) await once(stopping, "abort");
+    }
+  }
+  await using service = createService({ ...inMemory(), web, publicAddress: "127.0.0.1:0", log: SILENT });
+  await service.handle(Cut).start();
+  const response = await ask({ address: service.publicAddress });
+  const [text] = await Promise.all([response.text(), service.stop()]);
+  assert.match(text, /data: "Half"\n\nevent: error\nid: end\ndata: \{"error":\{[^}]*"unavailable"\}.*\n\n$/);
 });
 
 test("heartbeats begin before the method has returned its stream", async () => {
