@@ -53,3 +53,25 @@ test("on sqlite, a position moves on before the writes of one other key make the
     position = writes.position;
   }
 });
+
+test("on postgres, a position holds in each time zone, and keeps the origin that 0.1.0 compares", {
+  skip: STORES.postgres.skip,
+}, async () => {
+  const inZone = (zone) => openStore(`${STORES.postgres.url}?TimeZone=${zone}`);
+  await using east = await inZone("Asia/Kolkata");
+  await using west = await inZone("America/Lima");
+  await east.kv.commit([{ key: "b/other", value }]);
+  const first = await ask(east.kv, undefined);
+  const [origin] = first.position.split("|");
+  assert.match(origin, /^postgres \d+ [\d-]+ [\d:.]+\+05:30\d+$/);
+  await east.kv.commit([{ key: "b/run/zone", value }]);
+  const { entries, position } = await ask(west.kv, first.position);
+  assert.deepEqual(entries?.map(({ key }) => key), ["b/run/zone"]);
+  assert.equal(position.split("|")[0], origin);
+  // Another start of the server, another table, and another format
+  for (
+    const [part, other] of [["+05:30", "+05:31"], ["+05", "1+05"], ["|", "1|"], ["postgres ", "postgres 1"]]
+  ) {
+    assert.equal((await ask(west.kv, position.replace(part, other))).entries, undefined, other);
+  }
+});

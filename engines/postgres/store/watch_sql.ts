@@ -26,7 +26,8 @@ const LATE_COMMIT_MARGIN = 10_000;
 const MAX_LISTED_RANGES = 16;
 
 /** SQL for a text that changes after a restart or a failover of the server, either of which may have lost writes. */
-export const SERVER_ORIGIN_SQL = "pg_postmaster_start_time()::text || head.tableoid";
+export const SERVER_ORIGIN_SQL =
+  "extract(epoch FROM pg_postmaster_start_time())::text || ' ' || head.tableoid";
 
 /** Reads up to $3 entries after the key $2, among the keys in the JSON array $1. */
 export const READ_BY_KEYS_SQL: string = withinBytes(
