@@ -64,3 +64,13 @@ test("a built-in resource judges the built-in ones that it opens, but not those 
   assert.equal(await statusWith(builtIn(db)), 503);
   assert.equal(await statusWith(above("repository", builtIn(down))), 503);
 });
+
+test("a start that fails does not say that the service starts without other resources", async () => {
+  const warnings = [];
+  const log = { ...SILENT, warn: (message) => warnings.push(message), child: () => log };
+  const ready = () => new Promise((_, reject) => setTimeout(reject, 20, new TypeError("a wrong setting")));
+  const uses = [down, { name: "table", open: () => ({}), ready }];
+  await using service = createService({ ...inMemory({ isolated: true }), log, name: "shop", uses });
+  await assert.rejects(service.start(), /"table" cannot be used/);
+  assert.deepEqual(warnings, []);
+});

@@ -139,6 +139,7 @@ export class Resources implements AsyncDisposable {
   async start(resources: readonly AnyResource[], signal: AbortSignal): Promise<void> {
     const { system: { clock }, log } = this.#options.plugins;
     this.#isStarting = true;
+    const unready: { resource: string; error: unknown }[] = [];
     await Promise.all(resources.map(async (resource) => {
       using deadline = deadlineAfterLoads(clock, READY_TIMEOUT);
       try {
@@ -154,12 +155,14 @@ export class Resources implements AsyncDisposable {
             cause: error,
           });
         }
-        log.warn("a resource is not ready; the service starts without it", {
+        unready.push({
           resource: resource.name,
           error: hasTimedOut ? `no response within ${READY_TIMEOUT / 1_000} seconds` : error,
         });
       }
     })).finally(() => this.#isStarting = false);
+    // Warn only now: a start that fails closes the other resources, and their errors would hide its reason.
+    for (const fields of unready) log.warn("a resource is not ready; the service starts without it", fields);
   }
 
   /**
