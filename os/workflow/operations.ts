@@ -293,5 +293,6 @@ export class WorkflowOperations {
 
 function tooLateError(id: string, { canceled, state }: RunRecord, consequence: string): MuonError {
   const stateText = canceled ? "is canceled" : state === "done" ? "is done" : "has failed";
-  return ownError("failed_precondition", `The run "${publicId(id)}" ${stateText}, so it ${consequence}`);
+  const detail = `The run "${publicId(id)}" ${stateText}, so it ${consequence}`;
+  return ownError("failed_precondition", detail, { reason: "run_ended" });
 }

@@ -36,6 +36,8 @@ export type ErrorReason =
   | "inner_outcome_unknown"
   /** An earlier call with the same idempotency key may have taken effect, and its response is not known. */
   | "outcome_unknown"
+  /** A run has ended, so it takes no signal, and cannot be canceled or resumed. */
+  | "run_ended"
   /** muon has raised the error, although its `id` does not say so, and no other reason applies. */
   | "refused"
   /** The message of an internal error was replaced with a generic one, for a caller from outside the mesh. */

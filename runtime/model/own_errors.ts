@@ -8,6 +8,7 @@
  * @module
  */
 
+import type { ErrorReason } from "./error_reason.ts";
 import {
   errorReason,
   isError,
@@ -31,8 +32,12 @@ const REFUSAL_STATUSES: readonly Status[] = ["failed_precondition", "resource_ex
  * Creates an error that is marked as raised by muon, but has the `id` of the service, so that callers from outside see
  * its message.
  */
-export function ownError(status: Status, detail: string, options?: MuonErrorOptions): MuonError {
-  return withReason(new MuonError(status, detail, options), "refused");
+export function ownError(
+  status: Status,
+  detail: string,
+  { reason = "refused", ...options }: MuonErrorOptions & { readonly reason?: ErrorReason } = {},
+): MuonError {
+  return withReason(new MuonError(status, detail, options), reason);
 }
 
 /** Whether muon or an engine has raised an error, in this process or in a called service. */

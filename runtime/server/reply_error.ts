@@ -48,7 +48,7 @@ export function isOfInnerCall(error: MuonError): boolean {
  * - `notProcessed` is removed, because the handler did run.
  * - The `TypeError` for a string that is not a valid key becomes `invalid_argument`.
  * - If the error comes from a call that the handler made, the caller learns only whether a retry may help. The
- *   exceptions are errors that this method also declares, and the statuses in `passOn`.
+ *   exceptions are errors that this method also declares, the statuses in `passOn`, and a run that has ended.
  *
  * @param thrown What the handler threw.
  * @param from The endpoint, and whether the caller's own call is over.
@@ -143,7 +143,13 @@ function errorToPassOn(
   const isHandlerResponse = isOfCall(thrown)
     ? thrown.answered && !thrown.notProcessed
     : declared !== undefined;
-  if (!isHandlerResponse || passOn?.includes(thrown.status) !== true) return undefined;
+  if (!isHandlerResponse) return undefined;
+  if (passOn?.includes(thrown.status) !== true) {
+    // A run may end at any moment, so a handler cannot avoid this error. Its text stays here, because it has the run's id.
+    return errorReason(thrown) === "run_ended"
+      ? ownError(thrown.status, "The run has ended", { id: service, cause: thrown })
+      : undefined;
+  }
   const details = thrown.details?.filter(({ type }) => type !== DECLARED_ERROR_DETAIL) ?? [];
   const options = { id: service, code: thrown.code, cause: thrown, ...details.length > 0 && { details } };
   return withOriginOf(thrown, new MuonError(thrown.status, thrown.detail, options));
