@@ -48,6 +48,9 @@ export interface FrameHandler {
   onIgnored(): void;
 }
 
+/** The largest header block that a client reads without closing the connection, in bytes. */
+const MAX_RESPONSE_BLOCK = 4_194_304;
+
 /** An incomplete header block, which continues in CONTINUATION frames. */
 interface PartialHeaderBlock {
   readonly id: number;
@@ -75,9 +78,9 @@ export class FrameReader {
   constructor(handler: FrameHandler, options: { readonly server: boolean; readonly maxHeaders: number }) {
     this.#handler = handler;
     this.#decoder = new HpackDecoder(options.maxHeaders);
-    // Accept a block of up to twice the limit, so that a slightly oversized header list fails only its own stream and
-    // not the connection.
-    this.#maxHeaderBlockSize = 2 * options.maxHeaders;
+    // Read blocks above the limit too, so that an oversized header list fails only its own stream. A client reads much
+    // larger blocks, because gRPC's servers put an error's whole text into the trailers.
+    this.#maxHeaderBlockSize = Math.max(2 * options.maxHeaders, options.server ? 0 : MAX_RESPONSE_BLOCK);
     this.#prefaceBytesRead = options.server ? 0 : PREFACE.length;
   }
 

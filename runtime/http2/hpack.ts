@@ -57,9 +57,11 @@ export class HpackDecoder {
       const field = this.#readField();
       size += sizeOfField(field);
       if (size > this.#maxListSize || fields?.length === MAX_FIELDS) fields = undefined;
-      // Stop decoding a list that is far above the limit. Otherwise many short references to a long name would cost
-      // much CPU time.
-      if (size > 4 * this.#maxListSize) throw compressionError("a header list is far above the limit");
+      // Stop decoding a list that is far above both the limit and the size of its block. Otherwise many short references
+      // to a long name would cost much CPU time.
+      if (size > Math.max(4 * this.#maxListSize, 2 * (to - from))) {
+        throw compressionError("a header list is far above the limit");
+      }
       fields?.push(field);
     }
     this.#bytes = EMPTY;

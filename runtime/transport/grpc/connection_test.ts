@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
-import { frame, ScriptedPeer, setting, uint32s } from "../../../tests/support/fakes/http2.ts";
+import { block, frame, headers, ScriptedPeer, setting, uint32s } from "../../../tests/support/fakes/http2.ts";
 import { testHead } from "../../../tests/support/worlds/muon_v1.ts";
 import { ErrorCode } from "../../http2/errors.ts";
-import { Frame, MAX_STREAM_ID, Setting } from "../../http2/frames.ts";
+import { Flag, Frame, MAX_STREAM_ID, Setting } from "../../http2/frames.ts";
 import { MuonError } from "../../model/errors.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { isRenewal } from "../../model/renewal.ts";
@@ -69,4 +69,30 @@ test("a server that refuses the pings gets them half as often on the next connec
     assert.equal(peer.of(Frame.PING).length, 1);
     peer.write(goAway(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings"));
   }
+});
+
+test("a trailer of 300 kB fails only its call, but one without an end closes the connection", () => {
+  const { peer, connection, call } = open();
+  const send = (id, bytes, flags) => {
+    for (let at = 0; at < bytes.length; at += 16_384) {
+      const last = at + 16_384 >= bytes.length ? flags : 0;
+      const part = bytes.subarray(at, at + 16_384);
+      peer.write(
+        at === 0
+          ? frame(Frame.HEADERS, Flag.END_STREAM | last, id, part)
+          : frame(Frame.CONTINUATION, last, id, part),
+      );
+    }
+  };
+  const first = call();
+  peer.write(headers(1, { ":status": "200", "content-type": "application/grpc" }));
+  send(1, block({ "grpc-status": "10", "grpc-message": "x".repeat(300_000) }), Flag.END_HEADERS);
+  assert.deepEqual([first.error.status, connection.accepting, peer.goAways], [
+    "resource_exhausted",
+    true,
+    [],
+  ]);
+  call();
+  send(3, new Uint8Array(5_000_000), 0);
+  assert.deepEqual(peer.goAways, [[0, ErrorCode.ENHANCE_YOUR_CALM]]);
 });
