@@ -40,12 +40,13 @@ const ISSUE_BY_ERROR = new WeakMap<MuonError, Issue>();
 export function restErrorJson(error: MuonError): string {
   const { details, ...rest } = error.toJSON();
   const code = tooLargeStatus(error) ?? rest.code;
-  const detail = redactForCaller(rest.detail).slice(0, MAX_TEXT_LENGTH);
+  const text = redactForCaller(rest.detail);
+  const detail = text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH)}…` : text;
   const jsonWithoutDetails = JSON.stringify({ ...rest, code, detail });
   if (details === undefined) return jsonWithoutDetails;
   try {
-    const text = writeJson(details, LIMITS.maxDepth)!;
-    if (text.length <= MAX_DETAILS_LENGTH) return `${jsonWithoutDetails.slice(0, -1)},"details":${text}}`;
+    const json = writeJson(details, LIMITS.maxDepth)!;
+    if (json.length <= MAX_DETAILS_LENGTH) return `${jsonWithoutDetails.slice(0, -1)},"details":${json}}`;
     const notice = `its details were left out: they are longer than ${MAX_DETAILS_LENGTH} characters`;
     return JSON.stringify({ ...rest, code, detail: `${detail} (${notice})`, details: shortDetails(error) });
   } catch {
