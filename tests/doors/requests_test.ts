@@ -139,7 +139,7 @@ class Shop {
   @Method({ http: "GET /files/:name", input: z.object({ name: z.string() }), output: File, download: true })
   file({ name }) {
     if (name === "gone") throw new MuonError("not_found", "no Basic subscription at ftp://ada:hunter2@files");
-    return { name, type: "image/png", data: Uint8Array.of(0, 255) };
+    return { name, type: "image/png", data: name === "empty.png" ? new Uint8Array() : Uint8Array.of(0, 255) };
   }
   @Method({ http: "GET /report", input: z.object({ fail: z.boolean() }), output: z.string(), download: true })
   async *report({ fail }, ctx: Context) {
@@ -401,6 +401,14 @@ const TABLE = [
   [
     "GET /files/%C3%BC%0D%22",
     responds({ "content-disposition": `attachment; filename="___"; filename*=UTF-8''%C3%BC%0D%22` }),
+  ],
+  [
+    "GET /files/empty.png",
+    responds({
+      hex: "",
+      "content-type": "image/png",
+      "content-disposition": 'attachment; filename="empty.png"',
+    }),
   ],
   ["HEAD /files/a.png", responds({ status: 200, hex: "", "content-type": "image/png" })],
   ["GET /files/gone", refused(404, /no Basic subscription at ftp:\/\/ada:\[redacted\]@files/)],
