@@ -72,7 +72,7 @@ export async function openNpmKv(
  */
 export async function loadKvPackage(load: () => Promise<KvPackage> = importKv): Promise<KvPackage> {
   try {
-    return await loadPackage<KvPackage>("@deno/kv", { neededBy: "Deno KV", version: "0.14.0", load });
+    return await loadPackage<KvPackage>("@deno/kv", { neededBy: "Deno KV", load });
   } catch (cause) {
     const detail = process.versions.deno === undefined
       ? `${messageOf(cause)}. A bundle also needs node_modules beside it`

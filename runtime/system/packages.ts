@@ -85,8 +85,7 @@ export function providePackages(packages: Packages = {}): void {
  * the package because of the `try`. Turbopack does not accept `.catch()` instead. Put the import in the file that needs
  * the package, so that other bundles never see it: a bundle for the edge would fail on `ioredis`.
  *
- * @param how `neededBy`: the feature that needs the package, with which the error message begins. `version`: the
- *   version to install, if not the latest.
+ * @param how `neededBy`: the feature that needs the package, with which the error message begins.
  * @throws {PackageError} If the package cannot be loaded. The error says how to install it.
  *
  * @example
@@ -105,10 +104,9 @@ export function providePackages(packages: Packages = {}): void {
  */
 export async function loadPackage<T>(
   name: PackageName,
-  { neededBy, load, version }: {
+  { neededBy, load }: {
     readonly neededBy: string;
     readonly load: ImportPackage;
-    readonly version?: string;
   },
 ): Promise<T> {
   try {
@@ -120,10 +118,9 @@ export async function loadPackage<T>(
   } catch (cause) {
     const [reason = ""] = messageOf(cause).split("\n", 1);
     const isAbsent = /\b(?:package|module|import) ['"]([^'"]+)/i.exec(reason)?.[1] === name;
-    const packageSpec = version === undefined ? name : `${name}@${version}`;
     throw new PackageError(
       `${neededBy} needs the package ${name}${isAbsent ? "" : `, which cannot be loaded (${reason})`}. ` +
-        `Run: ${installCommand([packageSpec])} (for a binary or a bundle, then build it again)`,
+        `Run: ${installCommand([name])} (for a binary or a bundle, then build it again)`,
       { cause },
     );
   }

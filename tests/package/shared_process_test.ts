@@ -108,7 +108,7 @@ await createService({ name: "shop" }).run();`,
 for (
   const [runtime, advice] of [["deno run -A", /^Run Deno with --unstable-kv/], [
     "node",
-    /Run: npm install @deno\/kv@/,
+    /Run: npm install @deno\/kv\b/,
   ]]
 ) {
   test(`${runtime}: without Deno KV, a start fails with one line and opens no port, and a caller connects`, async () => {

@@ -421,7 +421,7 @@ test("a missing package causes an error that says how to install it", async () =
       "failed_precondition",
       "Deno" in globalThis
         ? /^Run Deno with --unstable-kv, [^@]*$/
-        : /needs the package @deno\/kv\. Run: (?:npm install|bun add) @deno\/kv@0\.14\.0 /,
+        : /needs the package @deno\/kv\. Run: (?:npm install|bun add) @deno\/kv /,
     ),
   );
 });
