@@ -9,8 +9,7 @@ import type { SpanEnd, SpanStart } from "../model/span.ts";
 import { isSyntheticTrace, traceIdOf, TRACEPARENT } from "../model/trace.ts";
 import type { Logger } from "../system/log.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
-import type { Platform } from "../system/platform.ts";
-import { type Attributes, SpanConventions } from "./span_conventions.ts";
+import { type Attributes, spanAtEnd, spanAtStart } from "./span_conventions.ts";
 
 /** The part of `@opentelemetry/api` that muon uses. */
 interface OpenTelemetryApi {
@@ -106,7 +105,6 @@ export interface TelemetryOptions {
 /** Creates spans through OpenTelemetry's API. */
 export class OpenTelemetry {
   readonly #api: OpenTelemetryApi;
-  readonly #conventions: SpanConventions;
   readonly #hasScopes: boolean;
   /**
    * The span that was active when the program started. It must not be taken for a request's span: a server passes the
@@ -116,21 +114,16 @@ export class OpenTelemetry {
 
   constructor(
     api: OpenTelemetryApi,
-    conventions: SpanConventions,
     { hasScopes = false, startsInRequest = false }: TelemetryOptions = {},
   ) {
     this.#hasScopes = hasScopes;
     this.#startupSpan = startsInRequest ? undefined : api.trace.getSpan(api.context.active());
     this.#api = api;
-    this.#conventions = conventions;
   }
 
   /** Loads `@opentelemetry/api`. If that fails, logs a warning and returns `undefined`. */
   static async load(
-    { log, platform, ...options }: TelemetryOptions & {
-      readonly log: Logger;
-      readonly platform: Pick<Platform, "env">;
-    },
+    { log, ...options }: TelemetryOptions & { readonly log: Logger },
   ): Promise<OpenTelemetry | undefined> {
     try {
       const api = await loadPackage<OpenTelemetryApi>("@opentelemetry/api", {
@@ -143,11 +136,7 @@ export class OpenTelemetry {
           }
         },
       });
-      return new OpenTelemetry(
-        api,
-        new SpanConventions(platform.env("OTEL_SEMCONV_STABILITY_OPT_IN")),
-        options,
-      );
+      return new OpenTelemetry(api, options);
     } catch (error) {
       log.warn("OpenTelemetry gets no spans of muon", { error });
       return undefined;
@@ -157,7 +146,7 @@ export class OpenTelemetry {
   /** Starts a span. Its parent is the span of the HTTP request or of the caller, or else the program's own active span. */
   start(spanStart: SpanStart, carried: CarriedTrace): TelemetrySpan {
     const { context, trace } = this.#api;
-    const { name, attributes } = this.#conventions.begin(spanStart);
+    const { name, attributes } = spanAtStart(spanStart);
     const startSpanUnder = (parent: object): ApiSpan =>
       trace.getTracer("muon").startSpan(name, { kind: SPAN_KINDS[spanStart.kind], attributes }, parent);
     const isIncoming = spanStart.kind === "server" || spanStart.kind === "consumer";
@@ -177,11 +166,11 @@ export class OpenTelemetry {
       end: (spanEnd, readStack) => {
         const finalStart = spanEnd.grpc === undefined ? spanStart : { ...spanStart, grpc: spanEnd.grpc };
         if (finalStart.grpc?.method !== spanStart.grpc?.method) {
-          const conventionalStart = this.#conventions.begin(finalStart);
+          const conventionalStart = spanAtStart(finalStart);
           span.updateName(conventionalStart.name);
           span.setAttributes(conventionalStart.attributes);
         }
-        const { attributes, error } = this.#conventions.end(finalStart, spanEnd);
+        const { attributes, error } = spanAtEnd(finalStart, spanEnd);
         span.setAttributes(attributes);
         if (error !== undefined) {
           span.setStatus({ code: STATUS_CODE_ERROR, message: `${error.name}: ${error.message}` });

@@ -106,7 +106,7 @@ export class Recorder implements SpanRecorder {
 
   /** From now on, passes spans to OpenTelemetry, too, if the program has registered a tracer there. */
   async useTelemetry(log: Logger, options?: TelemetryOptions): Promise<void> {
-    this.#telemetry = await registeredTelemetry({ ...options, log, platform: this.#system.platform });
+    this.#telemetry = await registeredTelemetry({ ...options, log });
   }
 
   samples(sampled?: boolean): boolean {

@@ -283,21 +283,15 @@ test("only its own faults count against a server, and no span has a secret", asy
   assert.doesNotMatch(JSON.stringify(spans.map(({ status, events }) => [status, events])), /s3cret/);
 });
 
-test("OTEL_SEMCONV_STABILITY_OPT_IN chooses between the former and the current attributes of a call", async () => {
-  const qualified = "telemetry.stock/Stock.Look";
-  const cases = [[undefined, "Stock.Look", "muon"], ["http, rpc", qualified], [
-    "rpc/dup,rpc",
-    qualified,
-    "muon",
-  ]];
-  for (const [optIn, method, former] of cases) {
+test("a call has only the current attributes, whatever OTEL_SEMCONV_STABILITY_OPT_IN says", async () => {
+  for (const optIn of [undefined, "rpc/dup"]) {
     await using world = await traced({ env: { OTEL_SEMCONV_STABILITY_OPT_IN: optIn } });
     await look(world.plain);
     const [{ attributes }] = await world.spans();
     assert.deepEqual(
-      ["rpc.method", "rpc.system", "rpc.system.name", "server.address", "network.peer.address"]
+      ["rpc.method", "rpc.system", "rpc.service", "rpc.system.name", "server.address", "network.peer.address"]
         .map((name) => attributes[name]),
-      [method, former, "muon", "telemetry.stock", "127.0.0.1"],
+      ["telemetry.stock/Stock.Look", undefined, undefined, "muon", "telemetry.stock", "127.0.0.1"],
     );
   }
 });
@@ -380,17 +374,14 @@ test("the spans of calls over gRPC have gRPC's names", async () => {
   assert.equal(direct.name, "acme.shop_2.Shop/Find");
   assert.deepEqual(direct.attributes, {
     "rpc.system.name": "grpc",
-    "rpc.system": "grpc",
-    "rpc.service": "acme.shop_2.Shop",
-    "rpc.method": "Find",
+    "rpc.method": "acme.shop_2.Shop/Find",
     "rpc.response.status_code": "NOT_FOUND",
-    "rpc.grpc.status_code": 5,
     "error.type": "NOT_FOUND",
     "server.address": "127.0.0.1",
     "server.port": Number(service.address.split(":")[1]),
   });
   const listed = await spansOf("acme.shop-2", {});
-  assert.deepEqual([listed.name, listed.attributes["rpc.system"]], [direct.name, "grpc"]);
+  assert.deepEqual([listed.name, listed.attributes["rpc.system.name"]], [direct.name, "grpc"]);
   assert.equal((await spansOf("acme.shop-2", { transport: "ws" })).name, "acme.shop-2/Shop.Find");
   await service.call("acme.shop-2", "Shop.Find", {}).catch(() => {});
   const outsideOfHandlers = (await world.spans()).filter(({ name }) => name.endsWith("Find")).slice(-2);

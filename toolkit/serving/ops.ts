@@ -67,7 +67,7 @@ export async function openOps(
   { mesh, routeOf = () => undefined }: OpsOptions,
 ): Promise<ServerMonitoring> {
   const { flags: { enable_stats: enabled = false, stats_address: address }, system, log } = line;
-  const telemetry = await registeredTelemetry({ log, platform: system.platform });
+  const telemetry = await registeredTelemetry({ log });
   const requestStats = new RequestStats(system.clock);
   const respond = async (request: Request): Promise<Response> => {
     const path = withoutQuery(pathOfUrl(request.url));
