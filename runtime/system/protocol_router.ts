@@ -174,7 +174,7 @@ function textProtocol(
     header: (name) => headers.get(name) ?? null,
     forEach: (told) => headers.forEach(told),
   };
-  const subprotocol = offered.includes(protocol.subprotocol!) ? protocol.subprotocol! : "";
+  const subprotocol = selectSubprotocol(offered, protocol.subprotocol!);
   return {
     name: protocol.name,
     matches: () => true,
@@ -235,6 +235,11 @@ export function toResponse({ status, body }: Refusal): Response {
  */
 export function asksForSocket(head: RequestHead): boolean {
   return head.method === "GET" && head.header("upgrade")?.toLowerCase() === "websocket";
+}
+
+/** Selects `preferred`, or else the first offer, because a browser fails if the server selects none of its offers. */
+export function selectSubprotocol(offered: readonly string[], preferred: string): string {
+  return offered.includes(preferred) ? preferred : offered[0] ?? "";
 }
 
 /** Returns the subprotocols of a `Sec-WebSocket-Protocol` header. Clients separate them with or without a space. */

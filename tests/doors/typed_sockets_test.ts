@@ -307,6 +307,24 @@ test("a socket that does not ask for typed messages gets plain JSON", () =>
     });
   }));
 
+test("each server selects a client's own subprotocol, without which a browser fails", () =>
+  atEachDoor(async (door) => {
+    for (
+      const [protocols, protocol] of [[["chat.v1", "chat.v2"], "chat.v1"], [["chat.v1", "json"], "json"]]
+    ) {
+      const talk = await raw(door, "/echo", { protocols, messages: ["1", ""] });
+      assert.deepEqual(talk, { received: ["1"], code: 1000, protocol });
+    }
+  }));
+
+test("a message that is no JSON, or that the schema refuses, closes the socket with 1007", () =>
+  atEachDoor(async (door) => {
+    for (const [path, message] of [["/echo", "{"], ["/rooms/tea", '{"text":7}']]) {
+      const { received, code } = await raw(door, path, { messages: [message] });
+      assert.deepEqual([JSON.parse(received.at(-1)).error.status, code], ["invalid_argument", 1007]);
+    }
+  }));
+
 test("with reconnect, a page behind a site's gateway waits while the service is away", async () => {
   const first = await publicDoor([Chat], { web: defineWeb(WEB) });
   await using api = await apiDoor(defineWeb(WEB), "--api_auth none");

@@ -12,6 +12,8 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 
 /** The close code after which a client should not connect again with the same credentials. */
 export const POLICY_VIOLATION = 1008;
+/** The close code for an invalid input, such as a message that is no JSON. */
+const INVALID_DATA = 1007;
 const INTERNAL_ERROR = 1011;
 /** The close code after which a client should connect again. */
 const SERVICE_RESTART = 1012;
@@ -25,6 +27,7 @@ export function closeWithError(socket: MessageSocket, error: string, code: numbe
 /** Returns the close code for the error of a call that the site has admitted. */
 export function closeCodeOf(error: MuonError): number {
   if (isEndlessStreamStop(error)) return SERVICE_RESTART;
+  if (error.status === "invalid_argument") return INVALID_DATA;
   // A logout shows as two errors: a guard ends the open socket (`muon.permission`), and `allow` refuses the next socket
   // (`muon.auth`).
   const isLoggedOut = error.id === "muon.permission" ||

@@ -112,7 +112,7 @@ test("an error is the last message", async () => {
     { error: { status: string } },
     number,
   ];
-  assert.deepEqual([error.status, code], ["invalid_argument", 1011]);
+  assert.deepEqual([error.status, code], ["invalid_argument", 1007]);
 });
 
 test("a path that takes no stream opens no WebSocket", async () => {
@@ -162,7 +162,7 @@ test("a value gets the path and the query with their types, its bytes, and the h
 test("a name of the query that is no field is left out, and a message that cannot be read is named", async () => {
   assert.deepEqual(await talk("/chat/sum?token=x", ["1", "2", ""]), [3, 1000]);
   const [{ error }, code] = await talk("/boards/7?tags=a", ['{"data":"?"}']);
-  assert.deepEqual([error.detail, code], ["data takes bytes, and its text is not base64", 1011]);
+  assert.deepEqual([error.detail, code], ["data takes bytes, and its text is not base64", 1007]);
 });
 
 test("a client whose waiting messages exceed 16 of the largest is cut off", async () => {

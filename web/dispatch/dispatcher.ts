@@ -32,7 +32,7 @@ import type {
   MessageSocket,
   RequestHead,
 } from "../../runtime/system/host.ts";
-import { subprotocols } from "../../runtime/system/protocol_router.ts";
+import { selectSubprotocol, subprotocols } from "../../runtime/system/protocol_router.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
 import { andThen, isPromise } from "../../runtime/util/async.ts";
@@ -237,8 +237,8 @@ export class Dispatcher {
     const head = headOf(admittedRequest.request);
     const { admitted, serve } = this.#beginSocketCall(head, match, admittedRequest);
     if (isTypedSocket(admittedRequest.request)) return admitted.then(() => typedSocketResponse(serve));
-    const offersJson = subprotocols(head.header(SUBPROTOCOL_HEADER)).includes("json");
-    const headers: BareAnswer["headers"] = offersJson ? { [SUBPROTOCOL_HEADER]: "json" } : {};
+    const selected = selectSubprotocol(subprotocols(head.header(SUBPROTOCOL_HEADER)), "json");
+    const headers: BareAnswer["headers"] = selected === "" ? {} : { [SUBPROTOCOL_HEADER]: selected };
     return admitted.then(() => ({ status: 101, headers, body: null, opened: serve }));
   }
 
