@@ -149,6 +149,7 @@ export class EdgeCore {
         entropy,
         platform,
         codecs,
+        maxMessage: limitsOf(options.limits).maxMessage,
         log,
         recorder,
         debug: debugOptions,

@@ -33,7 +33,7 @@ import type { RunningStream, RunningStreams } from "./running_streams.ts";
 import { type Carrier, ServerCall, type ServerCallHost } from "./server_call.ts";
 import type { ServerOptions } from "./server_options.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
-import { sendStream, unencodableOutputError } from "./stream_output.ts";
+import { checkOutputSize, sendStream, unencodableOutputError } from "./stream_output.ts";
 import type { TableEntry } from "./table.ts";
 
 /** Runs the handlers of a server, and counts those that have not ended. */
@@ -173,6 +173,11 @@ export class CallRunner {
         context,
       });
     }
+    try {
+      checkOutputSize(output, body, this.#outputLimitOf(entry));
+    } catch (error) {
+      return this.#failCall(call, entry, { error, started, context });
+    }
     this.#outcomes.beforeAnswer(call, context);
     context.sendHeader(call);
     if (typeof body === "string") call.replyText!(body, context.trailer);
@@ -189,6 +194,7 @@ export class CallRunner {
         context,
         marshal,
         output: output as AsyncIterable<unknown>,
+        maxMessage: this.#outputLimitOf(entry),
       });
       this.#outcomes.beforeAnswer(call, context);
       context.sendHeader(call);
@@ -201,6 +207,11 @@ export class CallRunner {
       checks?.cancel();
       this.#streams?.delete(call);
     }
+  }
+
+  /** muon's own endpoints have no limit, so that tools can inspect a service with a low one. */
+  #outputLimitOf({ internal }: TableEntry): number {
+    return internal ? Infinity : this.#options.maxMessage ?? Infinity;
   }
 
   /** Repeats the checks of a call's guards, and ends the call when a guard no longer admits the caller. */

@@ -21,6 +21,8 @@ export interface ServerOptions extends Pick<ServerCallHost, "clock" | "outgoing"
   readonly platform?: Pick<Platform, "captureContext">;
   /** The codecs that decode inputs and encode outputs. */
   readonly codecs: Codecs;
+  /** The largest output, or item of an output stream, in bytes. @default {no limit} */
+  readonly maxMessage?: number;
   /** Interceptors that run around every handler, outermost first. @default {[]} */
   readonly interceptors?: readonly Interceptor[];
   /** Runs each call, including the logging of its error, in a new async context. @default {none} */

@@ -11,6 +11,8 @@ import { isPromise } from "../util/async.ts";
 import { MappedStream } from "../util/map_stream.ts";
 import { giveBack } from "../util/message_buffer.ts";
 import type { ServerCall } from "./server_call.ts";
+import { sizeWithoutBase64, tooLarge } from "../util/body.ts";
+import { utf8 } from "../util/bytes.ts";
 
 /**
  * Sends the items of a stream until it ends or the caller has disconnected. Then closes the stream.
@@ -20,10 +22,11 @@ import type { ServerCall } from "./server_call.ts";
  */
 export async function sendStream(
   call: IncomingCall,
-  { context, marshal, output }: {
+  { context, marshal, output, maxMessage }: {
     readonly context: ServerCall;
     readonly marshal: Marshal;
     readonly output: AsyncIterable<unknown>;
+    readonly maxMessage: number;
   },
 ): Promise<number> {
   const { signal } = call;
@@ -86,6 +89,7 @@ export async function sendStream(
       } catch (error) {
         throw unencodableOutputError(context.endpoint, error);
       }
+      checkOutputSize(item, body, maxMessage);
       if (sentItems === 0) context.sendHeader(call);
       const pendingCredit = call.send(body);
       sentItems++;
@@ -104,6 +108,14 @@ export async function sendStream(
     void closeStream();
     signal.removeEventListener("abort", onAbort);
   }
+}
+
+/** @throws {MuonError} `resource_exhausted` if an output, which is encoded as `body`, is larger than the limit. */
+export function checkOutputSize(output: unknown, body: Uint8Array | string, limit: number): void {
+  // A character of a text has at most three bytes, so most texts need not be encoded.
+  if (body.length * (typeof body === "string" ? 3 : 1) <= limit) return;
+  const size = sizeWithoutBase64(output, (typeof body === "string" ? utf8(body) : body).length);
+  if (size > limit) throw tooLarge(size, { limit, what: "output", id: "muon.server" });
 }
 
 /** Returns the error for an output that the codec cannot encode. */

@@ -45,6 +45,7 @@ import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
 import { StoredQueues } from "./stored_queues.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import { finishWork } from "./stop_order.ts";
+import { limitsOf } from "../model/policy.ts";
 
 /** After a failed start, handlers have this long to finish events that have already arrived, in ms. */
 const FAILED_START = 1_000;
@@ -134,6 +135,7 @@ export class ServiceRuntime implements ServiceParts {
       clock,
       platform: system.platform,
       codecs,
+      maxMessage: limitsOf(options.limits).maxMessage,
       outgoing: this.mesh,
       log,
       interceptors: options.interceptors ?? [],

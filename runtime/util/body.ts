@@ -97,3 +97,15 @@ export function tooLarge(size: string | number, { what, limit, id }: Reading): M
   if (what === "output") return withReason(error, "output_too_large");
   return withReason(error, what === "input" && Number(size) >= 0 ? "input_too_large" : "body_too_large");
 }
+
+/** Returns the size that counts against `maxMessage`. A file counts with its own size, not with that of its base64. */
+export function sizeWithoutBase64(value: unknown, encodedSize: number): number {
+  const fileBytes = fileBytesIn(value);
+  return Math.max(fileBytes, encodedSize - Math.ceil(fileBytes / 3));
+}
+
+function fileBytesIn(value: unknown): number {
+  if (ArrayBuffer.isView(value)) return value.byteLength;
+  if (typeof value !== "object" || value === null) return 0;
+  return Object.values(value).reduce<number>((sum, item) => sum + fileBytesIn(item), 0);
+}

@@ -93,10 +93,15 @@ for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
   test(`the errors for limits have reasons over ${transport}`, async () => {
     await using stack = new AsyncDisposableStack();
     const { shop } = await start(stack, transport);
-    assert.equal(await reasonOf(shop.large()), transport === "mucp" ? "body_too_large" : "output_too_large");
     assert.equal(await reasonOf(shop.own("x".repeat(30_000))), "input_too_large");
     assert.equal(await reasonOf(shop.own(1, { metadata: { a: "x".repeat(17_000) } })), "metadata_too_large");
     assert.equal(await reasonOf(shop.own(() => {})), "unencodable");
+  });
+
+  test(`an output above the caller's own limit has a reason over ${transport}`, async () => {
+    await using stack = new AsyncDisposableStack();
+    const { shop } = await start(stack, transport, { limits: { maxMessage: 40_000 } });
+    assert.equal(await reasonOf(shop.large()), transport === "mucp" ? "body_too_large" : "output_too_large");
     if (transport === "mucp") return;
     const ofItem = transport === "http" ? "envelope_too_large" : "output_too_large";
     assert.equal(await reasonOf(Array.fromAsync(shop.largeItems())), ofItem);

@@ -31,7 +31,8 @@ async function mirrors(
 ): Promise<void> {
   const registryAddress = await mkdtemp(join(tmpdir(), "muon-large-"));
   const transport = () => options === undefined ? {} : { transport: createWsTransport(options) };
-  const service = createService({ registryAddress, log: SILENT, ...transport() }).handle(Mirror);
+  const service = createService({ registryAddress, log: SILENT, limits: options?.limits, ...transport() })
+    .handle(Mirror);
   try {
     await service.start();
     await using mesh = await connect({ registryAddress, log: SILENT, ...transport() });

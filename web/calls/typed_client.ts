@@ -20,6 +20,7 @@ import { createGetHandler, type GatewayHandler } from "../routing/handler.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { tag, untag } from "../client/tagged_json.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
+import { sizeWithoutBase64 } from "../../runtime/util/body.ts";
 
 /** The additional fields of an error from which the typed client decides whether to repeat a call. */
 interface RetryHints {
@@ -164,14 +165,8 @@ export function untagInput(input: unknown): unknown {
  */
 function checkInputSize(input: unknown, encodedSize: number, { maxMessage }: Limits): void {
   if (encodedSize <= maxMessage) return;
-  const size = encodedSize - Math.ceil(fileBytesIn(input) / 3);
+  const size = sizeWithoutBase64(input, encodedSize);
   if (size <= maxMessage) return;
   const detail = `the input has ${size} bytes: at most ${maxMessage} are taken (limit maxMessage)`;
   throw withReason(refusal("resource_exhausted", detail), "input_too_large");
-}
-
-function fileBytesIn(value: unknown): number {
-  if (ArrayBuffer.isView(value)) return value.byteLength;
-  if (typeof value !== "object" || value === null) return 0;
-  return Object.values(value).reduce<number>((sum, item) => sum + fileBytesIn(item), 0);
 }
