@@ -163,5 +163,7 @@ export function excerptOf(body: Uint8Array): string {
 }
 
 function redactAndShorten(fullText: string): string {
-  return redact(fullText).slice(0, MAX_EXCERPT_LENGTH).toWellFormed();
+  const redacted = redact(fullText);
+  return (redacted.length > MAX_EXCERPT_LENGTH ? `${redacted.slice(0, MAX_EXCERPT_LENGTH - 1)}…` : redacted)
+    .toWellFormed();
 }

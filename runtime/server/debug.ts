@@ -87,8 +87,8 @@ export interface DebugRecords {
   recent(request: RecentRequest, signal: AbortSignal): AsyncIterable<Recent>;
   /** Returns how a node for a call would be picked now. */
   explain(request: ExplainRequest): Promise<Decision>;
-  /** Lists the dead letters that this process keeps. */
-  letters(query?: LetterQuery): Promise<LetterList>;
+  /** Counts the dead letters that this process keeps, and describes the latest `most`. */
+  letters(query?: LetterQuery, most?: number): Promise<LetterList>;
   /** Delivers some of them again. */
   redrive(query: LetterQuery): Promise<Redriven>;
   /** Deletes some of them. Returns their number. */
@@ -277,7 +277,10 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       return await records.explain(explainRequest(input));
     },
     Letters: async (input, context) =>
-      await (await recordsFor(context, { service, info })).letters(queryIn(input)),
+      await (await recordsFor(context, { service, info })).letters(
+        queryIn(input),
+        Number(Object(input).most) || undefined,
+      ),
     Redrive: async (input, context) =>
       await (await recordsFor(context, { service, info })).redrive(
         queryIn(input) ?? { id: idIn(input, context) },

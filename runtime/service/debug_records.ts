@@ -95,8 +95,8 @@ export class RestrictedDebugEndpoints implements DebugRecords {
     return this.#options.mesh.explain(request);
   }
 
-  letters(query?: LetterQuery): Promise<LetterList> {
-    return listDeadLetters(this.#localDeadLetters(), undefined, {
+  letters(query?: LetterQuery, most?: number): Promise<LetterList> {
+    return listDeadLetters(this.#localDeadLetters(), most, {
       ...query,
       holderId: this.#deadLetterStoreId,
     });

@@ -56,7 +56,7 @@ test("pages get failed deliveries and the causes of errors, callers get no cause
       await clock.advance(1_000);
       return isDone();
     });
-  await advanceUntil(() => updates.some(({ lines }) => lines !== undefined));
+  await advanceUntil(() => monitor.logs.find({}).count > 0);
   await assert.rejects(orders.call("orders", "Orders.List"), { detail: "Failed query" });
   await orders.publish("paid", {});
   const spans = () => updates.flatMap(({ traces = [] }) => traces).flatMap(({ spans }) => spans);
@@ -66,7 +66,7 @@ test("pages get failed deliveries and the causes of errors, callers get no cause
     assert.equal(spans().find(({ kind }) => kind === side)?.detail, "Failed query; caused by: no such table");
   }
   assert.deepEqual(updates.flatMap(({ points }) => points?.["orders events"] ?? []), [1, 1, null, null]);
-  const failure = updates.flatMap(({ lines = [] }) => lines).find(({ message }) => message === "call failed");
+  const failure = monitor.logs.find({}).lines.find(({ message }) => message === "call failed");
   assert.match(failure!.fields, /^error\.cause\.message=no such table\n(?:.*\n)*error\.stack=/m);
 
   lines.length = 0;

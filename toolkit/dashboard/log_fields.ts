@@ -24,7 +24,16 @@ export function formatLogFields(fields: readonly Field[]): string {
     .map(([name, value]) =>
       truncate(`${name}=${typeof value === "string" ? value : JSON.stringify(value)}`, MAX_LENGTH.field)
     );
-  return truncate(lines.join("\n"), MAX_LENGTH.all);
+  return printable(truncate(lines.join("\n"), MAX_LENGTH.all));
+}
+
+/** Removes a terminal's colour codes, and replaces the characters that are invisible or that reorder the text after them. */
+export function printable(text: string): string {
+  // deno-lint-ignore no-control-regex
+  return text.replaceAll(/\x1b\[[\d;?]*[a-z]/gi, "").replaceAll(
+    /(?![\t\r\n])[\p{Cc}\p{Bidi_Control}]/gu,
+    "\ufffd",
+  );
 }
 
 function flattenField([name, value]: Field, depth: number): readonly Field[] {

@@ -42,16 +42,27 @@ export interface Update {
   readonly edges?: readonly Edge[];
   /** The event topics, with their publishers and handlers. */
   readonly topics?: readonly TopicView[];
-  /** The dead letters, latest first. `null` if they cannot be read. */
-  readonly letters?: readonly ListedDeadLetter[] | null;
+  /** How many dead letters there are. */
+  readonly letters?: LetterCount;
   /** Counts of the events that are waiting for delivery. `null` if they cannot be counted. */
   readonly backlog?: Omit<Backlog, "unread"> | null;
   /** The problems that `muon doctor` would report. Checks that pass are omitted. */
   readonly findings?: readonly Finding[];
   /** The request traces that are new or have changed. */
   readonly traces?: readonly Trace[];
-  /** New log lines, the oldest first. */
-  readonly lines?: readonly Line[];
+}
+
+/** The number of dead letters. */
+export interface LetterCount {
+  readonly count: number;
+  /** Whether there may be more, because a broker or a node has not shown its dead letters. */
+  readonly isPartial: boolean;
+}
+
+/** A page of the dead letters. */
+export interface LetterPage extends LetterCount {
+  /** The dead letters of this page, latest first. */
+  readonly letters: readonly ListedDeadLetter[];
 }
 
 /**
@@ -69,6 +80,8 @@ export interface ServiceView {
   readonly methods: readonly MethodView[];
   /** The topics that the service subscribes to. */
   readonly topics: readonly string[];
+  /** Set by the page, which keeps showing a service whose last node has left. */
+  readonly isGone?: true;
 }
 
 /** A method, as the registry describes it. */
@@ -163,8 +176,20 @@ export type PayloadView = Readonly<
   Record<"input" | "output", { readonly values: readonly string[]; readonly isCut: boolean }>
 >;
 
+/** A page of the log lines that match a query. */
+export interface LogPage {
+  /** The lines of this page, latest first. */
+  readonly lines: readonly Line[];
+  /** How many stored lines match, on all pages. */
+  readonly count: number;
+  /** The cursor of the next page. @default {there is no older line} */
+  readonly next?: string;
+}
+
 /** A log line. */
 export interface Line {
+  /** A unique id. The ids sort as the times of the lines do. */
+  readonly id: string;
   readonly time: string;
   readonly level: string;
   readonly message: string;

@@ -18,18 +18,20 @@ import { isAlive, type NodeResponse } from "../cli/nodes.ts";
 import { allBrokersOf } from "../../runtime/broker/routes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
 import type { CommandLineWithTimeout } from "../inspect/describe_record.ts";
+import { letterCountOf } from "./dead_letters.ts";
 import { ServiceDescriptionCache } from "./descriptions.ts";
 import { LiveFindings } from "./live_findings.ts";
-import type { Line, Point, ServiceView, Update } from "./model.ts";
+import { LogStore } from "./logs.ts";
+import type { LetterCount, Point, ServiceView, Trace, Update } from "./model.ts";
 import { PayloadStore } from "./payloads.ts";
 import { HISTORY_POINTS, PointAggregator } from "./rates.ts";
-import { RecordingStreams } from "./recordings.ts";
+import { readSpans, RecordingStreams } from "./recordings.ts";
 import { RequestStore } from "./requests.ts";
 import { type EndpointCounts, type NodeStatistics, readStats } from "./stats.ts";
 import { directCallOptions, processOf, type RegisteredNode, sampleNodes } from "./targets.ts";
 import { TraceStore } from "./traces.ts";
 import { sumCounts, TrafficAggregator } from "./traffic.ts";
-import { nodeViewsOf, serviceViewsOf } from "./views.ts";
+import { nodeViewsOf, serviceViewsOf, shortIdsByNodeOf } from "./views.ts";
 
 /** The time between two polls, in ms. */
 const POLL_INTERVAL = 1_000;
@@ -46,8 +48,6 @@ const DEAD_LETTER_READ_POLLS = { every: 5, always: 30 } as const;
  */
 const BACKLOG_READ_LIMITS = { every: 5_000, share: 0.05 } as const;
 const NO_BACKLOG = { queues: [], scheduled: [], outboxes: [] } as const;
-/** The most log lines that are retained. */
-const MAX_LOG_LINES = 500;
 /** How long polling continues after the last page is closed, in ms, because the user may only be reloading the page. */
 const IDLE_STOP_DELAY = 3_000;
 
@@ -75,10 +75,8 @@ export class MeshMonitor implements AsyncDisposable {
   #pointHistory: Readonly<Record<string, Point>>[] = [];
   /** When the last poll ended, in ms on the monotonic clock. 0 before the first poll. */
   #lastPolledAt = 0;
-  /** The log lines that have not been sent to the pages yet. `#sentLines` holds those that have been sent. */
-  #unsentLines: Line[] = [];
-  #sentLines: readonly Line[] = [];
-  #deadLetters: { readonly size: number; readonly views: Update["letters"] } = { size: 0, views: [] };
+  #logs = new LogStore();
+  #deadLetters: { readonly size: number; readonly view?: LetterCount } = { size: 0 };
   /** The counts of waiting events, and the time (`stale`) at which to count them again. */
   #backlog: { readonly view: Required<Update>["backlog"]; readonly stale: number } = {
     view: NO_BACKLOG,
@@ -102,6 +100,9 @@ export class MeshMonitor implements AsyncDisposable {
   #traceStore = new TraceStore();
   #stopController: AbortController | undefined;
   #idleStopTimer: Timer | undefined;
+  /** Whether a page is open, or was open a moment ago. */
+  #isWatched = false;
+  #recordsAlways = false;
   #pollingPromise: Promise<void> = Promise.resolve();
 
   /**
@@ -123,16 +124,47 @@ export class MeshMonitor implements AsyncDisposable {
   listen(listener: (update: string) => void): Disposable {
     this.#idleStopTimer?.cancel();
     if (this.#stopController === undefined) this.#startPolling();
-    else if (this.#lastPolledAt > 0) listener(this.#fullUpdateJson());
+    if (!this.#isWatched) this.#resetCounters();
+    this.#isWatched = true;
+    if (this.#sentFields.size > 0) listener(this.#fullUpdateJson());
     this.#listeners.add(listener);
     return {
       [Symbol.dispose]: () => {
         this.#listeners.delete(listener);
         if (this.#listeners.size > 0) return;
         this.#idleStopTimer?.cancel();
-        this.#idleStopTimer = this.#line.system.clock.after(IDLE_STOP_DELAY, () => this.#stopPolling());
+        this.#idleStopTimer = this.#line.system.clock.after(IDLE_STOP_DELAY, () => {
+          this.#isWatched = false;
+          if (!this.#recordsAlways) this.#stopPolling();
+        });
       },
     };
+  }
+
+  /** Collects the nodes' recordings also while no page is open, so that they outlast the restarts under `muon dev`. */
+  recordAlways(): void {
+    this.#recordsAlways = true;
+    if (this.#stopController === undefined) this.#startPolling();
+  }
+
+  /** The latest log lines. */
+  get logs(): LogStore {
+    return this.#logs;
+  }
+
+  /** Returns all that this monitor and the nodes still know of a trace, or `null` if that is nothing. */
+  async readTrace(id: string, signal: AbortSignal): Promise<Trace | null> {
+    const found = new TraceStore();
+    for (const span of this.#traceStore.find(id)?.spans ?? []) found.add(id, span);
+    await readSpans(this.#line, this.#records, {
+      trace: id,
+      signal,
+      to: {
+        span: (trace, span) => found.add(trace, span),
+        payload: (span, payload) => this.payloads.add(span, payload),
+      },
+    });
+    return found.find(id);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -146,6 +178,8 @@ export class MeshMonitor implements AsyncDisposable {
     this.#stopController = new AbortController();
     const { signal } = this.#stopController;
     this.#pollingPromise = this.#pollingPromise.then(() => this.#pollUntilStopped(signal)).catch((error) => {
+      // Let the next page start again. A page reconnects when it gets no updates.
+      if (!signal.aborted) this.#stopPolling();
       const { detail } = redactedError(error);
       this.#sendUpdate({
         time: this.#line.system.clock.wall(),
@@ -161,7 +195,9 @@ export class MeshMonitor implements AsyncDisposable {
 
   async #pollUntilStopped(signal: AbortSignal): Promise<void> {
     const { clock } = this.#line.system;
-    this.#resetCollectedData();
+    // Discard the recordings, because the new streams send them again.
+    this.#logs = new LogStore();
+    this.#traceStore = new TraceStore();
     const registry = await this.#line.registry();
     await using cachedRegistry = createCachedRegistry({ registry, system: this.#line.system });
     const recordingStreams = new RecordingStreams(this.#line, {
@@ -174,10 +210,10 @@ export class MeshMonitor implements AsyncDisposable {
         },
         request: (request) => this.requests.add(request),
         payload: (span, payload) => this.payloads.add(span, payload),
-        line: (line) => void this.#unsentLines.push(line),
+        line: (line) => this.#logs.add(line),
       },
     });
-    for (let round = 0; !signal.aborted; round++) {
+    for (let round = 0; !signal.aborted; round = this.#isWatched ? round + 1 : 0) {
       const startedAt = clock.now();
       try {
         await this.#poll(cachedRegistry, { signal, round, recordings: recordingStreams });
@@ -196,20 +232,18 @@ export class MeshMonitor implements AsyncDisposable {
   }
 
   /**
-   * Discards all collected data before polling restarts. Otherwise the first difference between counters would cover
+   * Discards the counters when the first page opens. Otherwise the first difference between counters would cover
    * the whole time without polling.
    */
-  #resetCollectedData(): void {
+  #resetCounters(): void {
     this.#lastPolledAt = 0;
     this.#nodesDenyingBacklog.clear();
     this.#sentFields = new Map();
     this.#pointHistory = [];
-    this.#unsentLines = [];
-    this.#sentLines = [];
     this.#liveFindings = new LiveFindings(this.#line.system.clock);
     this.#pointAggregator = new PointAggregator();
     this.#trafficAggregator = new TrafficAggregator();
-    this.#traceStore = new TraceStore();
+    this.invalidateDeadLetters();
   }
 
   async #poll(
@@ -230,6 +264,12 @@ export class MeshMonitor implements AsyncDisposable {
       record.nodes.map((node): RegisteredNode => ({ record, node }))
     );
     const polledNodes = sampleNodes(registeredNodes);
+    if (!this.#isWatched) {
+      const targets = polledNodes.filter(({ record }) => hasProtocol(record));
+      recordingStreams.followOnly(targets, shortIdsByNodeOf(registeredNodes));
+      this.#traceStore.take();
+      return;
+    }
     const mesh = await this.#line.mesh();
     const responses = await Promise.all(
       polledNodes.map((target) => this.#fetchNodeStats(mesh, target, signal)),
@@ -242,7 +282,7 @@ export class MeshMonitor implements AsyncDisposable {
       this.#services = serviceViewsOf(records);
     }
     const nodes = nodeViewsOf(registeredNodes, responses, this.#liveFindings.earlierStatsByNode);
-    const ids = new Map(nodes.map(({ short }, at) => [registeredNodes[at]!.node, short]));
+    const ids = shortIdsByNodeOf(registeredNodes);
     recordingStreams.followOnly(responses.filter(({ value }) => value !== undefined), ids);
     const topics = this.#trafficAggregator.topics(records, this.descriptions);
     if (round % DEAD_LETTER_READ_POLLS.every === 0) {
@@ -279,11 +319,10 @@ export class MeshMonitor implements AsyncDisposable {
       points,
       edges: this.#trafficAggregator.edges(topics),
       topics,
-      letters: this.#deadLetters.views,
+      ...this.#deadLetters.view && { letters: this.#deadLetters.view },
       backlog: this.#backlog.view,
       findings,
       traces: this.#traceStore.take(),
-      lines: this.#unsentLines.splice(0).sort((a, b) => a.time < b.time ? -1 : 1),
     });
   }
 
@@ -309,18 +348,14 @@ export class MeshMonitor implements AsyncDisposable {
         return;
       }
       const records = polledNodes.map(({ record, node }) => ({ ...record, nodes: [node] }));
-      const pendingRead = readDeadLetters(this.#line, { records, signal, timeout: NODE_TIMEOUT, most: 100 });
+      const pendingRead = readDeadLetters(this.#line, { records, signal, timeout: NODE_TIMEOUT, most: 1 });
       this.#latestReads.deadLetters = pendingRead;
-      const { latest, unread, unreadBrokers } = await pendingRead;
-      const isUnknown = latest.length === 0 && unread.length + unreadBrokers.length > 0;
+      const list = await pendingRead;
       // If a broker could not be read, store `NaN` to force another read. Once it is reachable, it may have dead
       // letters although the count is unchanged.
-      this.#deadLetters = {
-        size: unreadBrokers.length > 0 ? NaN : size,
-        views: isUnknown ? null : latest.toReversed(),
-      };
+      this.#deadLetters = { size: list.unreadBrokers.length > 0 ? NaN : size, view: letterCountOf(list) };
     } catch {
-      this.#deadLetters = { size: 0, views: null };
+      this.#deadLetters = { size: 0, view: { count: 0, isPartial: true } };
     }
   }
 
@@ -414,11 +449,11 @@ export class MeshMonitor implements AsyncDisposable {
   }
 
   /** Sends the fields of an update that have changed to all listeners. */
-  #sendUpdate({ time, points = {}, traces = [], lines = [], ...parts }: Update): void {
+  #sendUpdate({ time, points = {}, traces = [], ...parts }: Update): void {
+    // Send everything at first, because a page that has reconnected must drop what it has.
+    const isFirst = this.#sentFields.size === 0;
     const changedFields: Record<string, string> = { time: String(time), points: JSON.stringify(points) };
     if (traces.length > 0) changedFields.traces = JSON.stringify(traces);
-    if (lines.length > 0) changedFields.lines = JSON.stringify(lines.slice(-MAX_LOG_LINES));
-    this.#sentLines = [...this.#sentLines, ...lines].slice(-MAX_LOG_LINES);
     for (const [name, part] of Object.entries(parts)) {
       const previousField = this.#sentFields.get(name);
       if (previousField?.part === part) continue;
@@ -426,7 +461,7 @@ export class MeshMonitor implements AsyncDisposable {
       this.#sentFields.set(name, { part, text: fieldJson });
       if (previousField?.text !== fieldJson) changedFields[name] = fieldJson;
     }
-    const updateJson = joinAsJsonObject(changedFields);
+    const updateJson = isFirst ? this.#fullUpdateJson() : joinAsJsonObject(changedFields);
     for (const listener of this.#listeners) listener(updateJson);
   }
 
@@ -437,7 +472,6 @@ export class MeshMonitor implements AsyncDisposable {
       time: String(this.#line.system.clock.wall()),
       history: JSON.stringify(this.#pointHistory),
       traces: JSON.stringify(this.#traceStore.latest),
-      lines: JSON.stringify(this.#sentLines),
     });
   }
 }

@@ -62,7 +62,11 @@ describe("the page of muon web", { skip }, () => {
     page.waitForFunction((wanted) => document.querySelector("main")?.innerText.includes(wanted), {}, text);
   /** A click could miss the button, because the tables above it gain and lose rows at any moment. */
   const press = async (selector: string) => await (await page.waitForSelector(selector))!.press("Enter");
-  const open = (path: string) => page.evaluate((hash) => void (location.hash = hash), path);
+  const open = async (path: string) => {
+    // Leave all lists, because the pointer pauses them.
+    await page.mouse.move(0, 0);
+    await page.evaluate((hash) => void (location.hash = hash), path);
+  };
 
   test("says how long it has counted, because it has not seen earlier calls", async () => {
     await open("/services");
@@ -164,7 +168,9 @@ describe("the page of muon web", { skip }, () => {
     );
     await shows("there is no template for 9 items");
     await press("td button");
-    await shows("None. Events that no handler can process appear here.");
+    await shows("On its way");
+    await page.focus("main");
+    await shows("Deliver again");
     await shows("there is no template for 9 items");
   });
 
@@ -190,6 +196,7 @@ describe("the page of muon web", { skip }, () => {
         press(`xpath///tr[contains(., "cannot file ${topic}")]//button`),
       ]);
       assert.ok(response.ok());
+      await page.focus("main");
       await until(() => handled.includes(topic));
     };
     await deliverAgain("invoice.paid");

@@ -5,18 +5,20 @@
  */
 
 import type { CommandLine } from "../process/command_line.ts";
-import { recordingOf } from "../../os/nodes/recordings.ts";
+import { readRecordings, recordingOf } from "../../os/nodes/recordings.ts";
 import { MuonError, type ServiceRecord } from "../../plugin.ts";
 import { isCallersMistake } from "../../runtime/model/call_stats.ts";
-import type { Span } from "../../runtime/model/span.ts";
-import { formatLogFields } from "./log_fields.ts";
+import type { RecordedLine, Span } from "../../runtime/model/span.ts";
+import { formatLogFields, printable } from "./log_fields.ts";
 import type { Line, SpanView } from "./model.ts";
 import { processOf, type RegisteredNode } from "./targets.ts";
 
 /** How often a node sends its new records, in ms. It is just under the second between two updates of the pages. */
 const SEND_INTERVAL = 900;
 /** How many earlier calls, events and log lines are read from each node when its stream opens. */
-const INITIAL_RECORD_COUNT = 500;
+const INITIAL_RECORD_COUNT = 1_000;
+/** The most processes of which the last log line is remembered. */
+const MAX_KNOWN_PROCESSES = 1_000;
 /** The fields of a log line that have their own property in {@link Line}, and so are not listed among its other fields. */
 const STANDARD_LOG_FIELDS = new Set(["time", "level", "message", "service", "trace"]);
 
@@ -28,8 +30,8 @@ export interface RecordingReceiver {
   payload(span: string, payload: unknown): void;
   /** Called for each HTTP request to a node's site. */
   request(request: unknown): void;
-  /** Called for each log line. */
-  line(line: Line): void;
+  /** Called once for each log line. */
+  line(line: Omit<Line, "id">): void;
 }
 
 /** Keeps a stream of recordings open to each process. */
@@ -43,6 +45,8 @@ export class RecordingStreams {
    * dashboard. They are not requested again.
    */
   readonly #refusingProcesses = new Set<string>();
+  /** The time of the last line of each process, and how many of its lines had that time. */
+  readonly #lastLines = new Map<string, { readonly time: string; readonly count: number }>();
 
   /** @param options `to` receives the recordings. Aborting `signal` ends all streams. */
   constructor(
@@ -80,30 +84,66 @@ export class RecordingStreams {
   ): Promise<void> {
     const nodeAccess = { caller: await this.#line.mesh(), system: this.#line.system };
     const request = { latest: INITIAL_RECORD_COUNT, follow: true, interval: SEND_INTERVAL, payloads: true };
+    const isNewLine = this.#newLineFilter(processOf({ record, node }));
     for await (
       const { calls, spans, lines, requests = [] } of recordingOf(nodeAccess, { record, node }, {
         request,
         signal,
       })
     ) {
-      for (const span of [...calls, ...spans]) if (!isDebugEndpoint(span.endpoint)) this.#add(span);
+      for (const span of [...calls, ...spans]) addSpan(span, this.#receiver);
       for (const request of requests) this.#receiver.request(request);
-      for (const logLine of lines) {
+      for (const logLine of lines.filter(isNewLine)) {
         if (!isDebugEndpoint(logLine.method)) this.#receiver.line(lineOf(logLine, { record, name }));
       }
     }
   }
 
-  #add({ payload, ...span }: Span): void {
-    const hasPayload = payload !== undefined && span.id !== undefined;
-    if (hasPayload) this.#receiver.payload(span.id!, payload);
-    const isMistake = (span.kind === "client" || span.kind === "server") && isCallersMistake(span.status);
-    this.#receiver.span(span.trace, {
-      ...span,
-      ...hasPayload && { hasPayload },
-      ...isMistake && { isMistake },
-    });
+  /**
+   * Returns a filter for the lines of a new stream. The stream begins with earlier lines, which a previous stream of the
+   * process may have delivered, as before the process stood still.
+   */
+  #newLineFilter(process: string): (line: RecordedLine) => boolean {
+    let delivered = this.#lastLines.get(process);
+    let last = { time: "", count: 0 };
+    return ({ time }) => {
+      last = { time, count: time === last.time ? last.count + 1 : 1 };
+      if (delivered && (time === delivered.time ? last.count <= delivered.count : time < delivered.time)) {
+        return false;
+      }
+      // Compare no further line, because the node's clock may be set back.
+      delivered = undefined;
+      this.#lastLines.delete(process);
+      this.#lastLines.set(process, last);
+      if (this.#lastLines.size > MAX_KNOWN_PROCESSES) {
+        this.#lastLines.delete(this.#lastLines.keys().next().value!);
+      }
+      return true;
+    };
   }
+}
+
+/** Asks all nodes for the spans of one trace, as `muon trace` does. */
+export async function readSpans(
+  line: Pick<CommandLine, "mesh" | "system">,
+  records: readonly ServiceRecord[],
+  { trace, to, signal }: { readonly trace: string; readonly to: SpanReceiver; readonly signal: AbortSignal },
+): Promise<void> {
+  await readRecordings({ caller: await line.mesh(), system: line.system }, records, {
+    request: { what: ["calls", "spans"], trace, payloads: true },
+    signal,
+    take: ({ calls, spans }) => [...calls, ...spans].forEach((span) => addSpan(span, to)),
+  });
+}
+
+type SpanReceiver = Pick<RecordingReceiver, "span" | "payload">;
+
+function addSpan({ payload, ...span }: Span, receiver: SpanReceiver): void {
+  if (isDebugEndpoint(span.endpoint)) return;
+  const hasPayload = payload !== undefined && span.id !== undefined;
+  if (hasPayload) receiver.payload(span.id!, payload);
+  const isMistake = (span.kind === "client" || span.kind === "server") && isCallersMistake(span.status);
+  receiver.span(span.trace, { ...span, ...hasPayload && { hasPayload }, ...isMistake && { isMistake } });
 }
 
 /** Whether an endpoint is a `Debug.*` endpoint, which tools such as the dashboard call. */
@@ -114,13 +154,13 @@ function isDebugEndpoint(endpoint: unknown): boolean {
 function lineOf(
   line: Readonly<Record<string, unknown>>,
   { record, name }: { readonly record: ServiceRecord; readonly name: string },
-): Line {
+): Omit<Line, "id"> {
   const toText = (value: unknown) => typeof value === "string" ? value : JSON.stringify(value) ?? "";
   const otherFields = Object.entries(line).filter(([key]) => !STANDARD_LOG_FIELDS.has(key));
   return {
     time: toText(line.time),
     level: toText(line.level),
-    message: toText(line.message),
+    message: printable(toText(line.message)),
     service: typeof line.service === "string" ? line.service : record.name,
     node: name,
     fields: formatLogFields(otherFields),

@@ -81,6 +81,10 @@ test(
     await page.type(".requests input", "post refund");
     await shows(failed.filter((row) => row.startsWith("POST")));
     await (await page.waitForSelector(".requests a.row")).click();
+    await page.waitForSelector(".details h2");
+    await page.goBack();
+    await shows(failed.filter((row) => row.startsWith("POST")));
+    await page.goForward();
     await page.waitForFunction(() => document.querySelector(".details h2")?.textContent === "shop refund");
   },
 );

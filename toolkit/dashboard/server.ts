@@ -19,7 +19,6 @@ import { CommandError } from "../cli/command.ts";
 import { pinToNodeOptions } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
-import { redriveDeadLetters } from "../inspect/dead_letters.ts";
 import { deliverEventNow, readLater } from "../inspect/delayed_events.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
 import { readResourceUsage } from "../inspect/resources.ts";
@@ -27,6 +26,7 @@ import { WorkflowOperatorClient } from "../inspect/workflows.ts";
 import { appRoutesOf } from "./app_routes.ts";
 import { streamTestCall, tokenCallOptions } from "./call.ts";
 import { runInConsole } from "./console.ts";
+import { readLetterPage, redeliver } from "./dead_letters.ts";
 import type { MeshMonitor } from "./monitor.ts";
 import { pageFile } from "../../web/static/page_files.ts";
 import { objectOrEmpty } from "./stats.ts";
@@ -58,6 +58,10 @@ type RouteHandler = (request: Request, url: URL) => Response | Promise<Response>
  * | `GET /-/routes?name=` | the routes of its `service.app` |
  * | `GET /-/payload?span=` | the input and output of a recorded call |
  * | `GET /-/requests` | the latest HTTP requests of the site under `muon dev` |
+ * | `GET /-/trace?id=` | a trace, also one that the updates have left out |
+ * | `GET /-/lines?words=&level=&service=&before=` | a page of log lines |
+ * | `GET /-/letters?skip=` | a page of dead letters |
+ * | `GET /-/signed-in` | whether the browser has signed in with the token, and so can sign out |
  * | `POST /-/call` | calls a method, and streams the events of the call, one JSON object per line |
  * | `POST /-/command` | runs a command of `muon`, and responds with its output |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
@@ -86,42 +90,21 @@ export function createDashboardHandler(
       jsonResponse(await appRoutesOf(line, url.searchParams.get("name") ?? "", signal)),
     "GET /-/payload": (_, url) => jsonResponse(monitor.payloads.of(url.searchParams.get("span") ?? "")),
     "GET /-/requests": () => jsonResponse(monitor.requests.latest),
+    "GET /-/trace": async ({ signal }, url) =>
+      jsonResponse(await monitor.readTrace(url.searchParams.get("id") ?? "", signal)),
+    "GET /-/lines": (_, url) => jsonResponse(monitor.logs.find(Object.fromEntries(url.searchParams))),
+    "GET /-/letters": async ({ signal }, url) =>
+      jsonResponse(
+        await readLetterPage(line, Math.max(0, Number(url.searchParams.get("skip")) || 0), signal),
+      ),
+    "GET /-/signed-in": ({ headers }) => jsonResponse(/\bmuon_web_\d*=/.test(headers.get("cookie") ?? "")),
     "POST /-/call": async (request) => await streamTestCall(line, await bodyOf(request), request.signal),
     "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),
     "POST /-/redrive": async (request) => {
       const { id } = objectOrEmpty(await bodyOf(request));
-      const records = await recordsOf(await line.registry());
-      const {
-        again,
-        letters: [skipped] = [],
-        notRemoved: [unremovedLetter] = [],
-        unread,
-        unreadBrokers,
-        otherQueues,
-      } = await redriveDeadLetters(line, {
-        records,
-        id: String(id),
-        signal: request.signal,
-      });
-      monitor.invalidateDeadLetters();
-      const firstUnreadSource = unread[0] ?? unreadBrokers[0];
-      if (firstUnreadSource !== undefined && (again === 0 || id === "all")) throw firstUnreadSource.error;
-      if (unremovedLetter !== undefined) throw new MuonError("failed_precondition", unremovedLetter.reason);
-      if (skipped !== undefined) {
-        throw new MuonError(
-          "failed_precondition",
-          `Delivering ${again} again, but not ${skipped.id}: ${skipped.reason}`,
-        );
-      }
-      if (otherQueues.size > 0) {
-        throw new MuonError(
-          "failed_precondition",
-          `Delivering ${again} again, but not those of queues that no running service has: ${
-            [...otherQueues].join(", ")
-          }`,
-        );
-      }
-      if (again === 0 && id !== "all") throw new MuonError("not_found", `There is no dead letter ${id}`);
+      const again = await redeliver(line, String(id), request.signal).finally(() =>
+        monitor.invalidateDeadLetters()
+      );
       return jsonResponse({ again });
     },
     "GET /-/later": async ({ signal }, url) => {

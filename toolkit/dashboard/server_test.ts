@@ -130,7 +130,8 @@ describe("muon web", () => {
 
   test("shows dead letters, and delivers them again", async () => {
     await shop.mesh.call("shop.orders", "Orders.Place", { user: "u1", sku: "sku-1", quantity: 9 });
-    const { letters } = await look((state) => (state.letters?.length ?? 0) > 0);
+    await look((state) => state.letters?.count === 1);
+    const { letters } = await (await ask("/-/letters")).json();
     assert.deepEqual([letters![0]!.topic, letters![0]!.reason], [
       "order.placed",
       "there is no template for 9 items",

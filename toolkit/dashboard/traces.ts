@@ -96,6 +96,11 @@ export class TraceStore {
     return [...this.#sentTraceIds].slice(-INITIAL_TRACE_COUNT).map((id) => this.#traceOf(id));
   }
 
+  /** Returns a trace, whether or not it was sent to the pages, or `null` if it is not stored. */
+  find(id: string): Trace | null {
+    return this.#spansByTrace.has(id) ? this.#traceOf(id) : null;
+  }
+
   #traceOf(id: string): Trace {
     return { id, spans: this.#spansByTrace.get(id)!.toSorted((a, b) => a.start - b.start) };
   }
@@ -126,6 +131,8 @@ export class TraceStore {
  * before the handler ends.
  */
 function hasRootSpan(spans: readonly SpanView[]): boolean {
-  const earliestSpan = spans.reduce((a, b) => b.start < a.start ? b : a);
-  return earliestSpan.from === undefined;
+  const { from } = spans.reduce((a, b) => b.start < a.start ? b : a);
+  // Also look for the caller's span, because a handler and its first call may begin in the same millisecond.
+  return from === undefined ||
+    spans.some(({ kind, service }) => service === from && (kind === "server" || kind === "consumer"));
 }

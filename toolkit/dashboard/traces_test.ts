@@ -13,3 +13,19 @@ test("a page gets every call of a burst under muon dev, and a sample elsewhere",
   };
   assert.deepEqual([shown(true), shown(false)], [50, 10]);
 });
+
+test("a trace is sent once its root is there, also if a store's span sorts first", () => {
+  const traces = new TraceStore();
+  traces.add("t", {
+    kind: "client",
+    service: "sqlite",
+    store: true,
+    from: "orders",
+    start: 1,
+    ms: 1,
+    status: "ok",
+  });
+  assert.deepEqual([...traces.take(), ...traces.take()], []);
+  traces.add("t", { kind: "server", service: "orders", start: 1, ms: 2, status: "ok" });
+  assert.equal(traces.take().length, 1);
+});

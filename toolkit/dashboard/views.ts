@@ -63,11 +63,7 @@ export function nodeViewsOf(
   earlier: ReadonlyMap<string, NodeStatistics>,
 ): readonly NodeView[] {
   const responsesByNode = new Map(responses.map((response) => [response.node, response]));
-  const shortIdsByNode = new Map(
-    [...Map.groupBy(registeredNodes, ({ record }) => record.name).values()].flatMap((nodes) => [
-      ...shortNodeIdsOf([...new Set(nodes.map(({ record }) => record))]),
-    ]),
-  );
+  const shortIdsByNode = shortIdsByNodeOf(registeredNodes);
   return registeredNodes.map(({ record, node }) => {
     const response = responsesByNode.get(node);
     const stats = response?.value;
@@ -96,6 +92,17 @@ export function nodeViewsOf(
       ...(stats === undefined ? {} : statisticsFieldsOf(stats, earlier.get(node.id) ?? stats)),
     };
   });
+}
+
+/** Returns the ids of the nodes for display, each abbreviated as far as its service allows. */
+export function shortIdsByNodeOf(
+  registeredNodes: readonly RegisteredNode[],
+): ReadonlyMap<RegisteredNode["node"], string> {
+  return new Map(
+    [...Map.groupBy(registeredNodes, ({ record }) => record.name).values()].flatMap((nodes) => [
+      ...shortNodeIdsOf([...new Set(nodes.map(({ record }) => record))]),
+    ]),
+  );
 }
 
 function statisticsFieldsOf(stats: NodeStatistics, earlier: NodeStatistics): Partial<NodeView> {

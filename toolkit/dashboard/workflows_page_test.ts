@@ -5,14 +5,15 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { createService, SILENT } from "../../mod.ts";
-import { workflows } from "../../os/mod.ts";
+import { createService, Method, Service, SILENT } from "../../mod.ts";
+import { once, Workflow, workflows } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { Clubs, startClubs } from "../../tests/support/clubs.ts";
 import { FailingOrders, startOrders } from "../../tests/support/failing_orders.ts";
 import { Parcels, startParcels } from "../../tests/support/parcels.ts";
+import { serverOrSkip } from "../../tests/support/server.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { without } from "../../tools/programs.ts";
@@ -30,7 +31,14 @@ async function history() {
   return await Array.fromAsync(kv.list("muon.flow/"), ({ key, value }) => ({ key, value }));
 }
 
-describe("the page for workflows", { skip: without("chromium") }, () => {
+const [postgres, redis] = [await serverOrSkip("postgres"), await serverOrSkip("redis")];
+const STORES = [["memory", { url: "memory:" }], ["PostgreSQL", postgres], ["Redis", redis]];
+
+for (const [name, { url, skip }] of STORES) {
+  describe(`the page for workflows in ${name}`, { skip: without("chromium") || skip }, () => testPage(url));
+}
+
+function testPage(kv) {
   const opened = new AsyncDisposableStack();
   const parcels = new Parcels();
   const errors = [];
@@ -39,7 +47,7 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
   let serve;
 
   before(async () => {
-    const options = { registry: "memory", broker: "memory", settings: { kv: "memory:" } };
+    const options = { registry: "memory", broker: "memory", settings: { kv } };
     const service = opened.use(createService({ ...options, log: SILENT }).handle(parcels));
     await service.start();
     await (await service.use(stores).of("muon.flow").open()).commit(await history());
@@ -60,8 +68,15 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
 
   const shows = (text) =>
     page.waitForFunction((wanted) => document.querySelector("main")?.innerText.includes(wanted), {}, text);
-  const open = (path) => page.evaluate((hash) => void (location.hash = hash), `/workflows${path}`);
-  const press = (text) => page.locator(`xpath///button[.="${text}"]`).click();
+  const open = async (path) => {
+    await page.mouse.move(0, 0);
+    await page.evaluate((hash) => void (location.hash = hash), `/workflows${path}`);
+  };
+  /** Clicks twice, and then leaves, because the pointer pauses a list. */
+  const press = async (text) => {
+    await page.locator(`xpath///button[.="${text}"]`).click({ count: 2, delay: 60 });
+    await page.mouse.move(0, 0);
+  };
   const lists = (ids) =>
     page.waitForFunction(
       (wanted) => [...document.querySelectorAll(".runs .row")].map((a) => a.textContent).join() === wanted,
@@ -105,6 +120,10 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     await lists("p-4");
     await page.click(".runs .row");
     await shows("Next try");
+    await page.goBack();
+    await lists("p-4");
+    assert.equal(await page.$eval(".runs select", ({ value }) => value), "blocked");
+    await page.goForward();
     parcels.hasBug = false;
     await press("Resume");
     await shows("waits for delivered");
@@ -163,6 +182,11 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     await until(() => orders.shipped.length === 111);
     // Only the two refused runs are left in the group.
     await shows("Undone, so they cannot be retried");
+    await open("/orders/fulfil/undoes-1");
+    await shows("Not possible: it has undone a step");
+    assert.equal(await page.$(".run header .actions button"), null);
+    await open("/orders/fulfil");
+    await page.waitForSelector(".runs select");
   });
 
   test("cancels by a filter, and forgets the count when the filter changes", async () => {
@@ -190,6 +214,39 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     await shows("waits for its child");
   });
 
+  test("resumes a run whose step has an unknown outcome, and says when its service has stopped", async () => {
+    let bookings = 0;
+    @Service("bank")
+    class Bank {
+      @Method({ interceptors: [once({ by: () => "bank" })] })
+      book() {
+        if (++bookings === 1) throw new Error("The connection has broken");
+      }
+
+      @Workflow({})
+      async pay(_, flow) {
+        await flow.step("book", (ctx, { key }) => ctx.client("bank").book({}, { idempotencyKey: key }));
+      }
+    }
+    const bank = await serve(Bank);
+    await workflows(bank, "bank").pay("1").start();
+    await open("/bank/pay/1");
+    await shows("--no_effect");
+    assert.match(await page.$eval(".time-line li", ({ innerText }) => innerText), /book\s+blocked/);
+    await press("Resume with no effect…");
+    await shows("it takes effect twice");
+    assert.equal(bookings, 1);
+    await press("It had no effect: resume");
+    await page.waitForSelector(".run [data-state=done]");
+    assert.equal(bookings, 2);
+
+    await open("/bank/pay");
+    await lists("1");
+    await bank.stop();
+    await shows("No running node of bank has the workflow pay");
+    await lists("");
+  });
+
   test("has a console that reaches all operations, and asks before a change", async () => {
     const command = (text) =>
       page.evaluate(async (body) => {
@@ -200,4 +257,4 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     assert.match(await command("workflows cancel parcels ship p-2"), /"confirm":"muon workflows"/);
     assert.deepEqual(errors, []);
   });
-});
+}

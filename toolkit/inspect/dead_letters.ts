@@ -62,7 +62,8 @@ export interface UnreachedDeadLetters extends UnreadSources {
 /**
  * Reads the dead letters.
  *
- * @param options `most` is how many of the latest dead letters are returned in detail. Each node returns at most 100.
+ * @param options `most` is how many of the latest dead letters are returned in detail.
+ *   With `Infinity`, each node returns at most 100.
  */
 export async function readDeadLetters(
   line: CommandDependencies,
@@ -72,7 +73,7 @@ export async function readDeadLetters(
   const { results, ...missing } = await applyToDeadLetterStores(line, options, {
     stored: (letters) => listDeadLetters(letters, most, query),
     endpoint: "Debug.Letters",
-    input: { only: query },
+    input: { only: query, ...most < Infinity && { most } },
     read: sanitizeList,
   });
   const countsByTopic = Map.groupBy(results.flatMap(({ topics }) => topics), ({ topic }) => topic);

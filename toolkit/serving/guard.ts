@@ -271,40 +271,54 @@ export class Guard {
     const bearerToken = headers.get("authorization")?.match(/^Bearer (.+)$/i)?.[1];
     const cookies = headers.get("cookie")?.split("; ") ?? [];
     if (bearerToken !== undefined && secretsEqual(bearerToken, token)) return undefined;
-    if (cookies.some((each) => secretsEqual(each, `${cookieName}=${cookieValue}`))) return undefined;
-    const { pathname, searchParams, protocol } = new URL(url);
-    const queryToken = method === "GET" ? searchParams.get("token") : null;
-    if (queryToken !== null && secretsEqual(queryToken, token)) {
-      // Redirect, so that the token does not stay in the address bar, where others could see it. For the dashboard, use
-      // a relative location and set no cookie path: only the browser knows the path below which a proxy serves it, and
-      // the browser limits the cookie to that path.
-      const isRelative = this.#isDashboard && pathname === "/";
+    const { pathname, search, searchParams, protocol } = new URL(url);
+    // For the dashboard, use a relative location and set no cookie path: only the browser knows the path below which a
+    // proxy serves it, and the browser limits the cookie to that path.
+    const isRelative = this.#isDashboard && pathname === "/";
+    const location = isRelative ? "./" : pathname.replace(/^\/+/, "/");
+    const isSecure = protocol === "https:" || headers.get("x-forwarded-proto")?.startsWith("https") === true;
+    const cookieHeader = (value: string, maxAge: number) => ({
+      "set-cookie":
+        `${cookieName}=${value}; ${isRelative ? "" : "Path=/; "}HttpOnly; SameSite=Lax; Max-Age=${maxAge}` +
+        (isSecure ? "; Secure" : ""),
+    });
+    if (isRelative && method === "POST" && searchParams.has("sign_out")) {
+      return Response.json(null, { headers: cookieHeader("", 0) });
+    }
+    // Also read `+` as itself, because people paste a token into a link without encoding it.
+    const queryTokens = method === "GET"
+      ? [search, search.replaceAll("+", "%2B")].flatMap((query) =>
+        new URLSearchParams(query).get("token") ?? []
+      )
+      : [];
+    // Redirect after any token, so that it does not stay in the address bar, where others could see it.
+    if (queryTokens.some((each) => secretsEqual(each, token))) {
       return new Response(null, {
         status: 303,
-        headers: {
-          location: isRelative ? "./" : pathname.replace(/^\/+/, "/"),
-          "set-cookie":
-            `${cookieName}=${cookieValue}; ${
-              isRelative ? "" : "Path=/; "
-            }HttpOnly; SameSite=Lax; Max-Age=${TOKEN_COOKIE_MAX_AGE}` +
-            (protocol === "https:" ? "; Secure" : ""),
-        },
+        headers: { location, ...cookieHeader(cookieValue, TOKEN_COOKIE_MAX_AGE) },
       });
     }
+    if (cookies.some((each) => secretsEqual(each, `${cookieName}=${cookieValue}`))) return undefined;
     if (headers.get("accept")?.includes("text/html") !== true) {
       return refusalResponse("unauthenticated", "this server needs its token: authorization: Bearer TOKEN");
     }
-    return new Response(SIGN_IN_PAGE, {
+    if (queryTokens.length > 0) {
+      return new Response(null, { status: 303, headers: { location: `${location}?wrong_token` } });
+    }
+    return new Response(signInPage(searchParams.has("wrong_token")), {
       status: 401,
       headers: { "content-type": "text/html; charset=utf-8" },
     });
   }
 }
 
-const SIGN_IN_PAGE = `<!doctype html><html lang="en"><meta charset="utf-8"><title>muon</title>
+function signInPage(wasTokenWrong: boolean): string {
+  return `<!doctype html><html lang="en"><meta charset="utf-8"><title>muon</title>
 <meta name="viewport" content="width=device-width"><meta name="color-scheme" content="light dark">
 <h1>muon</h1><form><label>Token <input name="token" type="password" required autofocus></label> <button>Sign in</button></form>
+${wasTokenWrong ? '<p role="alert"><b>That token is wrong.</b></p>' : ""}
 <p>It is in the link that the command has printed, unless you have set it yourself.</p></html>`;
+}
 
 /** Returns the host name and port that a request was sent to. */
 function hostOf({ headers, url }: GuardedRequest): URL | undefined {

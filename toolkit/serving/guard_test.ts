@@ -177,7 +177,15 @@ test("a server with a token is open to those who show it, in a header or once in
   assert.equal((await send(server, { headers: bearer(TOKEN) })).status, 200);
   const form = await send(server, { headers: html });
   assert.deepEqual([form.status, form.text.includes('name="token"')], [401, true]);
-  assert.equal((await send(server, { path: "/?token=wrong", headers: html })).status, 401);
+  const wrong = await send(server, { path: "/?token=wrong", headers: html });
+  assert.deepEqual([wrong.headers.location, wrong.headers["set-cookie"]], ["/?wrong_token", undefined]);
+  const again = await send(server, { path: wrong.headers.location, headers: html });
+  assert.deepEqual([again.status, again.text.includes("wrong"), form.text.includes("wrong")], [
+    401,
+    true,
+    false,
+  ]);
+  assert.equal((await send(server, { path: "/?token=wrong" })).status, 401);
 
   const signedIn = await send(server, {
     path: `//evil.example/?token=${encodeURIComponent(TOKEN)}`,
@@ -217,7 +225,12 @@ test("the dashboard signs a browser in below the path that only the browser know
   await using server = await serve({ token: TOKEN, isDashboard: true });
   const { headers } = await send(server, { path: `/?token=${encodeURIComponent(TOKEN)}` });
   assert.equal(headers.location, "./");
-  assert.doesNotMatch(headers["set-cookie"]![0]!, /Path=/);
+  assert.doesNotMatch(headers["set-cookie"]![0]!, /Path=|Secure/);
+  const behindTls = {
+    path: `/?token=${encodeURIComponent(TOKEN)}`,
+    headers: { "x-forwarded-proto": "https" },
+  };
+  assert.match((await send(server, behindTls)).headers["set-cookie"]![0]!, /; Secure$/);
 });
 
 test("a server that other machines can reach needs a token, and TLS", async () => {

@@ -55,6 +55,8 @@ export interface GuardedHandlers extends Pick<SiteProtocol, "hasApp" | "native">
    * any host name. If it returns `undefined`, the request stays refused.
    */
   readonly isReady?: () => boolean | undefined;
+  /** Is told of each request that the guard has responded to, and that therefore reaches no handler. */
+  readonly onRefusal?: (request: BareRequest, response: Response) => void;
 }
 
 /**
@@ -189,7 +191,7 @@ export async function serveGuarded(
 /** Returns a protocol that passes only the requests that the guard accepts to the handlers. */
 function guardedProtocol(
   guard: Guard,
-  { name, matches, fetch, answer, upgrade, door, hasApp, isReady }:
+  { name, matches, fetch, answer, upgrade, door, hasApp, isReady, onRefusal }:
     & ServerSection
     & Pick<GuardOptions, "name" | "door">,
 ): SiteProtocol {
@@ -199,7 +201,9 @@ function guardedProtocol(
     const isProbeReady = refusalResponse && isReadinessProbe({ method, path: pathOf(request) })
       ? isReady?.()
       : undefined;
-    return isProbeReady === undefined ? refusalResponse : responseOf(readinessResponse(method, isProbeReady));
+    if (isProbeReady !== undefined) return responseOf(readinessResponse(method, isProbeReady));
+    if (refusalResponse !== undefined) onRefusal?.(request, refusalResponse);
+    return refusalResponse;
   };
   const withGuard = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
     const refusalResponse = refusalOf(request);

@@ -264,6 +264,10 @@ export interface RunDetails extends RunStatus, RunAccount {
    * @default {never, or a node is working on the run}
    */
   readonly due?: number | undefined;
+  /** Whether a step waits for an operator, who may give it a new key with `noEffect`. @default {false} */
+  readonly takesNoEffect?: true | undefined;
+  /** Whether the run has failed after it had undone a step, so that it cannot be retried. @default {false} */
+  readonly hasUndone?: true | undefined;
   /** The run that started this run with `flow.call`. It has `account` if the parent belongs to an account. */
   readonly parent?: ChildRun | undefined;
   /** The id of the run's trace. */

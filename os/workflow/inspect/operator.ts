@@ -12,6 +12,7 @@ import { readStarterAccount } from "../accounts.ts";
 import type { Engine } from "../engine.ts";
 import { exportJournal } from "../replay/exported.ts";
 import { type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
+import { stepAwaitingOperator } from "../retry/new_key.ts";
 import { MAX_LISTED_OPEN_TASKS } from "../run/run_records.ts";
 import { statusOf } from "../store/run_record.ts";
 import { isAccountScopedId, publicId } from "../store/run_id.ts";
@@ -156,6 +157,8 @@ async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string
     now: Math.floor(system.clock.wall()),
     canceled: runRecord.canceled === true,
     due: runRecord.owner === undefined ? runRecord.due : undefined,
+    ...stepAwaitingOperator(runRecord, facts) && { takesNoEffect: true },
+    ...runRecord.hasUndone && { hasUndone: true },
     parent: runRecord.parent && {
       workflow: runRecord.parent.workflow,
       id: publicId(runRecord.parent.id),

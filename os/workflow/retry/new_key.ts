@@ -7,7 +7,7 @@
 
 import { ownError } from "../../../runtime/model/own_errors.ts";
 import { reasonFieldsOf } from "../replay/explanation.ts";
-import type { JournalTaskEntry } from "../replay/journal_entries.ts";
+import type { JournalEntry, JournalTaskEntry } from "../replay/journal_entries.ts";
 import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
@@ -23,16 +23,8 @@ export async function withNewKey(
   runs: RunStore,
   { id, head: runRecord }: Omit<StoredRunRecord, "revision">,
 ): Promise<RunRecord> {
-  const { step } = reasonFieldsOf(runRecord);
-  const waitsForOperator = runRecord.state === "blocked" && runRecord.due === undefined;
-  const journalEntries = waitsForOperator ? (await runs.journal(id, runRecord)).facts : [];
-  const lastStepEntry = journalEntries.findLast((journalEntry): journalEntry is JournalTaskEntry =>
-    "name" in journalEntry && journalEntry.name === step
-  );
-  if (
-    lastStepEntry === undefined ||
-    !(lastStepEntry.type === "undo" || (lastStepEntry.type === "step" && lastStepEntry.kind === "retry"))
-  ) {
+  const lastStepEntry = stepAwaitingOperator(runRecord, (await runs.journal(id, runRecord)).facts);
+  if (lastStepEntry === undefined) {
     throw ownError(
       "failed_precondition",
       `The run "${publicId(id)}" has no step that waits for an operator, so no step gets a new key`,
@@ -43,4 +35,17 @@ export async function withNewKey(
     ...runRecord,
     newKeys: { ...runRecord.newKeys, [taskKey]: (runRecord.newKeys?.[taskKey] ?? 0) + 1 },
   };
+}
+
+/** Returns the last entry of the step or undo that waits for an operator, if there is one. */
+export function stepAwaitingOperator(
+  runRecord: RunRecord,
+  journalEntries: readonly JournalEntry[],
+): JournalTaskEntry | undefined {
+  if (runRecord.state !== "blocked" || runRecord.due !== undefined) return undefined;
+  const { step } = reasonFieldsOf(runRecord);
+  const entry = journalEntries.findLast((each): each is JournalTaskEntry =>
+    "name" in each && each.name === step
+  );
+  return entry?.type === "undo" || (entry?.type === "step" && entry.kind === "retry") ? entry : undefined;
 }

@@ -146,6 +146,7 @@ async function startGateway(
   handlers.push(
     ...goMicroHandlers.map((handler) => withPaths([`ALL /* (--api_handler ${handlerName})`], handler)),
   );
+  const requestRecorder = recordRequest && new RequestRecorder(commandLine.system, recordRequest);
   const gateway = await checked(
     async () =>
       await openGateway({
@@ -169,7 +170,7 @@ async function startGateway(
         hasProbe: true,
         webTimeout: commandLine.flags.timeout,
         auth: flags.api_auth,
-        requests: recordRequest && new RequestRecorder(commandLine.system, recordRequest),
+        requests: requestRecorder,
       }),
     "muon help api",
   );
@@ -217,6 +218,8 @@ async function startGateway(
     upgrade: scoped(runInScope, gateway.upgrade),
     ...siteServerRequirements,
     isReady: () => gateway.isReady(),
+    onRefusal: (request, { status }) =>
+      void requestRecorder?.around(request, { peer: { address: "" }, statusOf: () => status }, () => {}),
     ops: opsEndpoints,
   });
   openedResources.push(server);

@@ -64,10 +64,9 @@ export async function startDevServers(
   const recordRequest = (request: RecordedRequest): void => requestStore.add(request);
   // Call this only after the gateway has started, because the gateway's flags decide how the shared mesh is opened.
   const serveDashboard = async (): Promise<string> => {
-    const dashboardHandler = createDashboardHandler({
-      line: commandLine,
-      monitor: trackResource(new MeshMonitor(commandLine, requestStore)),
-    });
+    const monitor = trackResource(new MeshMonitor(commandLine, requestStore));
+    monitor.recordAlways();
+    const dashboardHandler = createDashboardHandler({ line: commandLine, monitor });
     const { url } = trackResource(
       await serveWithPortFallback(
         options.web,
@@ -77,6 +76,7 @@ export async function startDevServers(
             address,
             token: options.webToken,
             authFlag: null,
+            isDashboard: true,
             fetch: dashboardHandler,
           }),
       ),

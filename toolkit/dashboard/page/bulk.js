@@ -6,6 +6,7 @@
  */
 
 import { requestJson } from "./asked.js";
+import { ActionButton } from "./buttons.js";
 import { html, useEffect, useState } from "./preact.js";
 
 /** @import { BulkOutcome, RefusedRuns, RunCriteria, SelectedRun, RunSelection } from "../../../os/workflow/inspect/messages.ts" */
@@ -119,7 +120,7 @@ export function BulkActionDialog({ action, filter, changed, close }) {
 
   const [verb, pastTense] = BULK_ACTION_LABELS[action];
   const renderCloseButton = (/** @type {string} */ text) =>
-    html`<button type="button" onClick=${close}>${text}</button>`;
+    html`<${ActionButton} action=${close}>${text}<//>`;
   const confirmAction = () => setProgress({ ...progress, phase: "changing" });
   const [content, buttons] = phase === "counting"
     ? [html`<p>Counting: ${runsText(runs.length)} so far…</p>`, renderCloseButton("Stop")]
@@ -128,7 +129,7 @@ export function BulkActionDialog({ action, filter, changed, close }) {
       html`<label>${processedCount} of ${
         runsText(runs.length)
       } <progress max=${runs.length} value=${processedCount} /></label>`,
-      html`<button type="button" disabled=${isStopping} onClick=${() => setStopping(true)}>Stop</button>`,
+      html`<${ActionButton} disabled=${isStopping} action=${() => setStopping(true)}>Stop<//>`,
     ]
     : phase === "over"
     ? [summaryOf(progress, pastTense), renderCloseButton("Close")]
@@ -142,9 +143,7 @@ export function BulkActionDialog({ action, filter, changed, close }) {
         </p>
       `,
       [
-        html`<button type="button" class="main" onClick=${confirmAction}>${verb} ${
-          runsText(runs.length)
-        }</button>`,
+        html`<${ActionButton} class="main" action=${confirmAction}>${verb} ${runsText(runs.length)}<//>`,
         renderCloseButton("Change nothing"),
       ],
     ];

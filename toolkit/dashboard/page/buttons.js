@@ -4,6 +4,7 @@
  * @module
  */
 
+import { requestJson } from "./asked.js";
 import { html, useLayoutEffect, useRef, useState } from "./preact.js";
 
 /**
@@ -29,6 +30,23 @@ export function ActionButton({ action, disabled = false, children, ...attributes
   return html`
     <button type=${action ? "button" : "submit"} disabled=${disabled || isRunning} onClick=${onClick}
       ...${attributes}>${children}</button>
+  `;
+}
+
+/**
+ * The button that sends a row's event on its way. It stays in its place afterwards, disabled, so that no row moves.
+ *
+ * @param {{ path: string, body: object, children: unknown }} props
+ */
+export function RowAction({ path, body, children }) {
+  const [{ value, error }, setResult] = useState(/** @type {{ value?: unknown, error?: string }} */ ({}));
+  const isDone = value !== undefined;
+  return html`
+    <${ActionButton} class="row-action" disabled=${isDone} action=${async () =>
+      setResult(await requestJson(path, body))}>
+      ${isDone ? "On its way" : children}
+    <//>
+    ${error && html`<p class="broken" role="alert">${error}</p>`}
   `;
 }
 

@@ -155,13 +155,13 @@ export function CallPanel({ state, service, method, recorded }) {
           `}
       </form>
       ${result !== undefined &&
-        html`<${CallResponse} state=${state} result=${result} isRunning=${runningCall !== undefined} />`}
+        html`<${CallResponse} result=${result} isRunning=${runningCall !== undefined} />`}
     </section>
   `;
 }
 
-/** @param {{ state: State, result: Result, isRunning: boolean }} props */
-function CallResponse({ state, result, isRunning }) {
+/** @param {{ result: Result, isRunning: boolean }} props */
+function CallResponse({ result, isRunning }) {
   const { values, count, error, declared, decision, ms, trace } = result;
   const listRef = useRef(/** @type {HTMLElement | null} */ (null));
   useEffect(() => {
@@ -180,7 +180,7 @@ function CallResponse({ state, result, isRunning }) {
       <header>
         <b role="status" class=${statusClass}>${statusText}</b>
         ${ms !== undefined && html`<span>${formatDuration(ms)}</span>`}
-        ${trace !== undefined && state.traces.has(trace) &&
+        ${trace !== undefined &&
           html`<a href=${`#/calls/${trace}`}>Show the call</a>`}
       </header>
       ${error !== undefined && error.detail !== declared?.type &&

@@ -4,9 +4,13 @@
  * @module
  */
 
-import { formatDuration, formatTime } from "./format.js";
+import { linkTo, queryOf, useFilters } from "./address.js";
+import { useRequest } from "./asked.js";
+import { ChoiceFilter, ServiceFilter } from "./filters.js";
+import { formatCount, formatDuration, formatTime } from "./format.js";
 import { failureOriginOf } from "./insights.js";
-import { LogTable, ServiceFilter } from "./logs.js";
+import { LogTable, useLogLines } from "./logs.js";
+import { Pager } from "./pager.js";
 import { Payload } from "./payload.js";
 import { html, useRef, useState } from "./preact.js";
 import { latestTraces, methodNameOf, withoutPrefix } from "./state.js";
@@ -15,105 +19,102 @@ import { handlerPart, waterfallRowsOf } from "./waterfall.js";
 import { NodeChoiceExplanation, shortId } from "./why.js";
 
 /** @import { Trace } from "../model.ts" */
+/** @import { Filters } from "./address.js" */
 /** @import { State } from "./state.js" */
 /** @import { Row } from "./waterfall.js" */
 
-/** The most calls that the list shows. */
-const MAX_SHOWN_CALLS = 40;
-
-/** @typedef {"latest" | "failed" | "slowest"} Order */
+const CALLS_PER_PAGE = 40;
+const ORDERS = [["", "latest"], ["failed", "failed"], ["slowest", "slowest"]];
 
 /** @param {{ state: State, id: string | undefined }} props */
 export function Calls({ state, id }) {
-  const [order, setOrder] = useState(/** @type {Order} */ ("latest"));
-  const [service, setService] = useState("");
-  const matchesService = (/** @type {Trace} */ { spans }) =>
-    service === "" || spans.some((span) => span.service === service);
-  const allTraces = latestTraces(state).filter(matchesService).map((trace) => ({
-    trace,
-    first: waterfallRowsOf(trace)[0],
-  }));
-  const sortedTraces = order === "latest"
-    ? allTraces
-    : order === "failed"
-    ? allTraces.filter(({ trace }) => trace.spans.some(({ status }) => status !== "ok"))
-    : allTraces.toSorted((a, b) => b.first.ms - a.first.ms);
-  const { held, hold: hoverHandlers } = useFreezeOnHover(
-    sortedTraces.slice(0, MAX_SHOWN_CALLS).map(({ trace }) => trace),
-    `${order} ${service}`,
-  );
+  const [filters, setFilters] = useFilters();
+  const traces = tracesFor(state, filters);
+  const skip = Number(filters.skip) || 0;
+  const shownTraces = traces.slice(skip, skip + CALLS_PER_PAGE);
   // Until the user selects a call, keep showing the call that was shown first. Details that changed every second could
   // not be read.
   const defaultTraceId = useRef(/** @type {string | undefined} */ (undefined));
-  defaultTraceId.current ??= (held.find((trace) => failureOriginOf(trace) !== undefined) ?? held[0])?.id;
-  const selectedId = id ?? defaultTraceId.current;
-  const trace = selectedId === undefined ? undefined : state.traces.get(selectedId);
+  defaultTraceId.current ??=
+    (shownTraces.find((trace) => failureOriginOf(trace) !== undefined) ?? shownTraces[0])?.id;
+  const selectedId = id || defaultTraceId.current;
+  const onChange = (/** @type {Filters} */ changes) => {
+    defaultTraceId.current = undefined;
+    setFilters({ ...changes, skip: "" });
+  };
   return html`
-    <div class=${`columns calls ${id === undefined ? "" : "opened"}`}>
-      <section class="panel" ...${hoverHandlers}>
+    <div class=${`columns calls ${id ? "opened" : ""}`}>
+      <section class="panel">
         <header>
           <h2>Calls</h2>
-          <${ServiceFilter} state=${state} value=${service} onChange=${(/** @type {string} */ name) => {
-            defaultTraceId.current = undefined;
-            setService(name);
-          }} />
-          <div class="choice" role="group" aria-label="Which calls">
-            ${/** @type {Order[]} */ (["latest", "failed", "slowest"]).map((each) =>
-              html`
-                <button key=${each} type="button" aria-pressed=${each === order} onClick=${() =>
-                  setOrder(each)}>${each}</button>
-              `
-            )}
-          </div>
+          <${ServiceFilter} state=${state} ...${{ filters, onChange }} />
+          <${ChoiceFilter} name="show" label="Which calls" options=${ORDERS} ...${{ filters, onChange }} />
         </header>
-        <${CallTable} state=${state} traces=${held} chosen=${trace} isNarrow />
+        <${CallTable} state=${state} traces=${shownTraces} chosenId=${selectedId} filters=${filters} isNarrow />
+        <${Pager} name="skip" label="Further calls"
+          next=${skip + CALLS_PER_PAGE < traces.length ? String(skip + CALLS_PER_PAGE) : undefined}>
+          ${shownTraces.length} of ${formatCount(traces.length, "call")}
+        <//>
       </section>
-      ${trace !== undefined && html`<${TraceDetails} key=${trace.id} state=${state} trace=${trace} />`}
-      ${id !== undefined && trace === undefined && html`
-        <section class="panel welcome">
-          <h2>This call is no longer known</h2>
-          <p>Nodes keep only their latest calls.</p>
-        </section>
-      `}
+      ${selectedId && html`<${OpenTrace} key=${selectedId} state=${state} id=${selectedId} />`}
     </div>
   `;
 }
 
 /**
- * A hook that freezes a list while the pointer or the focus is in it. Otherwise rows would move away under the pointer.
+ * Returns the traces that the filters select, in their order. A failure counts only if it is in the selected service.
  *
- * @template T
- * @param {T} currentValue
- * @param {unknown} key The list is refreshed when this value changes, even while it is frozen.
+ * @param {State} state
+ * @param {Filters} filters
  */
-export function useFreezeOnHover(currentValue, key) {
-  const [isFrozen, setFrozen] = useState(false);
-  const lastValueRef = useRef({ value: currentValue, key });
-  if (!isFrozen || lastValueRef.current.key !== key) lastValueRef.current = { value: currentValue, key };
-  const [freeze, unfreeze] = [() => setFrozen(true), () => setFrozen(false)];
-  const hoverHandlers = {
-    onMouseEnter: freeze,
-    onMouseLeave: unfreeze,
-    onFocusIn: freeze,
-    onFocusOut: unfreeze,
-  };
-  return { held: lastValueRef.current.value, hold: hoverHandlers };
+function tracesFor(state, { service, show }) {
+  const traces = latestTraces(state).filter(({ spans }) =>
+    spans.some((span) =>
+      (!service || span.service === service) && (show !== "failed" || span.status !== "ok")
+    )
+  );
+  if (show !== "slowest") return traces;
+  return traces.map((trace) => ({ trace, ms: waterfallRowsOf(trace)[0].ms })).sort((a, b) => b.ms - a.ms)
+    .map(({ trace }) => trace);
 }
 
 /**
- * @param {{ state: State, traces: readonly Trace[], chosen?: Trace | undefined, isNarrow?: boolean }} props
+ * Shows a trace for as long as it is open. The state holds only a sample of the latest traces, so the nodes are asked too.
+ *
+ * @param {{ state: State, id: string }} props
  */
-export function CallTable({ state, traces, chosen, isNarrow = false }) {
+function OpenTrace({ state, id }) {
+  /** @type {{ value?: Trace | null, error?: string }} */
+  const { value: readTrace, error } = useRequest(`-/trace${queryOf({ id })}`, { interval: Infinity });
+  const fullest = useRef(/** @type {Trace | undefined} */ (undefined));
+  for (const trace of [readTrace, state.traces.get(id)]) {
+    if (trace && trace.spans.length >= (fullest.current?.spans.length ?? 0)) fullest.current = trace;
+  }
+  if (fullest.current !== undefined) return html`<${TraceDetails} state=${state} trace=${fullest.current} />`;
+  return html`
+    <section class="panel welcome">
+      <h2>${readTrace === null ? "This call is no longer known" : error ?? "Looking for the call…"}</h2>
+      <p>Nodes keep only their latest calls.</p>
+    </section>
+  `;
+}
+
+/**
+ * @param {{ state: State, traces: readonly Trace[], chosenId?: string, filters?: Filters, isNarrow?: boolean }} props
+ */
+export function CallTable({ state, traces, chosenId, filters, isNarrow = false }) {
   if (traces.length === 0) {
     return html`
       <p class="empty">
-        None yet. Nodes record calls that fail or take longer than 500 ms. Those that run in a terminal record all calls,
+        ${state.traces.size === 0
+          ? "None yet."
+          : "No call fits."} Nodes record calls that fail or take longer than 500 ms. Those that run in a terminal record all calls,
         and so do all with <code>OTEL_TRACES_SAMPLER_ARG=1</code>.
       </p>
     `;
   }
   return html`
-    <${Table} columns=${[
+    <${Table} class="pauses" columns=${[
       "Time",
       "Call",
       !isNarrow && ["Where the time went", "wide strip"],
@@ -123,11 +124,12 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
       ${traces.map((trace) => {
         const rows = waterfallRowsOf(trace);
         const [{ span, ms, status, detail }] = rows;
+        const innerFailure = status === "ok" && trace.spans.find((each) => each.status !== "ok");
         return html`
-          <tr key=${trace.id} class=${trace === chosen ? "chosen" : ""}>
+          <tr key=${trace.id} class=${trace.id === chosenId ? "chosen" : ""}>
             <td class="time">${formatTime(span.start)}</td>
             <td class="call">
-              <a class="row" href=${`#/calls/${trace.id}`} aria-current=${trace === chosen
+              <a class="row" href=${linkTo(["calls", trace.id], filters)} aria-current=${trace.id === chosenId
                 ? "true"
                 : undefined}>
                 <span>${withoutPrefix(state, span.service)} </span>${methodNameOf(state, span)}
@@ -141,6 +143,10 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
             <td class="number">${formatDuration(ms)}</td>
             <td>
               <${Status} status=${status} detail=${detail} isMistake=${span.isMistake} />
+              ${innerFailure &&
+                html`<small class=${colourClassOf(innerFailure)}>${
+                  withoutPrefix(state, innerFailure.service)
+                } failed</small>`}
             </td>
           </tr>
         `;
@@ -203,7 +209,8 @@ function TraceDetails({ state, trace }) {
   const openRow = openRowIndex === undefined
     ? rowWithPayload ?? (failedRow?.span.decision ? failedRow : slowestRow)
     : rows[openRowIndex];
-  const logLines = state.lines.filter((line) => line.trace === trace.id);
+  const logLines =
+    useLogLines({ words: trace.id }).value?.lines.filter((line) => line.trace === trace.id).reverse() ?? [];
   const [{ span: first, ms }] = rows;
   const shortName = (/** @type {string} */ name) => withoutPrefix(state, name);
   return html`

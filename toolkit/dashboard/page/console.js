@@ -9,7 +9,9 @@ import { ActionButton, ConfirmPrompt } from "./buttons.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
 
 /** The most characters of output that the page retains. */
-const MAX_OUTPUT_LENGTH = 100_000;
+const MAX_OUTPUT_LENGTH = 200_000;
+/** The shortest time between two renderings of the output, in ms. Each costs a layout of the whole text. */
+const RENDER_INTERVAL = 200;
 /** Width of a character of the output, in px. */
 const CHARACTER_WIDTH = 7.6;
 const EXAMPLE_COMMANDS = ["list", "health", "stats", "doctor", "help"];
@@ -44,21 +46,34 @@ export function Console() {
       80,
       Math.floor(inputRef.current.form.clientWidth / CHARACTER_WIDTH) - 8,
     );
+    let newText = "";
+    let ending = {};
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let renderTimer;
+    const show = () => {
+      clearTimeout(renderTimer);
+      renderTimer = undefined;
+      const previousRun = currentRun;
+      const nextRun = currentRun = {
+        ...currentRun,
+        ...ending,
+        output: appendOutput(currentRun.output, newText),
+      };
+      newText = "";
+      // Leave the output of a later command alone.
+      setRun((shownRun) => shownRun === previousRun ? nextRun : shownRun);
+    };
     try {
-      for await (
-        const { out = "", err = "", ...end } of requestLines(
-          "-/command",
-          { text, width: widthInCharacters, confirmed },
-          stop.signal,
-        )
-      ) {
-        // Keep only the output since the last "clear screen" sequence, which `--watch` writes before each table.
-        const screenText = (currentRun.output + out + err).split("\x1b[H\x1b[2J").pop() ?? "";
-        setRun(currentRun = { ...currentRun, ...end, output: screenText.slice(-MAX_OUTPUT_LENGTH) });
+      const body = { text, width: widthInCharacters, confirmed };
+      for await (const { out = "", err = "", ...end } of requestLines("-/command", body, stop.signal)) {
+        newText += out + err;
+        ending = end;
+        renderTimer ??= setTimeout(show, RENDER_INTERVAL);
       }
     } catch (error) {
-      if (!stop.signal.aborted) setRun({ ...currentRun, output: currentRun.output + error.message, code: 1 });
+      if (!stop.signal.aborted) [newText, ending] = [newText + error.message, { code: 1 }];
     }
+    show();
     setRunController((latest) => latest === stop ? undefined : latest);
   };
   const submit = (/** @type {Event} */ event) => {
@@ -66,7 +81,9 @@ export function Console() {
     void start(inputRef.current.value.trim().replace(/^muon /, "") || "help");
   };
   const onKeyDown = (/** @type {KeyboardEvent} */ event) => {
-    if (event.key === "Escape") runController?.abort();
+    // Ctrl-C ends a command, as the commands say, unless it copies a selection.
+    const isInterrupt = event.ctrlKey && event.key === "c" && String(getSelection()) === "";
+    if (event.key === "Escape" || isInterrupt) runController?.abort();
     const historyStep = { ArrowUp: 1, ArrowDown: -1 }[event.key];
     if (historyStep === undefined) return;
     event.preventDefault();
@@ -111,6 +128,19 @@ export function Console() {
       `}
     </section>
   `;
+}
+
+/**
+ * Returns the output with more text, shortened to its last lines if it is too long.
+ *
+ * @param {string} output
+ * @param {string} more
+ */
+function appendOutput(output, more) {
+  // Keep only the output since the last "clear screen" sequence, which `--watch` writes before each table.
+  const text = (output + more).split("\x1b[H\x1b[2J").pop() ?? "";
+  if (text.length <= MAX_OUTPUT_LENGTH) return text;
+  return `… earlier output is left out\n${text.slice(-MAX_OUTPUT_LENGTH).replace(/^.*\n(?=.)/, "")}`;
 }
 
 /**

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { linkTo } from "./address.js";
 import { workflowLinkOf } from "./run.js";
 
 /** @import { Finding, SpanView, Trace } from "../model.ts" */
@@ -23,7 +24,14 @@ import { workflowLinkOf } from "./run.js";
  */
 export function insightsOf(state) {
   const seenKeys = new Set();
-  return state.findings.map((finding) => {
+  const goneServices = state.services.filter(({ isGone }) => isGone).map(({ name }) => ({
+    title: `${name} has no node any more`,
+    next: "Start it again. If you have retired it, reload this page.",
+    href: linkTo(["logs"], { service: name }),
+    link: "Show its log",
+    isBroken: true,
+  }));
+  const findings = state.findings.map((finding) => {
     const { ok, what, next, isUrgent = false, cause, about } = finding;
     const isBroken = ok === false || isUrgent;
     const isCausedByOthers = about?.kind === "failure" &&
@@ -35,6 +43,7 @@ export function insightsOf(state) {
     seenKeys.add(key);
     return { rank, insight: { title: what, cause, next, isBroken, ...linkOf(state, about) } };
   }).sort((a, b) => a.rank - b.rank).map(({ insight }) => insight);
+  return [...goneServices, ...findings];
 }
 
 /**

@@ -4,9 +4,11 @@
  * @module
  */
 
-import { requestJson } from "./asked.js";
+import { queryOf, useFilters } from "./address.js";
+import { useRequest } from "./asked.js";
+import { ActionButton, RowAction } from "./buttons.js";
 import { formatAge } from "./format.js";
-import { html, useEffect, useState } from "./preact.js";
+import { html } from "./preact.js";
 import { Table } from "./table.js";
 
 /** @import { LaterList, ListedDelayedEvent } from "../../../runtime/model/event.ts" */
@@ -16,45 +18,43 @@ const MAX_LISTED_EVENTS = 20;
 
 /** @param {{ now: number }} props */
 export function DelayedEvents({ now }) {
-  const [query, setQuery] = useState(new URLSearchParams());
-  const [delayedEventList, setDelayedEventList] = useState(/** @type {LaterList | undefined} */ (undefined));
-  useEffect(() => {
-    let isCurrent = true;
-    requestJson(`-/later?${query}`).then(({ value, error }) => {
-      if (isCurrent) {
-        setDelayedEventList(
-          error === undefined ? /** @type {LaterList} */ (value) : { events: [], problems: [error] },
-        );
-      }
-    });
-    return () => isCurrent = false;
-  }, [query]);
+  const [{ id, topic }, setFilters] = useFilters();
+  /** @type {{ value?: LaterList, error?: string, refresh: () => void }} */
+  const { value: delayedEventList, error, refresh } = useRequest(`-/later${queryOf({ id, topic })}`, {
+    interval: Infinity,
+  });
   const findEvents = (/** @type {SubmitEvent & { target: HTMLFormElement }} */ event) => {
     event.preventDefault();
-    const fields = Array.from(new FormData(event.target), ([name, value]) => [name, String(value).trim()]);
-    setQuery(new URLSearchParams(fields.filter(([, value]) => value !== "")));
+    setFilters(
+      Object.fromEntries(
+        Array.from(new FormData(event.target), ([name, value]) => [name, String(value).trim()]),
+      ),
+    );
+    refresh();
   };
-  const { events = [], problems = [] } = delayedEventList ?? {};
+  const { events = [], problems = error ? [error] : [] } = delayedEventList ?? {};
   return html`
     <form class="panel later" onSubmit=${findEvents}>
-        <header class="filters">
-          <h2>Events for later</h2>
-          <input type="search" name="id" aria-label="Id of the event" placeholder="Id" />
-          <input type="search" name="topic" aria-label="Topic of the event" placeholder="Topic" />
-          <button>Find</button>
+      <header class="filters">
+        <h2>Events for later</h2>
+        <input type="search" name="id" aria-label="Id of the event" placeholder="Id" defaultValue=${id} />
+        <input type="search" name="topic" aria-label="Topic of the event" placeholder="Topic"
+          defaultValue=${topic} />
+        <${ActionButton}>Find<//>
         </header>
       ${problems.map((problem) => html`<p class="empty broken" role="alert">${problem}</p>`)}
       ${events.length === 0
-        ? html`<p class="empty">${
-          delayedEventList === undefined ? "Searching…" : "No event for later was found."
-        }</p>`
+        ? !error &&
+          html`<p class="empty">${
+            delayedEventList === undefined ? "Searching…" : "No event for later was found."
+          }</p>`
         : html`
-          <${Table} class="letters" columns=${[
+          <${Table} class="letters pauses" columns=${[
             "Due",
             "Topic",
             "Id",
             ["Kept in", "wide"],
-            ["Event", "wide"],
+            "Event",
             [html`<span class="hidden">Actions</span>`],
           ]}>
             ${events.map((delayedEvent) =>
@@ -72,26 +72,18 @@ export function DelayedEvents({ now }) {
 
 /** @param {{ listed: ListedDelayedEvent, now: number }} props */
 function DelayedEventRow({ listed: { id, topic, at, keptIn, event }, now }) {
-  const [progressText, setProgressText] = useState("");
-  const [error, setError] = useState("");
-  const deliverNow = async () => {
-    setProgressText("Sending…");
-    const result = await requestJson("-/deliver", { topic, id });
-    setProgressText(result.error === undefined ? "On its way" : "");
-    setError(result.error ?? "");
-  };
-  const dueText = at > now && progressText === "" ? `in ${formatAge((at - now) / 1_000)}` : "now";
+  const dueText = at > now ? `in ${formatAge((at - now) / 1_000)}` : "now";
   return html`
     <tr>
       <td class="time" title=${new Date(at).toISOString()}>${dueText}</td>
       <td class="topic">${topic}</td>
       <td class="topic">${id}</td>
       <td class="wide">${keptIn}</td>
-      <td class="wide signature">${event}</td>
-      <td>
-        ${progressText || html`<button type="button" onClick=${deliverNow}>Deliver now</button>`}
-        ${error !== "" && html`<p class="broken" role="alert">${error}</p>`}
+      <td class="event">
+        <div class="signature" tabindex="0">${event}</div>
       </td>
+      <td>
+        <${RowAction} path="-/deliver" body=${{ topic, id }}>Deliver now<//></td>
     </tr>
   `;
 }

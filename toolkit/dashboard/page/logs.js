@@ -4,70 +4,71 @@
  * @module
  */
 
-import { useFreezeOnHover } from "./calls.js";
-import { formatTime } from "./format.js";
-import { html, useState } from "./preact.js";
+import { queryOf, useFilters } from "./address.js";
+import { useRequest } from "./asked.js";
+import { SelectFilter, ServiceFilter, TextFilter } from "./filters.js";
+import { formatCount, formatTime } from "./format.js";
+import { Pager } from "./pager.js";
+import { html } from "./preact.js";
 import { withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
 
-/** @import { Line } from "../model.ts" */
+/** @import { Filters } from "./address.js" */
+/** @import { Line, LogPage } from "../model.ts" */
 /** @import { State } from "./state.js" */
 
-/** The most log lines that the page shows. */
-const MAX_SHOWN_LINES = 200;
-const LEVELS = ["debug", "info", "warn", "error"];
+/** The pause between two polls, in ms. It can be short, because the server holds the lines in memory. */
+const POLL_INTERVAL = 1_000;
+const LEVELS = [["", "all levels"], ["info", "info"], ["warn", "warn"], ["error", "error"]];
+
+/**
+ * A hook that returns a page of the log lines that match the filters `words`, `level`, `service` and `before`.
+ *
+ * @param {Filters} filters
+ * @returns {{ value?: LogPage, error?: string }}
+ */
+export function useLogLines(filters) {
+  return useRequest(`-/lines${queryOf(filters)}`, { interval: POLL_INTERVAL });
+}
 
 /** @param {{ state: State }} props */
 export function Logs({ state }) {
-  const [searchText, setSearchText] = useState("");
-  const [level, setLevel] = useState("debug");
-  const [service, setService] = useState("");
-  const searchWords = searchText.toLowerCase().split(/\s+/).filter(Boolean);
-  const lines = state.lines.filter((line) => {
-    const searchableText = `${line.message} ${line.fields} ${line.node}`.toLowerCase();
-    return LEVELS.indexOf(line.level) >= LEVELS.indexOf(level) &&
-      (service === "" || line.service === service) &&
-      searchWords.every((word) => searchableText.includes(word));
-  });
-  const { held, hold } = useFreezeOnHover(
-    lines.slice(-MAX_SHOWN_LINES).reverse(),
-    `${searchText} ${level} ${service}`,
-  );
-  const inputHandlerFor = (/** @type {(value: string) => void} */ set) => (/** @type {any} */ event) =>
-    set(event.target.value);
+  const [filters, setFilters] = useFilters();
+  const controls = {
+    filters,
+    onChange: (/** @type {Filters} */ changes) => setFilters({ ...changes, before: "" }),
+  };
+  const { value: page, error } = useLogLines(filters);
+  const { lines = [], count = 0, next } = page ?? {};
+  const emptyText = page === undefined
+    ? error ?? "Looking for lines…"
+    : queryOf(filters) === ""
+    ? "No node has logged anything yet."
+    : "None of the latest 1,000 lines of each service fits.";
   return html`
-    <section class="panel" ...${hold}>
+    <section class="panel">
       <header class="filters">
-        <input type="search" aria-label="Words in the lines" placeholder="Filter" value=${searchText} onInput=${inputHandlerFor(
-          setSearchText,
-        )} />
-        <select aria-label="Least level" value=${level} onChange=${inputHandlerFor(setLevel)}>
-          ${LEVELS.map((each) =>
-            html`<option key=${each} value=${each}>${each === "debug" ? "all levels" : each}</option>`
-          )}
-        </select>
-        <${ServiceFilter} state=${state} value=${service} onChange=${setService} />
+        <${TextFilter} name="words" label="Words in the lines" hint="Words, a service or a trace id" ...${controls} />
+        <${SelectFilter} name="level" label="Least level" options=${LEVELS} ...${controls} />
+        <${ServiceFilter} state=${state} ...${controls} />
       </header>
-      ${held.length === 0
-        ? html`<p class="empty">${
-          state.lines.length === 0 ? "No node has logged anything yet." : "No line fits."
-        }</p>`
-        : html`<${LogTable} state=${state} lines=${held} />`}
+      ${lines.length === 0
+        ? html`<p class="empty">${emptyText}</p>`
+        : html`<${LogTable} state=${state} lines=${lines} />`}
+      <${Pager} name="before" label="Older" next=${next}>
+        ${lines.length} of ${formatCount(count, "line")}, among the latest 1,000 of each service
+      <//>
     </section>
   `;
 }
 
 /** @param {{ state: State, lines: readonly Line[] }} props */
 export function LogTable({ state, lines }) {
-  // A row's key must not change when newer lines arrive. Otherwise the fields that the user has expanded would
-  // collapse.
-  const lineKeys = lines.map(({ time, node }) => `${time} ${node}`);
-  const keys = lineKeys.map((name, at) => `${name} ${at - lineKeys.indexOf(name)}`);
   return html`
-    <${Table} class="log" columns=${["Time", "Level", "Service", ["Node", "wide"], "Message"]}>
-      ${lines.map(({ time, level, service, node, message, fields, trace }, at) =>
+    <${Table} class="log pauses" columns=${["Time", "Level", "Service", ["Node", "wide"], "Message"]}>
+      ${lines.map(({ id, time, level, service, node, message, fields, trace }) =>
         html`
-          <tr key=${keys[at]}>
+          <tr key=${id}>
             <td class="time">${formatTime(time)}</td>
             <td class=${level === "error" ? "broken" : ""}>${level}</td>
             <td>${withoutPrefix(state, service)}</td>
@@ -102,21 +103,5 @@ function LogFields({ fields }) {
       <summary>${reason ?? fields}</summary>
       <pre>${fields}</pre>
     </details>
-  `;
-}
-
-/**
- * A drop-down list for choosing one service or all. The selected service stays in the list even while it has no node.
- *
- * @param {{ state: State, value: string, onChange: (service: string) => void }} props
- */
-export function ServiceFilter({ state, value, onChange }) {
-  const serviceNames = new Set([...state.services.map(({ name }) => name), ...value === "" ? [] : [value]]);
-  return html`
-    <select aria-label="Service" value=${value} onChange=${(/** @type {any} */ event) =>
-      onChange(event.target.value)}>
-      <option value="">all services</option>
-      ${Array.from(serviceNames, (name) => html`<option key=${name}>${name}</option>`)}
-    </select>
   `;
 }

@@ -5,6 +5,8 @@
  */
 
 import { readAddress } from "./address.js";
+import { requestJson, useRequest } from "./asked.js";
+import { ActionButton } from "./buttons.js";
 import { Calls } from "./calls.js";
 import { Console } from "./console.js";
 import { Events } from "./events.js";
@@ -35,6 +37,11 @@ const PAGES = [
   ["console", "Console", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
 
+async function signOut() {
+  const { error } = await requestJson("./?sign_out", {});
+  if (error === undefined) location.reload();
+}
+
 function App() {
   const { state: latestState, outage } = useLiveState();
   const state = useUnlessPaused(latestState);
@@ -47,7 +54,8 @@ function App() {
   useEffect(() => {
     document.title = `${title} · muon`;
   }, [title]);
-  const deadLetterCount = state?.letters?.length ?? 0;
+  const { count: deadLetterCount = 0, isPartial = false } = state?.letters ?? {};
+  const { value: isSignedIn } = useRequest("-/signed-in", { interval: Infinity });
   return html`
     <a class="skip" href="#main" onClick=${(/** @type {Event} */ event) => {
       event.preventDefault();
@@ -64,7 +72,8 @@ function App() {
             <a key=${path} href=${`#/${path}`} aria-current=${path === page ? "page" : undefined}>
               <svg viewBox="0 0 16 16" aria-hidden="true"><path d=${icon} /></svg>${label}
               ${path === "events" && deadLetterCount > 0 && html`
-                <b title="Dead letters"><span class="hidden">Dead letters: </span>${deadLetterCount}</b>
+                <b title="Dead letters"><span class="hidden">Dead letters: </span>${deadLetterCount}${isPartial &&
+                  "+"}</b>
               `}
             </a>
           `
@@ -77,6 +86,7 @@ function App() {
           ? "connecting"
           : `${isPaused() ? "paused" : "live"}, ${state.registry.name} registry`}
       </p>
+      ${isSignedIn && html`<${ActionButton} class="plain" action=${signOut}>Sign out<//>`}
       <p class=${`notice ${outage ? "broken" : ""}`} role="status">
         ${outage
           ? `${state ? `Stale since ${formatTime(state.time)}: ` : ""}${outage}. Trying again…`
@@ -134,5 +144,9 @@ function Title({ state, page, title }) {
   `;
 }
 
+// Follow no link at the second click of a double click, because the first click may have brought it under the pointer.
+addEventListener("click", (event) => {
+  if (event.detail > 1 && /** @type {Element} */ (event.target).closest("a")) event.preventDefault();
+});
 document.querySelector(".unloaded")?.remove();
 render(html`<${App} />`, document.body);

@@ -77,7 +77,7 @@ export function NodeDots({ nodes }) {
       ${shownNodes.map(({ id, state, unready }) =>
         html`<i key=${id} class=${unready ? "unready" : state} />`
       )}
-      ${shownNodes.length === 0 &&
+      ${shownNodes.length < nodes.length &&
         html`<span class=${downCount > 0 ? "broken" : ""}>${nodes.length - downCount}/${nodes.length}</span>`}
     </span>
   `;
@@ -222,7 +222,7 @@ function ServiceBox({ state, name, style }) {
       <b><span>${abbreviateName(withoutPrefix(state, name))}</span><${NodeDots} nodes=${nodes} /></b>
       <small>
         ${isDown
-          ? html`<em>does not respond</em>`
+          ? html`<em>${nodes.length === 0 ? "has no node" : "does not respond"}</em>`
           : rate + events.rate >= 0.05
           ? trafficText
           : outgoingTraffic >= 0.05

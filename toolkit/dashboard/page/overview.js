@@ -25,6 +25,7 @@ export function Overview({ state }) {
   const { share } = summarizePoints(callsAndDeliveries);
   const polledNodes = state.nodes.filter((node) => node.state !== "unknown");
   const respondingCount = polledNodes.filter((node) => node.state !== "down").length;
+  const goneCount = state.services.filter(({ isGone }) => isGone).length;
   if (state.services.length === 0) {
     // Show findings even without services, because the last service may have crashed and left its queues behind.
     return html`
@@ -57,9 +58,10 @@ export function Overview({ state }) {
       </div>
       <div>
         <dt>Nodes</dt>
-        <dd class=${respondingCount < polledNodes.length
-          ? "broken"
-          : ""}>${respondingCount} <small>of ${polledNodes.length} respond</small></dd>
+        <dd class=${respondingCount < polledNodes.length || goneCount > 0 ? "broken" : ""}>
+          ${respondingCount} <small>of ${polledNodes.length} respond${goneCount > 0 &&
+            `, ${formatCount(goneCount, "service")} gone`}</small>
+        </dd>
       </div>
     </dl>
     ${state.sample && html`

@@ -153,12 +153,14 @@ test("names share what they begin with, up to a dot", () => {
   assert.equal(commonPrefix(["shop.orders"]), "");
 });
 
-test("lines on the map stay when nothing flows, until a service leaves", () => {
+test("lines on the map stay when nothing flows, and a service that leaves stays, marked, until it returns", () => {
   const services = (names: readonly string[]) => names.map((name) => ({ name }));
   const first = applyUpdate(undefined, { time: 1, services: services(["a", "b"]), edges: [edge("a", "b")] });
   const quiet = applyUpdate(first, { time: 2, edges: [] });
   assert.deepEqual(quiet.edges, [{ ...edge("a", "b"), rate: 0 }]);
-  assert.deepEqual(applyUpdate(quiet, { time: 3, services: services(["a"]), edges: [] }).edges, []);
+  const left = applyUpdate(quiet, { time: 3, services: services(["a"]), edges: [] });
+  assert.deepEqual([left.edges, left.services], [quiet.edges, [{ name: "a" }, { name: "b", isGone: true }]]);
+  assert.deepEqual(applyUpdate(left, { time: 4, services: first.services }).services, first.services);
 });
 
 test("a finding about failures gets the error of the last one, and a link to that call", () => {

@@ -4,10 +4,11 @@
  * @module
  */
 
+import { useFilters } from "./address.js";
 import { useRequest } from "./asked.js";
-import { useFreezeOnHover } from "./calls.js";
+import { ChoiceFilter, TextFilter } from "./filters.js";
 import { formatDuration, formatTime } from "./format.js";
-import { html, useState } from "./preact.js";
+import { html } from "./preact.js";
 import { withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
 
@@ -19,40 +20,34 @@ const POLL_INTERVAL = 1_000;
 
 /** @param {{ state: State }} props */
 export function Requests({ state }) {
-  const [searchText, setSearchText] = useState("");
-  const [showsOnlyFailed, setShowsOnlyFailed] = useState(false);
+  const [filters, onChange] = useFilters();
   const polledResponse = useRequest("-/requests", { interval: POLL_INTERVAL });
   const allRequests = /** @type {readonly RecordedRequest[]} */ (polledResponse.value ?? []);
-  const searchWords = searchText.toLowerCase().split(/\s+/).filter(Boolean);
+  const searchWords = (filters.words ?? "").toLowerCase().split(/\s+/).filter(Boolean);
   const matchingRequests = allRequests.filter(
     ({ verb, path, status, account = "", service = "", member = "" }) => {
       const searchableText = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
-      return (!showsOnlyFailed || status >= 400) &&
+      return (filters.show !== "failed" || status >= 400) &&
         searchWords.every((word) => searchableText.includes(word));
     },
-  );
-  const { held, hold } = useFreezeOnHover(
-    matchingRequests,
-    `${searchText} ${showsOnlyFailed} ${allRequests.length === 0}`,
   );
   return html`
     <section class="panel requests">
       <header class="filters">
-        <input type="search" aria-label="Words in the requests" placeholder="Filter" value=${searchText}
-          onInput=${(/** @type {any} */ event) => setSearchText(event.target.value)} />
-        <div class="choice" role="group" aria-label="Which requests">
-          <button type="button" aria-pressed=${!showsOnlyFailed} onClick=${() =>
-            setShowsOnlyFailed(false)}>all</button>
-          <button type="button" aria-pressed=${showsOnlyFailed} onClick=${() =>
-            setShowsOnlyFailed(true)}>failed</button>
-        </div>
+        <${TextFilter} name="words" label="Words in the requests" hint="Filter" ...${{ filters, onChange }} />
+        <${ChoiceFilter} name="show" label="Which requests" options=${[["", "all"], [
+          "failed",
+          "failed",
+        ]]} ...${{ filters, onChange }} />
       </header>
-      ${allRequests.length === 0
+      ${polledResponse.value === undefined
+        ? html`<p class="empty">${polledResponse.error ?? "Looking for requests…"}</p>`
+        : allRequests.length === 0
         ? html`<p class="empty">None yet. Under <code>muon dev</code>, each HTTP request to your site appears here.</p>`
-        : held.length === 0
+        : matchingRequests.length === 0
         ? html`<p class="empty">No request fits.</p>`
         : html`
-          <${Table} ...${hold} columns=${[
+          <${Table} class="pauses" columns=${[
             ["Time", "wide"],
             "Request",
             "Status",
@@ -60,7 +55,7 @@ export function Requests({ state }) {
             ["Method", "wide"],
             ["Took", "number wide"],
           ]}>
-            ${held.map((request) =>
+            ${matchingRequests.map((request) =>
               html`<${RequestRow} key=${request.id} state=${state} request=${request} />`
             )}
           <//>
@@ -76,7 +71,7 @@ function RequestRow({ state, request: { start, ms, verb, path, status, account, 
     <tr>
       <td class="time wide">${formatTime(start)}</td>
       <td class="line">
-        ${trace !== undefined && state.traces.has(trace)
+        ${trace !== undefined
           ? html`<a class="row" href=${`#/calls/${trace}`}>${requestLineHtml}</a>`
           : requestLineHtml}
       </td>

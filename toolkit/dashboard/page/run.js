@@ -4,7 +4,9 @@
  * @module
  */
 
+import { linkTo } from "./address.js";
 import { requestJson, useRequest } from "./asked.js";
+import { ActionButton, ConfirmPrompt } from "./buttons.js";
 import { formatDateTime, formatLongDuration } from "./format.js";
 import { html, useState } from "./preact.js";
 import { RunValues } from "./run_values.js";
@@ -18,7 +20,7 @@ import { RunValues } from "./run_values.js";
  * @param {(string | undefined)[]} segments
  */
 export function workflowLinkOf(...segments) {
-  return `#/workflows/${segments.filter((word) => word !== undefined).map(encodeURIComponent).join("/")}`;
+  return linkTo(["workflows", ...segments]);
 }
 
 /**
@@ -38,29 +40,46 @@ export function stateTag(state) {
  * Describes what an open task is waiting for.
  *
  * @param {OpenTask} task
+ * @param {{ state: string, now: number }} run
  */
-export function describeWait({ signals, until, child }) {
+export function describeWait({ type, signals, until = 0, child }, { state, now }) {
   if (child) return "waits for its child";
-  if (!signals && !until) return "open";
+  if (state === "blocked" && (type === "step" || type === "undo")) return "blocked";
+  if (!signals && until <= now) return until ? "is due" : "open";
   return `waits${signals ? ` for ${signals.join(" or ")}` : ""}${
-    until ? ` until ${formatDateTime(until)}` : ""
+    until > now ? ` until ${formatDateTime(until)}` : ""
   }`;
 }
+
+/** The actions that the user must confirm: the question, and the labels of its answers. */
+const QUESTIONS = {
+  cancel: ["A canceled run undoes its steps, and cannot be continued.", "Cancel and undo", "Keep it"],
+  noEffect: [
+    "The step will run again with a new key. If it has taken effect after all, it takes effect twice.",
+    "It had no effect: resume",
+    "Change nothing",
+  ],
+};
 
 /** @param {{ names: { service: string, workflow: string, id: string, account?: string } }} props */
 export function Run({ names }) {
   /** @type {{ value?: RunDetails, error?: string, refresh: () => void }} */
   const { value: run, error, refresh } = useRequest("-/runs", { body: { ...names, action: "show" } });
-  const [isConfirming, setConfirming] = useState(false);
+  const [question, setQuestion] = useState(/** @type {keyof typeof QUESTIONS | undefined} */ (undefined));
   const [refusalMessage, setRefusalMessage] = useState("");
   const actionHandler = (/** @type {string} */ action) => async () => {
-    setConfirming(false);
-    setRefusalMessage((await requestJson("-/runs", { ...names, action })).error ?? "");
+    const request = action === "noEffect" ? { action: "resume", noEffect: true } : { action };
+    setRefusalMessage((await requestJson("-/runs", { ...names, ...request })).error ?? "");
+    // Wait a moment, because the node responds before it has applied the action to the run.
+    await new Promise((resolve) => setTimeout(resolve, 400));
+    setQuestion(undefined);
     refresh();
-    // Refresh again shortly afterwards, because the node responds before it has applied the action to the run.
-    setTimeout(refresh, 400);
   };
-  const canCancel = run !== undefined && run.ended === undefined && !run.canceled;
+  const isPossible = {
+    cancel: run !== undefined && run.ended === undefined && !run.canceled,
+    noEffect: run?.takesNoEffect,
+    retry: run?.state === "failed" && !run.hasUndone && !run.parent,
+  };
   const problem = error ?? refusalMessage;
   return html`
     <section class="panel run">
@@ -68,20 +87,17 @@ export function Run({ names }) {
         <h2>${names.id} ${run && stateTag(run.state)}</h2>
         <div class="actions">
           ${run?.state === "blocked" &&
-            html`<button type="button" class="main" onClick=${actionHandler("resume")}>Resume</button>`}
-          ${run?.state === "failed" &&
-            html`<button type="button" class="main" onClick=${actionHandler("retry")}>Retry</button>`}
-          ${canCancel && html`<button type="button" onClick=${() => setConfirming(true)}>Cancel run</button>`}
+            html`<${ActionButton} class="main" action=${actionHandler("resume")}>Resume<//>`}
+          ${isPossible.noEffect &&
+            html`<${ActionButton} action=${() => setQuestion("noEffect")}>Resume with no effect…<//>`}
+          ${isPossible.retry &&
+            html`<${ActionButton} class="main" action=${actionHandler("retry")}>Retry<//>`}
+          ${isPossible.cancel && html`<${ActionButton} action=${() => setQuestion("cancel")}>Cancel run<//>`}
         </div>
       </header>
-      ${canCancel && isConfirming && html`
-        <div class="question" role="alert">
-          <p>A canceled run undoes its steps, and cannot be continued.</p>
-          <div class="actions">
-            <button type="button" class="main" onClick=${actionHandler("cancel")}>Cancel and undo</button>
-            <button type="button" onClick=${() => setConfirming(false)}>Keep it</button>
-          </div>
-        </div>
+      ${question && isPossible[question] && html`
+        <${ConfirmPrompt} key=${question} yes=${QUESTIONS[question][1]} no=${QUESTIONS[question][2]}
+          onYes=${actionHandler(question)} onNo=${() => setQuestion(undefined)}>${QUESTIONS[question][0]}<//>
       `}
       ${problem && html`<p class="empty broken" role="alert">${problem}</p>`}
       ${run && runSummaryOf(run, names.service)}
@@ -99,6 +115,8 @@ function runSummaryOf(run, service) {
   const { state, reason, started, version, ended, canceled, due, tasks, unread, trace } = run;
   const facts = Object.entries({
     Reason: reason,
+    Retry: state === "failed" &&
+      (run.hasUndone ? "Not possible: it has undone a step" : run.parent && "Only through its parent"),
     Account: run.account,
     Parent: run.parent && runLink(service, run.parent),
     Started: formatDateTime(started),
@@ -124,7 +142,7 @@ function runSummaryOf(run, service) {
  * @param {RunDetails} run
  * @param {string} service
  */
-function timeLineOf({ tasks, omitted, ended, now }, service) {
+function timeLineOf({ tasks, omitted, ended, now, state }, service) {
   const startAt = Math.min(...tasks.map(({ began }) => began));
   const endAt = Math.max(startAt + 1, ended ?? now, ...tasks.map((task) => task.ended ?? task.until ?? 0));
   const percentOfTimeline = (/** @type {number} */ ms) => `${100 * Math.max(0, ms) / (endAt - startAt)}%`;
@@ -139,7 +157,7 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
       <li>
         <p>
           <span>${type}</span> <b>${name}</b>
-          <small>${resultOf(task)}</small>
+          <small>${task.outcome === "open" ? describeWait(task, { state, now }) : resultOf(task)}</small>
           ${task.child && html`<small>${runLink(service, task.child)}</small>`}
           ${failures > 0 && html`<small class="broken">attempt ${failures}: ${reason}</small>`}
         </p>
@@ -170,9 +188,8 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
   `;
 }
 
-/** @param {TimedTask} task */
+/** @param {TimedTask} task A task that has ended. */
 function resultOf(task) {
-  if (task.outcome === "open") return describeWait(task);
   if (task.signal !== undefined) return `got ${task.signal}`;
   if (task.outcome !== "ok") return task.outcome;
   return task.failures > 0 ? `succeeded in attempt ${task.failures + 1}` : "";

@@ -5,6 +5,7 @@
  */
 
 import { requestJson } from "./asked.js";
+import { ActionButton } from "./buttons.js";
 import { HighlightedJson } from "./call_panel.js";
 import { html, useState } from "./preact.js";
 
@@ -27,7 +28,7 @@ export function RunValues({ names }) {
     <section class="panel run">
       <header>
         <h2>Values</h2>
-        <button type="button" onClick=${readValues}>${rows ? "Read again" : "Show values"}</button>
+        <${ActionButton} action=${readValues}>${rows ? "Read again" : "Show values"}<//>
       </header>
       ${error && html`<p class="empty broken" role="alert">${error}</p>`}
       ${rows && html`<dl class="run-values">${rows}</dl>`}

@@ -48,6 +48,7 @@ export function Service({ state, name, member }) {
   return html`
     <div class="columns service">
       <div class="stack">
+        ${service.isGone && html`<p class="broken" role="alert">${name} has no node any more.</p>`}
         <section class="panel">
           <header>
             <h2>Traffic</h2>

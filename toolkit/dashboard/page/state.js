@@ -6,22 +6,20 @@
 
 import { commonPrefix } from "./format.js";
 
-/** @import { Edge, Line, NodeView, Point, ServiceView, Trace, Update } from "../model.ts" */
+/** @import { Edge, NodeView, Point, ServiceView, Trace, Update } from "../model.ts" */
 
 /** The number of data points that are retained: one a second for two minutes. */
 export const HISTORY_POINTS = 120;
 const MAX_TRACES = 400;
-const MAX_LOG_LINES = 1_000;
 const MAX_ENDED_NODES = 5;
 /** The number of latest data points, one a second, over which the shown figures are averaged. */
 const SUMMARY_POINTS = 20;
 
 /**
- * @typedef {Required<Omit<Update, "points" | "traces" | "lines" | "sample" | "letters">> & {
+ * @typedef {Required<Omit<Update, "points" | "traces" | "sample" | "letters">> & {
  *   sample: Update["sample"],
  *   letters: Update["letters"],
  *   traces: ReadonlyMap<string, Trace>,
- *   lines: readonly Line[],
  *   prefix: string,
  *   ended: readonly Ended[],
  * }} State
@@ -40,10 +38,9 @@ const EMPTY_STATE = {
   edges: [],
   findings: [],
   topics: [],
-  letters: [],
+  letters: undefined,
   backlog: { queues: [], scheduled: [], outboxes: [] },
   traces: new Map(),
-  lines: [],
   prefix: "",
   ended: [],
 };
@@ -55,8 +52,8 @@ const EMPTY_STATE = {
  * @param {Update} update
  * @returns {State}
  */
-export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], lines = [], history, ...parts }) {
-  // An update with `history` is complete, so drop the old traces and lines. The server sends it after a restart, or
+export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], history, ...parts }) {
+  // An update with `history` is complete, so drop the old traces. The server sends it after a restart, or
   // after a time without connected pages.
   const baseState = history === undefined ? previous : EMPTY_STATE;
   const mergedTraces = new Map(baseState.traces);
@@ -72,7 +69,7 @@ export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], lines
       -HISTORY_POINTS,
     ),
     traces: mergedTraces,
-    lines: [...baseState.lines, ...lines].slice(-MAX_LOG_LINES),
+    services: withGoneServices(parts.services, previous.services),
   };
   const endedNodeIds = new Set(previous.nodes.map(({ id }) => id)).difference(
     new Set(state.nodes.map(({ id }) => id)),
@@ -81,10 +78,26 @@ export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], lines
     .map(({ id, service, version }) => ({ id, service, version, time: state.time }));
   return {
     ...state,
-    edges: withIdleEdges(state, previous.edges),
+    edges: withIdleEdges(state.edges, previous.edges),
     prefix: prefixOf(state.services),
     ended: [...endedNodes, ...previous.ended].slice(0, MAX_ENDED_NODES),
   };
+}
+
+/**
+ * Returns the current services, plus the earlier ones whose last node has left. They stay until the page is reloaded,
+ * because a map from which a crashed service vanishes looks healthy.
+ *
+ * @param {readonly ServiceView[] | undefined} services
+ * @param {readonly ServiceView[]} before
+ * @returns {readonly ServiceView[]}
+ */
+function withGoneServices(services, before) {
+  if (services === undefined) return before;
+  const names = new Set(services.map(({ name }) => name));
+  const goneServices = before.filter(({ name }) => !names.has(name))
+    .map((service) => /** @type {ServiceView} */ ({ ...service, isGone: true }));
+  return [...services, ...goneServices].sort((a, b) => a.name < b.name ? -1 : 1);
 }
 
 /** @type {Point} */
@@ -148,16 +161,13 @@ export function summarizePoints(points) {
  * Returns the current edges, plus earlier edges that have become idle, at rate 0. A map that changed every second could
  * not be read.
  *
- * @param {Pick<State, "edges" | "services">} now
+ * @param {readonly Edge[]} edges
  * @param {readonly Edge[]} before
  */
-function withIdleEdges({ edges, services }, before) {
+function withIdleEdges(edges, before) {
   const key = (/** @type {Edge} */ { from, to, topic = "" }) => `${from}>${to}>${topic}`;
   const keys = new Set(edges.map(key));
-  const serviceNames = new Set(["", ...services.map(({ name }) => name)]);
-  const idleEdges = before.filter((edge) =>
-    !keys.has(key(edge)) && serviceNames.has(edge.from) && serviceNames.has(edge.to)
-  );
+  const idleEdges = before.filter((edge) => !keys.has(key(edge)));
   return idleEdges.length === 0
     ? edges
     : [...edges, ...idleEdges.map((edge) => ({ ...edge, rate: 0, errors: 0 }))];

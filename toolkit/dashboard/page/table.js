@@ -25,3 +25,12 @@ export function Table({ columns, children, ...attributes }) {
     </table>
   `;
 }
+
+/**
+ * Lets a name wrap after its dots, instead of within a word.
+ *
+ * @param {string} text
+ */
+export function withWrapPoints(text) {
+  return text.split(/(?<=\.)/).map((part) => html`${part}<wbr />`);
+}

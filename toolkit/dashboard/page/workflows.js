@@ -4,18 +4,25 @@
  * @module
  */
 
+import { queryOf, readAddress, useFilters } from "./address.js";
 import { useRequest } from "./asked.js";
 import { BULK_ACTION_LABELS, BulkActionDialog } from "./bulk.js";
+import { ActionButton } from "./buttons.js";
+import { SelectFilter, TextFilter } from "./filters.js";
 import { formatDateTime, formatLongDuration } from "./format.js";
-import { html, useState } from "./preact.js";
+import { Pager } from "./pager.js";
+import { html, useRef, useState } from "./preact.js";
 import { describeWait, Run, stateTag, workflowLinkOf } from "./run.js";
 import { Table } from "./table.js";
 
-/** @import { FailureGroup, RunCriteria, RunPage } from "../../../os/workflow/inspect/messages.ts" */
+/** @import { FailureGroup, RunPage } from "../../../os/workflow/inspect/messages.ts" */
+/** @import { Filters } from "./address.js" */
 /** @import { BulkAction } from "./bulk.js" */
 /** @import { WorkflowOverview } from "../../inspect/workflows.ts" */
 
 const RUN_STATES = ["running", "waiting", "undoing", "blocked", "done", "failed", "canceled"];
+const STATE_OPTIONS = [["", "all states"], ...RUN_STATES.map((state) => [state, state])];
+const ORDER_OPTIONS = [["", "by id"], ["latest", "latest first"]];
 
 /** Formats a count of runs. A node stops counting at 1000, so that value is shown as `1000+`. */
 const formatRunCount = (/** @type {number | undefined} */ runs) => runs === 1_000 ? "1000+" : runs;
@@ -27,7 +34,8 @@ const formatRunCount = (/** @type {number | undefined} */ runs) => runs === 1_00
 export function Workflows({ route: [service, workflow, id, account] }) {
   if (!service || !workflow || !id) return html`<${WorkflowList} service=${service} workflow=${workflow} />`;
   return html`
-    <p><a href=${workflowLinkOf(service, workflow)}>← Runs of ${service} ${workflow}</a></p>
+    <p><a href=${workflowLinkOf(service, workflow) +
+      queryOf(readAddress().filters)}>← Runs of ${service} ${workflow}</a></p>
     <${Run} key=${workflowLinkOf(service, workflow, id, account)} names=${{
       service,
       workflow,
@@ -41,38 +49,42 @@ export function Workflows({ route: [service, workflow, id, account] }) {
 function WorkflowList(selection) {
   /** @type {{ value?: WorkflowOverview[], error?: string, refresh: () => void }} */
   const { value: overviews, error, refresh } = useRequest("-/workflows");
-  if (!overviews?.length) {
-    const emptyListText = error ??
-      (overviews ? "No service has a method with @Workflow." : "Looking for workflows…");
-    return html`
-      <section class="panel">
-        <header>
-          <h2>Runs</h2>
-        </header>
-        <p class="empty">${emptyListText}</p>
-      </section>
-    `;
-  }
-  const selectedOverview =
-    overviews.find(({ service, workflow }) =>
-      service === selection.service && workflow === selection.workflow
-    ) ?? overviews[0];
+  // Until the user selects a workflow, stay with the one that was first, so that no action goes to another one unnoticed.
+  const firstShown = useRef(/** @type {WorkflowOverview | undefined} */ (undefined));
+  firstShown.current ??= overviews?.[0];
+  const { service, workflow } = selection.workflow ? selection : firstShown.current ?? {};
+  const selectedOverview = overviews?.find((each) => each.service === service && each.workflow === workflow);
+  const note = overviews === undefined
+    ? error ?? "Looking for workflows…"
+    : workflow
+    ? `No running node of ${service} has the workflow ${workflow}. Its runs wait until one starts.`
+    : "No running service has a method with @Workflow.";
   return html`
-    <section class="panel">
-      <${Table} columns=${[
-        "Workflow",
-        ["Version", "number"],
-        ["Blocked", "number"],
-        ["Failed", "number"],
-        ["Oldest due", "number"],
-      ]}>
-        ${overviews.map((overview) => workflowRow(overview, overview === selectedOverview))}
-      <//>
-    </section>
-    ${selectedOverview &&
-      html`<${Runs} key=${
-        workflowLinkOf(selectedOverview.service, selectedOverview.workflow)
-      } overview=${selectedOverview} recount=${refresh} />`}
+    ${Boolean(overviews?.length) && html`
+      <section class="panel">
+        <${Table} columns=${[
+          "Workflow",
+          ["Version", "number"],
+          ["Blocked", "number"],
+          ["Failed", "number"],
+          ["Oldest due", "number"],
+        ]}>
+          ${overviews?.map((overview) => workflowRow(overview, overview === selectedOverview))}
+        <//>
+      </section>
+    `}
+    ${selectedOverview
+      ? html`<${Runs} key=${
+        workflowLinkOf(service, workflow)
+      } overview=${selectedOverview} recount=${refresh} />`
+      : html`
+        <section class="panel">
+          <header>
+            <h2>Runs</h2>
+          </header>
+          <p class="empty">${note}</p>
+        </section>
+      `}
   `;
 }
 
@@ -100,14 +112,14 @@ function workflowRow(overview, isChosen) {
 
 /**
  * @param {WorkflowOverview} overview
- * @param {(filter: RunCriteria, action?: BulkAction) => void} applyFilter
+ * @param {(filter: Filters, action?: BulkAction) => void} applyFilter
  */
 function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter) {
   const unlistedCount = failures.reduce((sum, { count }) => sum - count, failed);
   const renderGroupRow = (
     /** @type {FailureGroup} */ { group, step, error, count, latest, isFault, parent, hasUndone },
   ) => {
-    /** @type {RunCriteria} */
+    /** @type {Filters} */
     const filter = group === undefined ? { state: "failed", step } : { state: "failed", group };
     return html`
       <li>
@@ -118,11 +130,11 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
             latest,
           )}</small></p>
         <div class="actions">
-          <button type="button" onClick=${() => applyFilter(filter)}>List</button>
+          <${ActionButton} action=${() => applyFilter(filter)}>List<//>
           ${hasUndone
             ? html`<small>Undone, so they cannot be retried</small>`
             : parent === undefined
-            ? html`<button type="button" onClick=${() => applyFilter(filter, "retry")}>Retry…</button>`
+            ? html`<${ActionButton} action=${() => applyFilter(filter, "retry")}>Retry…<//>`
             : html`<a href=${workflowLinkOf(service, parent)}>Retry their parents</a>`}
         </div>
       </li>
@@ -134,7 +146,7 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
         <h2>Failed runs</h2>
         <small>${unlistedCount > 0 && `${unlistedCount} more are in further groups`}</small>
       </header>
-      <ul>${failures.map(renderGroupRow)}</ul>
+      <ul class="pauses">${failures.map(renderGroupRow)}</ul>
     </section>
   `;
 }
@@ -143,7 +155,7 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
  * Returns the bulk actions that a filter allows. A filter without a state or a prefix allows none, because one click
  * could affect all runs.
  *
- * @param {RunCriteria} filter
+ * @param {Filters} filter
  * @returns {BulkAction[]}
  */
 function actionsFor({ state, prefix }) {
@@ -155,51 +167,41 @@ function actionsFor({ state, prefix }) {
 /** @param {{ overview: WorkflowOverview, recount: () => void }} props */
 function Runs({ overview, recount }) {
   const { service, workflow } = overview;
-  const [filter, setFilter] = useState(/** @type {RunCriteria} */ ({}));
-  const [showsLatestFirst, setShowsLatestFirst] = useState(false);
-  const [cursors, setCursors] = useState(/** @type {string[]} */ ([]));
+  const [filters, setFilters] = useFilters();
+  const { prefix, state, step, group, account, order, after } = filters;
+  const filter = { prefix, state, step, group, account };
   const [bulkAction, setBulkAction] = useState(
-    /** @type {{ action: BulkAction, key: object } | undefined} */ (undefined),
+    /** @type {{ action: BulkAction, filter: Filters, key: object } | undefined} */ (undefined),
   );
   /** @type {{ value?: RunPage, error?: string, refresh: () => void }} */
   const { value: page, error, refresh } = useRequest("-/runs", {
-    body: {
-      service,
-      workflow,
-      action: "list",
-      ...filter,
-      latest: showsLatestFirst || undefined,
-      after: cursors.at(-1),
-    },
+    body: { service, workflow, action: "list", ...filter, latest: order === "latest" || undefined, after },
   });
   const { runs = [], next } = page ?? {};
   // Changing the filter resets the paging and the bulk action, because a bulk action's count of runs is valid only for
   // its filter.
+  const onChange = (/** @type {Filters} */ changes) => {
+    setFilters({ ..."state" in changes && { group: "" }, ...changes, after: "" });
+    setBulkAction(undefined);
+  };
   const applyFilter = (
-    /** @type {RunCriteria} */ newFilter,
+    /** @type {Filters} */ newFilter,
     /** @type {BulkAction | undefined} */ action,
   ) => {
-    setFilter(newFilter);
-    setCursors([]);
-    setBulkAction(action && { action, key: {} });
+    onChange({ prefix: "", step: "", account: "", ...newFilter });
+    setBulkAction(action && { action, filter: newFilter, key: {} });
   };
-  const onInput = (/** @type {{ target: HTMLInputElement }} */ { target: { name, value } }) => {
-    if (name === "order") {
-      setShowsLatestFirst(value === "latest");
-      return setCursors([]);
-    }
-    applyFilter(
-      { ...filter, ...name === "state" && { group: undefined }, [name]: value || undefined },
-      undefined,
-    );
-  };
+  // Back also changes the filter.
+  const isBulkActionShown = bulkAction &&
+    Object.entries(filter).every(([name, value]) => value === bulkAction.filter[name]);
   const onRunsChanged = () => {
     refresh();
     recount();
   };
   const rows = runs.map(({ id, account, isOwned, state, started, reason, open }) => {
-    const details = reason ?? open.map((task) => `${task.name}: ${describeWait(task)}`).join("; ");
-    const link = workflowLinkOf(service, workflow, id, isOwned && account);
+    const details = reason ??
+      open.map((task) => `${task.name}: ${describeWait(task, { state, now: Date.now() })}`).join("; ");
+    const link = workflowLinkOf(service, workflow, id, isOwned && account) + queryOf(filters);
     return html`
       <tr key=${link}>
         <td><a class="row" href=${link}>${id}</a><small>${account}</small></td>
@@ -210,42 +212,27 @@ function Runs({ overview, recount }) {
     `;
   });
   const emptyText = error ?? (page ? `No run is found${next ? " so far" : ""}.` : "Looking for runs…");
-  const goToPreviousPage = () => setCursors(cursors.slice(0, -1));
-  const goToNextPage = () => next && next !== cursors.at(-1) && setCursors([...cursors, next]);
-  const field = (
-    /** @type {"prefix" | "step" | "account"} */ name,
-    /** @type {string} */ label,
-    hint = label,
-  ) =>
-    html`<input type="search" name=${name} value=${
-      filter[name] ?? ""
-    } aria-label=${label} placeholder=${hint} />`;
-  const clearGroupFilter = () => applyFilter({ ...filter, group: undefined }, undefined);
+  const controls = { filters, onChange };
   const buttons = actionsFor(filter).map((action) =>
-    html`<button type="button" onClick=${() => applyFilter(filter, action)}>${
+    html`<${ActionButton} action=${() => applyFilter(filter, action)}>${
       BULK_ACTION_LABELS[action][0]
-    } all…</button>`
+    } all…<//>`
   );
   return html`
     ${failureGroupsPanel(overview, applyFilter)}
     <section class="panel runs">
-      <header class="filters" onInput=${onInput}>
-        ${field("prefix", "Beginning of the id", "Id, or its beginning")}
-        ${field("step", "Step with the error")}
-        ${field("account", "Account")}
-        <select name="state" aria-label="State" value=${filter.state ?? ""}>
-          <option value="">all states</option>
-          ${RUN_STATES.map((state) => html`<option>${state}</option>`)}
-        </select>
-        <select name="order" aria-label="Order" value=${showsLatestFirst ? "latest" : "id"}>
-          <option value="id">by id</option>
-          <option value="latest">latest first</option>
-        </select>
-        ${filter.group &&
-          html`<button type="button" title="Remove this filter" onClick=${clearGroupFilter}>Group ${filter.group} ×</button>`}
+      <header class="filters">
+        <${TextFilter} name="prefix" label="Beginning of the id" hint="Id, or its beginning" ...${controls} />
+        <${TextFilter} name="step" label="Step with the error" ...${controls} />
+        <${TextFilter} name="account" label="Account" ...${controls} />
+        <${SelectFilter} name="state" label="State" options=${STATE_OPTIONS} ...${controls} />
+        <${SelectFilter} name="order" label="Order" options=${ORDER_OPTIONS} ...${controls} />
+        ${group &&
+          html`<${ActionButton} title="Remove this filter" action=${() =>
+            onChange({ group: "" })}>Group ${group} ×<//>`}
         ${buttons}
       </header>
-      ${bulkAction && html`
+      ${isBulkActionShown && html`
         <${BulkActionDialog} ...${bulkAction} filter=${{
           service,
           workflow,
@@ -254,14 +241,11 @@ function Runs({ overview, recount }) {
           close=${() => setBulkAction(undefined)} />
       `}
       ${rows.length === 0 ? html`<p class="empty">${emptyText}</p>` : html`
-        <${Table} columns=${["Run", "State", "Started", ["Details", "wide"]]}>
+        <${Table} class="pauses" columns=${["Run", "State", "Started", ["Details", "wide"]]}>
           ${rows}
         <//>
       `}
-      <div class="actions">
-        ${cursors.length > 0 && html`<button type="button" onClick=${goToPreviousPage}>Back</button>`}
-        ${next && html`<button type="button" onClick=${goToNextPage}>Further runs</button>`}
-      </div>
+      <${Pager} name="after" label="Further runs" next=${next} />
     </section>
   `;
 }

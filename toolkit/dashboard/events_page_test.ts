@@ -1,0 +1,85 @@
+/** The dead letters on the page, in a real browser, with each kind of broker. */
+// test: once
+// test: very heavy
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { createService, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { openDashboard } from "../../tests/support/dashboard.ts";
+import { serverOrSkip } from "../../tests/support/server.ts";
+import { startWeb } from "../../tests/support/shop.ts";
+import { without } from "../../tools/programs.ts";
+
+const folder = await mkdtemp(join(tmpdir(), "muon-events-page-"));
+after(() => rm(folder, { recursive: true, force: true }));
+const [postgres, redis] = [await serverOrSkip("postgres"), await serverOrSkip("redis")];
+const BROKERS = [
+  ["the memory of a node", { broker: "http" }],
+  ["SQLite", { broker: "sqlite", brokerAddress: join(folder, "events.db") }],
+  ["PostgreSQL", { broker: postgres.url }, postgres.skip],
+  ["Redis", { broker: redis.url }, redis.skip],
+];
+
+for (const [name, broker, skip] of BROKERS) {
+  test(`151 dead letters in ${name} are counted, read and delivered once`, {
+    skip: without("chromium") || skip,
+  }, async () => {
+    const options = { registry: "memory", ...broker };
+    let isBroken = true;
+    const handled = [];
+    await using archive = createService({ ...options, name: "archive", log: SILENT });
+    await archive.subscribe("invoice.sent", ({ n }) => {
+      if (isBroken) throw new Error("the disk is full");
+      handled.push(n);
+    }, { queue: "archive", retry: { attempts: 1 }, ...broker.broker === "http" && { durable: false } })
+      .start();
+    for (let n = 0; n < 151; n++) {
+      await archive.publish("invoice.sent", { n, text: "long ".repeat(500) }, { id: `invoice-${n}` });
+    }
+    await using web = await startWeb(options);
+    await using dashboard = await openDashboard(`${web.link}#/events`);
+    const { page, shows, texts, click } = dashboard;
+    await shows(/151$/, "nav b");
+
+    const ids = new Set();
+    for (const range of ["1 to 50", "51 to 100", "101 to 150", "151 to 151"]) {
+      if (ids.size > 0) await click("Older", 2);
+      await page.mouse.move(0, 0);
+      await shows(new RegExp(`\\b${range} of 151 dead letters`));
+      for (const id of await texts(".dead .event small")) ids.add(id);
+    }
+    assert.equal(ids.size, 151);
+    await click("Back");
+    await shows(/101 to 150 of/);
+
+    await dashboard.open("/events");
+    await shows(/\b1 to 50 of/);
+    await page.setViewport({ width: 760, height: 900 });
+    assert.match(
+      (await texts(".dead tbody tr"))[0],
+      /\d{4}, [\d:]+\s+1 attempt[^]*long [^]*…\s+id invoice-\d+/,
+    );
+    await page.setViewport({ width: 1280, height: 900 });
+
+    isBroken = false;
+    await click("Deliver again", 2);
+    await shows(/^On its way\nDeliver again/, ".dead td button");
+    await shows(/Paused/, ".notice");
+    await page.mouse.move(0, 0);
+    await shows(/of 150 dead letters/);
+    await until(() => handled.length > 0);
+    assert.equal(handled.length, 1);
+
+    await click("Deliver all again…", 2);
+    await shows(/This will deliver 150 dead letters again/);
+    assert.equal(handled.length, 1);
+    await click("Yes, deliver them", 2);
+    await page.mouse.move(0, 0);
+    await shows(/Delivered 150 again[^]*None\./);
+    await until(() => handled.length >= 151);
+    assert.deepEqual([handled.length, new Set(handled).size], [151, 151]);
+  });
+}
