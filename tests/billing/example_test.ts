@@ -4,9 +4,12 @@
 // test: posix
 // test: very heavy
 import assert from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { without } from "../../tools/programs.ts";
 import { tsc } from "../../tools/check/steps.ts";
+import { psql } from "../../tools/servers/postgres.ts";
 import { launchChromium } from "../support/chromium.ts";
 import { type BillingProject, billingProject, TSX } from "./project.ts";
 
@@ -24,6 +27,16 @@ describe("examples/billing", { skip: without("postgres") }, () => {
   test("its tests pass", LONG, async () => {
     const output = await project.run([...TSX, "billing.test.ts"]);
     assert.match(output, /a year has a trial/);
+  });
+
+  test("migrate applies the older migration of a merged branch", LONG, async () => {
+    const path = join(project.folder, "migrations/meta/_journal.json");
+    const journal = JSON.parse(await readFile(path, "utf8"));
+    journal.entries.push({ ...journal.entries[0], tag: "older", when: 1 });
+    await writeFile(path, JSON.stringify(journal));
+    await writeFile(join(project.folder, "migrations/older.sql"), "CREATE TABLE older ()");
+    await project.run([...TSX, "migrate.ts"]);
+    assert.equal(await psql(project.database, "SELECT count(*) FROM older"), "0");
   });
 
   test("on its page, a customer signs up, pays, cancels, and logs in again", {

@@ -9,7 +9,7 @@ import { cp, readFile, symlink } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { runNpm } from "../../tools/npm/run.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
-import { folderWithPackages, packageFile } from "../layers/packages.ts";
+import { folderWithPackages } from "../layers/packages.ts";
 import { type Spawned, spawnProgram } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
 import type { Unpacked } from "../support/releases.ts";
@@ -85,7 +85,7 @@ export async function billingProject(
     return process.stdout;
   }
 
-  await run([binaryOf("node"), packageFile("drizzle-kit/bin.cjs"), "migrate"]);
+  await run([...TSX, "migrate.ts"]);
   return {
     folder,
     releaseFolder,
