@@ -56,7 +56,7 @@ for (const runtime of RUNTIMES) {
   test(`on ${runtime}, the project runs without a server, and on PostgreSQL`, LONG, async (t) => {
     await using shop = await ShopProject.create(runtime);
 
-    await t.test("its test passes, and Drizzle finds its first migration complete", async () => {
+    await t.test("its test passes, and Drizzle finds its migrations complete", async () => {
       await shop.script("test");
       assert.match(await shop.script("generate"), /No schema changes/);
     });
@@ -91,7 +91,43 @@ for (const runtime of RUNTIMES) {
       }
       // The previous release can be deployed again.
       await migrate();
-      assert.equal(await psql(database, "SELECT count(*) FROM drizzle.__drizzle_migrations"), "3");
+      assert.equal(await psql(database, "SELECT count(*) FROM drizzle.__drizzle_migrations"), "4");
+    });
+
+    await t.test("migrate reads the flag and the config file", async () => {
+      await using database = await ownedDatabase("postgres");
+      await shop.write("settings.json", JSON.stringify({ setting: { sql: database.url } }));
+      for (const flag of [`--setting 'sql=${database.url}'`, "--config_file settings.json"]) {
+        await psql(database, "DROP SCHEMA IF EXISTS drizzle CASCADE; DROP TABLE IF EXISTS customers");
+        await shop.sh(`${RUN[runtime]} main.ts migrate ${flag}`);
+        assert.equal(await psql(database, "SELECT count(*) FROM customers"), "0");
+      }
+      await assert.rejects(shop.script("migrate"), /MUON_SQL/);
+    });
+
+    await t.test("the sample table can be replaced, and a migration can use a new value of an enum", async () => {
+      await using database = await ownedDatabase("postgres");
+      const migrate = () => shop.script("migrate", { env: { MUON_SQL: database.url } });
+      const journal = JSON.parse(await shop.sh("cat migrations/meta/_journal.json"));
+      const add = async (tag, statement) => {
+        journal.entries.push({ ...journal.entries[0], tag, when: journal.entries.at(-1).when + 1 });
+        await shop.write("migrations/meta/_journal.json", JSON.stringify(journal));
+        await shop.write(`migrations/${tag}.sql`, statement);
+      };
+      await shop.sh("cp -r migrations original");
+      try {
+        journal.entries.pop();
+        await add("enum", "CREATE TYPE plan AS ENUM ('free')");
+        await migrate();
+        await add("value", "ALTER TYPE plan ADD VALUE 'paid'");
+        await add("use", "CREATE TABLE plans (plan plan DEFAULT 'paid')");
+        await migrate();
+        const tables =
+          "SELECT to_regclass('customers'), to_regclass('plans'), count(*) FROM muon.muon_outbox";
+        assert.equal(await psql(database, tables), "|plans|0");
+      } finally {
+        await shop.sh("rm -r migrations && mv original migrations");
+      }
     });
 
     await t.test("muon dev keeps its data when the guide adds a table", async () => {
@@ -117,12 +153,12 @@ for (const runtime of RUNTIMES) {
     await t.test("the folder of muon dev takes no empty migration, and notices a changed one", async () => {
       const start = `${RUN[runtime]} dev.ts`;
       await shop.sh(
-        "cp migrations/0000_first.sql first.sql && echo '-- Custom SQL' > migrations/0000_first.sql",
+        "cp migrations/0001_customers.sql first.sql && echo '-- Custom SQL' > migrations/0001_customers.sql",
       );
-      await assert.rejects(shop.sh(start), /The migration 0000_first is empty\. Write/);
-      await shop.sh("echo 'SELECT 1;' >> migrations/0000_first.sql");
-      await assert.rejects(shop.sh(start), /The migration 0000_first has changed/);
-      await shop.sh("mv first.sql migrations/0000_first.sql");
+      await assert.rejects(shop.sh(start), /The migration 0001_customers is empty\. Write/);
+      await shop.sh("echo 'SELECT 1;' >> migrations/0001_customers.sql");
+      await assert.rejects(shop.sh(start), /The migration 0001_customers has changed/);
+      await shop.sh("mv first.sql migrations/0001_customers.sql");
     });
 
     await t.test("the guide's tests and types hold, also with row-level security", async () => {
@@ -137,13 +173,14 @@ for (const runtime of RUNTIMES) {
       await using database = await ownedDatabase("postgres");
       const env = { MUON_SQL: database.url };
       // A slow statement makes the replicas overlap.
-      await shop.sh(`echo '--> statement-breakpoint\nSELECT pg_sleep(3);' >> migrations/0000_first.sql`);
+      await shop.sh(`echo '--> statement-breakpoint\nSELECT pg_sleep(3);' >> migrations/0001_customers.sql`);
       if (runtime === "bun") await shop.sh("bun run build && mv migrations elsewhere");
       const start = runtime === "bun" ? "dist/shop" : `${RUN[runtime]} main.ts`;
       const migrate = () =>
         runtime === "bun" ? shop.sh(`${start} migrate`, { env }) : shop.script("migrate", { env });
+      await psql(database, "ALTER ROLE CURRENT_USER SET lock_timeout = '1s'");
       await Promise.all([migrate(), migrate(), migrate()]);
-      assert.equal(await psql(database, "SELECT count(*) FROM drizzle.__drizzle_migrations"), "3");
+      assert.equal(await psql(database, "SELECT count(*) FROM drizzle.__drizzle_migrations"), "4");
 
       await using service = shop.start(start, { env });
       await service.ready(/muon: shop 0\.1\.0/);

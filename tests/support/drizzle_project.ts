@@ -97,7 +97,7 @@ export class ShopProject implements AsyncDisposable {
   /** Follows the section on tenants. */
   async addTenants(): Promise<void> {
     await this.script(`generate ${this.#runtime === "node" ? "-- " : ""}--custom --name tenants`);
-    await this.write("migrations/0002_tenants.sql", await blockWith(DRIZZLE_GUIDE, "CREATE POLICY"));
+    await this.write("migrations/0003_tenants.sql", await blockWith(DRIZZLE_GUIDE, "CREATE POLICY"));
     await this.copyFromGuide("src/portal.ts");
     await this.sh(`${COMMANDS[this.#runtime]!.add}jose`);
   }

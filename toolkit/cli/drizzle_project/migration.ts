@@ -1,6 +1,6 @@
 /**
- * The first migration of a project from `muon new --drizzle`. Its files are those that `drizzle-kit generate` writes for the
- * project's schema, with the tables of the outbox added. So the next migration has only the user's changes.
+ * The migrations of a project from `muon new --drizzle`. The first has the tables of the outbox. The second is what
+ * `drizzle-kit generate` writes for the sample table, so the user can drop it, and keep the outbox.
  *
  * @module
  */
@@ -8,7 +8,6 @@
 import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { jsonFileText, type ProjectFiles } from "../project_sources.ts";
 
-const MIGRATION_TAG = "0000_first";
 /** A date in the past, because drizzle-kit applies only migrations that are newer than the last applied one. */
 const MIGRATION_CREATED_AT = Date.UTC(2026, 0, 1);
 
@@ -20,9 +19,11 @@ const CREATE_CUSTOMERS_SQL = `CREATE TABLE "customers" (
   CONSTRAINT "customers_email_unique" UNIQUE("email")
 )`;
 
+const EMPTY_SNAPSHOT_ID = "0c1f6a52-7d3e-4b89-9a41-52e8c7d0b6f3";
+
 const SCHEMA_SNAPSHOT = {
   id: "65971bad-5b0a-488b-acaa-81e705b9ecdd",
-  prevId: "00000000-0000-0000-0000-000000000000",
+  prevId: EMPTY_SNAPSHOT_ID,
   version: "7",
   dialect: "postgresql",
   tables: {
@@ -60,28 +61,27 @@ const SCHEMA_SNAPSHOT = {
 };
 
 /** Returns the files of the folder `migrations`. */
-export function firstMigration(): ProjectFiles {
-  const statements = [
-    CREATE_CUSTOMERS_SQL,
+export function firstMigrations(): ProjectFiles {
+  const outboxStatements = [
     "CREATE SCHEMA IF NOT EXISTS muon",
     ...createOutboxTablesSql("postgres").map((sql) =>
       sql.replace(/(?<=TABLE IF NOT EXISTS | ON )muon_/, "muon.muon_")
     ),
   ].map((statement) => `${statement};\n`);
-  const journalEntry = {
-    idx: 0,
-    version: SCHEMA_SNAPSHOT.version,
-    when: MIGRATION_CREATED_AT,
-    tag: MIGRATION_TAG,
-    breakpoints: true,
-  };
+  const { version, dialect } = SCHEMA_SNAPSHOT;
+  const entries = ["0000_outbox", "0001_customers"].map((tag, idx) => (
+    { idx, version, when: MIGRATION_CREATED_AT + idx, tag, breakpoints: true }
+  ));
   return {
-    [`migrations/${MIGRATION_TAG}.sql`]: statements.join("--> statement-breakpoint\n"),
-    "migrations/meta/0000_snapshot.json": jsonFileText(SCHEMA_SNAPSHOT),
-    "migrations/meta/_journal.json": jsonFileText({
-      version: SCHEMA_SNAPSHOT.version,
-      dialect: SCHEMA_SNAPSHOT.dialect,
-      entries: [journalEntry],
+    "migrations/0000_outbox.sql": outboxStatements.join("--> statement-breakpoint\n"),
+    "migrations/0001_customers.sql": `${CREATE_CUSTOMERS_SQL};\n`,
+    "migrations/meta/0000_snapshot.json": jsonFileText({
+      ...SCHEMA_SNAPSHOT,
+      id: EMPTY_SNAPSHOT_ID,
+      prevId: "00000000-0000-0000-0000-000000000000",
+      tables: {},
     }),
+    "migrations/meta/0001_snapshot.json": jsonFileText(SCHEMA_SNAPSHOT),
+    "migrations/meta/_journal.json": jsonFileText({ version, dialect, entries }),
   };
 }

@@ -6,7 +6,7 @@
 
 import { type NewProject, readmeOf } from "../project_readme.ts";
 import { jsonFileText, type ProjectFiles } from "../project_sources.ts";
-import { firstMigration } from "./migration.ts";
+import { firstMigrations } from "./migration.ts";
 import { drizzleSourcesOf } from "./sources.ts";
 
 const DEPENDENCIES = { "drizzle-orm": "^0.45.4", "drizzle-zod": "^0.8.3", postgres: "^4.3.0" };
@@ -39,7 +39,7 @@ export function withDrizzle(
   return {
     ...plainProjectFiles,
     ...drizzleSourcesOf(serviceName),
-    ...firstMigration(),
+    ...firstMigrations(),
     ...manifestFiles,
     "README.md": readmeOf(serviceName, { ...project, databaseReadmeSections: readmeSectionsOf(project) }),
     ".gitignore": `${plainProjectFiles[".gitignore"]}.pglite\n`,

@@ -62,8 +62,8 @@ export const events = outbox(db);
 `;
 
 const MIGRATE_SOURCE = `import { createHash } from "node:crypto";
-import process from "node:process";
 import { fileURLToPath } from "node:url";
+import { createService } from "@muon/muon";
 import { sql } from "drizzle-orm";
 import { readMigrationFiles } from "drizzle-orm/migrator";
 import { drizzle } from "drizzle-orm/postgres-js";
@@ -79,40 +79,56 @@ const TABLE = sql\`drizzle.__drizzle_migrations\`;
  * one that is older than the newest applied one, as after a merge. Returns
  * whether the database also has migrations that this project lacks.
  */
-export function applyMigrations(database: Database) {
+export async function applyMigrations(database: Database) {
   const folder = fileURLToPath(new URL("migrations", import.meta.url));
-  const files = readMigrationFiles({ migrationsFolder: folder });
-  return database.transaction(async (tx) => {
-    // Without the lock, two replicas would both apply a migration.
-    await tx.execute("SELECT pg_advisory_xact_lock(hashtext('migrations'))");
-    await tx.execute("CREATE SCHEMA IF NOT EXISTS drizzle");
-    await tx.execute(sql\`CREATE TABLE IF NOT EXISTS \${TABLE}
-      (id serial PRIMARY KEY, hash text NOT NULL, created_at bigint)\`);
-    const applied = await tx.select({
-      hash: sql<string>\`hash\`,
-      time: sql\`created_at\`.mapWith(Number),
-    }).from(TABLE);
-    for (const [index, file] of files.entries()) {
-      const name = \`The migration \${journal.entries[index]?.tag}\`;
-      const rows = applied.filter(({ time }) => time === file.folderMillis);
-      const hashes = [file.hash, ...hashesWithEachLineEnd(file.sql)];
-      if (rows.some(({ hash }) => hashes.includes(hash))) continue;
-      if (!/^(?!--)\\s*\\S/m.test(file.sql.join(""))) {
-        throw new Error(\`\${name} is empty. Write its SQL, and start again\`);
-      }
-      if (rows.length > 0) {
+  const files = readMigrationFiles({ migrationsFolder: folder }).map((file) => (
+    { ...file, hashes: [file.hash, ...hashesWithEachLineEnd(file.sql)] }
+  ));
+  // Commit each migration, because only then can the next one use a new value
+  // of an enum.
+  for (;;) {
+    const { isDone, applied } = await database.transaction(async (tx) => {
+      const applied = await lockAndRead(tx);
+      const [next] = files.filter((file, index) => {
+        const name = \`The migration \${journal.entries[index]?.tag}\`;
+        const rows = applied.filter(({ time }) => time === file.folderMillis);
+        if (rows.some(({ hash }) => file.hashes.includes(hash))) return false;
+        if (!/^(?!--)\\s*\\S/m.test(file.sql.join(""))) {
+          throw new Error(\`\${name} is empty. Write its SQL, and start again\`);
+        }
+        if (rows.length === 0) return true;
         throw new Error(
           \`\${name} has changed since it was applied. Restore it, and \` +
             "generate a new one. In development, you can delete .pglite",
         );
+      });
+      if (next) {
+        for (const statement of next.sql) await tx.execute(sql.raw(statement));
+        await tx.execute(sql\`INSERT INTO \${TABLE} (hash, created_at)
+          VALUES (\${next.hash}, \${next.folderMillis})\`);
       }
-      for (const statement of file.sql) await tx.execute(sql.raw(statement));
-      await tx.execute(sql\`INSERT INTO \${TABLE} (hash, created_at)
-        VALUES (\${file.hash}, \${file.folderMillis})\`);
-    }
+      return { isDone: !next, applied };
+    }, { isolationLevel: "read committed" });
     const times = files.map(({ folderMillis }) => folderMillis);
-    return applied.some(({ time }) => !times.includes(time));
-  }, { isolationLevel: "read committed" });
+    if (isDone) return applied.some(({ time }) => !times.includes(time));
+  }
+}
+
+/** Waits for other replicas, and returns the applied migrations. */
+async function lockAndRead(tx: Database) {
+  // Lift the server's timeouts only for this wait, so that they still limit
+  // the statements of a migration.
+  const timeouts = ["lock_timeout", "statement_timeout"];
+  for (const name of timeouts) await tx.execute(\`SET LOCAL \${name} = 0\`);
+  await tx.execute("SELECT pg_advisory_xact_lock(hashtext('migrations'))");
+  for (const name of timeouts) await tx.execute(\`SET LOCAL \${name} = DEFAULT\`);
+  await tx.execute("CREATE SCHEMA IF NOT EXISTS drizzle");
+  await tx.execute(sql\`CREATE TABLE IF NOT EXISTS \${TABLE}
+    (id serial PRIMARY KEY, hash text NOT NULL, created_at bigint)\`);
+  return await tx.select({
+    hash: sql<string>\`hash\`,
+    time: sql\`created_at\`.mapWith(Number),
+  }).from(TABLE);
 }
 
 /** A checkout may change the line ends of a file, and with them its hash. */
@@ -123,16 +139,24 @@ function hashesWithEachLineEnd(statements: string[]) {
   );
 }
 
-/** Migrates the database on a server. */
-export async function migrateDatabase(url = process.env.MUON_SQL) {
-  if (!url) throw new Error("Set MUON_SQL to the URL of your database");
-  // This connection has no timeout, because a migration may take long.
-  const client = postgres(url, { max: 1, onnotice() {} });
-  try {
-    await applyMigrations(drizzle(client));
-  } finally {
-    await client.end();
-  }
+/** Migrates the database of the setting \`sql\`, as the services would find it. */
+export async function migrateDatabase() {
+  await createService({
+    // A migration needs neither the project's services nor its events.
+    namespace: "migrate",
+    registry: "memory",
+    broker: "memory",
+    overrideFlags: ["registry", "broker"],
+    logLevel: "warn",
+    async action(_, { connect }) {
+      await using mesh = await connect();
+      const url = await mesh.use({ name: "db", open: (c) => c.setting("sql") });
+      // This connection has no timeout, because a migration may take long.
+      const client = postgres(url, { max: 1, onnotice() {} });
+      await applyMigrations(drizzle(client)).finally(() => client.end());
+      return false;
+    },
+  }).run();
 }
 `;
 
@@ -257,7 +281,7 @@ export const services = [Customers];
 
 // With --public_address 127.0.0.1:8080, this process serves the site itself.
 if (import.meta.main) {
-  if (process.argv.slice(2).join(" ") === "migrate") await migrateDatabase();
+  if (process.argv[2] === "migrate") await migrateDatabase();
   else await run(services, { namespace: project.namespace, web });
 }
 `;
