@@ -57,6 +57,7 @@ import {
 import { retryDelay, STORED_RETRY } from "./delivery_policy.ts";
 import {
   DEFAULT_BROKER_LEASE,
+  type InternalMember,
   type InternalReserved,
   type Member,
   MESSAGES_AWAITING_FORWARD,
@@ -65,6 +66,7 @@ import {
 import { Pacer } from "./pacer.ts";
 import { type FailureOutcome, ImpossibleLetter, isOutage, Refusals } from "./refusals.ts";
 import { Renewals } from "./renewals.ts";
+import { maxRunningRetries } from "./retry_share.ts";
 import { CrashSuspects } from "./suspects.ts";
 
 /** Default number of deliveries that a subscription handles at the same time. */
@@ -105,7 +107,8 @@ const MAX_LATE_SUCCESSES = 4_096;
 
 /** Options of {@link Consumer}. */
 export interface ConsumerOptions
-  extends Pick<Member, "lease" | "renew" | "retire" | "retiresFromQueue" | "pipelined"> {
+  extends
+    Pick<InternalMember, "lease" | "renew" | "retire" | "retiresFromQueue" | "pipelined" | "retryShare"> {
   /** Topic of the subscription, for the log. */
   readonly topic: string;
   /** Handles one delivery. */
@@ -138,6 +141,8 @@ interface HeldMessage {
   state: "waiting" | "running" | "succeeded" | "returning";
   /** The value of {@link Renewals.possibleExpiryCount} at the time when the message was reserved. */
   lapses: number;
+  /** Whether the message is waiting or running in one of the slots that retries may use. */
+  hasRetrySlot?: boolean;
   /** The message's node in the linked list of held messages. */
   link?: ListNode<HeldMessage>;
 }
@@ -183,6 +188,7 @@ export class Consumer implements Subscription {
   readonly closed: Promise<Error | undefined> = this.#closed.promise;
   /** Resolved when a message is no longer held, or the subscription stops. */
   #nextChange: PromiseWithResolvers<void> | undefined;
+  #runningRetryCount = 0;
   #isRetired = false;
   #problem: Error | undefined;
   #pendingClose: Promise<void> | undefined;
@@ -197,6 +203,7 @@ export class Consumer implements Subscription {
     this.#pacer = new Pacer({ clock, platform, budget: lease / 5 });
     this.#renewals = renew && new Renewals({ renew, heldMessages: held, lease, clock, log, logFields });
     this.#refusals = new Refusals(() => clock.now());
+    this.#countRetries(0);
     this.#takeLoop = this.#run();
   }
 
@@ -343,6 +350,8 @@ export class Consumer implements Subscription {
     if (duplicate !== undefined || (attempt > 1 && this.#lateSuccesses.delete(position!))) {
       return void this.#completeMessage(held);
     }
+    held.hasRetrySlot = attempt > 1;
+    if (held.hasRetrySlot) this.#countRetries(1);
     const { attempts } = this.#retryPolicy;
     if (begin === undefined || attempt < Math.min(FIRST_SUSPECT_ATTEMPT, attempts) || attempt > attempts) {
       return this.#pacer.add(() => void this.#deliver(held));
@@ -352,6 +361,19 @@ export class Consumer implements Subscription {
       isLastAttempt: attempt === attempts,
       run: () => untilAborted(this.#deliver(held), this.#cancelHandlersController.signal).catch(ignore),
     });
+  }
+
+  /** Changes the number of running retries, and tells the driver how many more it may return. */
+  #countRetries(change: number): void {
+    const { retryShare, subscribe: { concurrency = DEFAULT_CONCURRENCY } } = this.#options;
+    this.#runningRetryCount += change;
+    if (retryShare) retryShare.capacity = maxRunningRetries(concurrency) - this.#runningRetryCount;
+  }
+
+  #endDelivery(held: HeldMessage, state: HeldMessage["state"]): void {
+    if (held.hasRetrySlot) this.#countRetries(-1);
+    held.hasRetrySlot = false;
+    held.state = state;
   }
 
   async #deliver(held: HeldMessage): Promise<void> {
@@ -480,7 +502,7 @@ export class Consumer implements Subscription {
     request: () => Promise<void> | void,
   ): Promise<void> {
     const { reserved } = held;
-    held.state = "returning";
+    this.#endDelivery(held, "returning");
     for (let failureCount = 1;; failureCount++) {
       try {
         await request();
@@ -517,7 +539,7 @@ export class Consumer implements Subscription {
     state: HeldMessage["state"],
     sendReport: () => Promise<void> | void,
   ): Promise<void> {
-    held.state = state;
+    this.#endDelivery(held, state);
     await this.#reportToBroker(sendReport);
     this.#heldMessages.delete(held.link!);
     this.#wake();

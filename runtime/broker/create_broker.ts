@@ -30,7 +30,7 @@ import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } from "./delivery_policy.ts";
 import type { BrokerDriver, InternalJoinOptions, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
 import { Inbox } from "./inbox.ts";
-import type { Member } from "./member.ts";
+import type { InternalMember } from "./member.ts";
 import { fitHeaders } from "./native.ts";
 import { isInspectOnly } from "./routes.ts";
 import { Scheduler } from "./scheduler.ts";
@@ -284,7 +284,7 @@ class DriverBroker implements Broker {
   ): Promise<Subscription> {
     const { system, retry } = this.#context;
     const log = this.#log;
-    const queueMember = join.queue !== undefined && subscribe.from === undefined &&
+    const queueMember: InternalMember = join.queue !== undefined && subscribe.from === undefined &&
         await driver.isFirstQueue?.(topic, join.queue)
       ? await this.#joinFirstQueue(driver, topic, join)
       : await driver.join(topic, join);
@@ -313,6 +313,7 @@ class DriverBroker implements Broker {
       lease: queueMember.lease,
       retiresFromQueue: queueMember.retiresFromQueue,
       pipelined: queueMember.pipelined,
+      retryShare: queueMember.retryShare,
       take: (count, signal) => queueMember.take(count, signal),
       warnings: () => queueMember.warnings,
       ...(queueMember.renew && { renew: queueMember.renew.bind(queueMember) }),
@@ -322,7 +323,7 @@ class DriverBroker implements Broker {
     });
   }
 
-  async #joinFirstQueue(driver: QueueDriver, topic: string, join: JoinOptions): Promise<Member> {
+  async #joinFirstQueue(driver: QueueDriver, topic: string, join: JoinOptions): Promise<InternalMember> {
     const time = Math.max(0, Math.floor(this.#context.system.clock.wall()) - FIRST_QUEUE_HISTORY);
     try {
       return await driver.join(topic, { ...join, from: { time } });

@@ -12,7 +12,7 @@ import { isPostponement, type Message, type QueueState, verdictOf } from "./brok
 import { CrowdedRetries, isFullInbox } from "./inbox_retries.ts";
 import { retryDelay } from "./delivery_policy.ts";
 import { type Handed, type History, type InboxOptions, NEW } from "./inbox_options.ts";
-import { DeliveryQueue } from "./retry_share.ts";
+import { DeliveryQueue, maxRunningRetries } from "./retry_share.ts";
 import { InboxWarnings } from "./inbox_warnings.ts";
 
 export * from "./inbox_options.ts";
@@ -70,6 +70,7 @@ export class Inbox {
   readonly #running = new Set<Entry>();
   readonly #leaving: Entry[] = [];
   readonly #passing = new Set<Entry>();
+  #runningRetryCount = 0;
   #open = true;
   /** Size of the largest message body so far, in bytes. */
   #largest = 0;
@@ -267,7 +268,7 @@ export class Inbox {
 
   #pump(): void {
     while (this.#running.size < this.#concurrency) {
-      const entry = this.#waiting.shift();
+      const entry = this.#waiting.shift(this.#runningRetryCount < maxRunningRetries(this.#concurrency));
       if (entry === undefined) break;
       this.#running.add(entry);
       void this.#deliver(entry);
@@ -288,6 +289,8 @@ export class Inbox {
     const { message, attempt } = entry;
     const { signal } = this.#abort;
     let failure: Failure | undefined;
+    const isRetry = entry.failed > 0;
+    if (isRetry) this.#runningRetryCount++;
     entry.crowded = false;
     try {
       await undefined;
@@ -311,6 +314,7 @@ export class Inbox {
     }
     this.#crowded.ended(entry);
     this.#running.delete(entry);
+    if (isRetry) this.#runningRetryCount--;
     this.#ended++;
     if (failure !== undefined && !entry.over) this.#failed(entry, failure);
     this.#pump();

@@ -5,6 +5,7 @@
  */
 
 import type { Message } from "./broker.ts";
+import type { RetryShare } from "./retry_share.ts";
 
 /** Default time for which a message stays reserved unless it is renewed, in ms. */
 export const DEFAULT_BROKER_LEASE = 5_000;
@@ -144,6 +145,12 @@ export interface Member<R extends Reserved = Reserved> {
   readonly pipelined?: boolean | undefined;
   /** Ends the subscription. If the subscription has no queue, returns how many messages are dropped with it. */
   leave(): Promise<number | void> | number | void;
+}
+
+/** {@link Member}, plus what only muon's built-in drivers provide. */
+export interface InternalMember<R extends Reserved = Reserved> extends Member<R> {
+  /** Limits the retries that `take` returns. @default {the server chooses the next event} */
+  readonly retryShare?: RetryShare;
 }
 
 /**

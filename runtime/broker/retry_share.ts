@@ -12,16 +12,42 @@
 export const UNBLOCKED_OFFSET = 36_000_000_000_000;
 
 /**
- * Gives half of the capacity to retries and half to new events, while both kinds are waiting. Either kind may use the
- * capacity that the other leaves unused.
+ * Returns how many retries may run at a time. The other slots stay free even while no new event waits, because a retry
+ * that has begun may hold its slot for as long as its timeout.
+ */
+export function maxRunningRetries(concurrency: number): number {
+  return Math.max(1, Math.floor(concurrency / 2));
+}
+
+/**
+ * Tells a broker how many retries a subscription takes next. While both kinds wait, retries and new events also take
+ * turns, which shares a single slot.
  */
 export class RetryShare {
   /** Whether a new event gets the extra slot when the number of slots is odd. True if a retry got the last extra slot. */
   prefersNew = false;
+  readonly #wake: (() => void) | undefined;
+  #capacity = Infinity;
+
+  /** @param wake Called when retries may begin again, to end a wait that has ignored the due retries. */
+  constructor(wake?: () => void) {
+    this.#wake = wake;
+  }
+
+  /** How many more retries may begin. The subscription's consumer sets it. */
+  get capacity(): number {
+    return this.#capacity;
+  }
+
+  set capacity(capacity: number) {
+    const wasFull = this.#capacity === 0;
+    this.#capacity = Math.max(0, capacity);
+    if (wasFull && capacity > 0) this.#wake?.();
+  }
 
   /** Returns how many of `count` slots go to retries before new events get the rest. */
   retrySlotsOf(count: number): number {
-    return this.prefersNew ? Math.floor(count / 2) : Math.ceil(count / 2);
+    return Math.min(this.#capacity, this.prefersNew ? Math.floor(count / 2) : Math.ceil(count / 2));
   }
 
   /** Records that `total` events were taken, and how many of them were retries. */
@@ -64,10 +90,10 @@ export class DeliveryQueue<T> {
     this.#retries.push({ item, precedingNewItemCount: this.#removedNewCount + this.#newItems.length });
   }
 
-  /** Removes and returns the next item. */
-  shift(): T | undefined {
-    if (this.length === 0) return undefined;
-    const [retry] = this.#retries;
+  /** Removes and returns the next item. Unless `mayRetry` is true, that is a new item. */
+  shift(mayRetry: boolean): T | undefined {
+    const retry = mayRetry ? this.#retries[0] : undefined;
+    if (retry === undefined && this.#newItems.length === 0) return undefined;
     const isRetryNext = this.#newItems.length === 0 ||
       retry !== undefined && retry.precedingNewItemCount <= this.#removedNewCount &&
         !this.#retryShare.prefersNew;
@@ -79,7 +105,7 @@ export class DeliveryQueue<T> {
 
   /** Removes all items, and returns them in the order of {@link shift}. */
   takeAll(): T[] {
-    return Array.from({ length: this.length }, () => this.shift()!);
+    return Array.from({ length: this.length }, () => this.shift(true)!);
   }
 
   /** Returns all items, in no particular order. */

@@ -4,6 +4,7 @@ import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { seeded } from "../../../runtime/system/random.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { parsePubSubAddress, PubSubNames } from "./address.ts";
+import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import { HeldMessages } from "./held_messages.ts";
 import { toPubSubMessage } from "./publisher.ts";
 
@@ -86,7 +87,7 @@ test("of a key that came in one pull only the oldest runs, and the others are no
     message: { messageId: id, orderingKey: id.slice(0, -1) },
   });
   const held = new HeldMessages();
-  const take = (now: number) => held.take(9, now).items;
+  const take = (now: number) => held.take(9, now, new RetryShare()).items;
   const described = (items) => items.map(({ pulled, attempt }) => `${pulled.ackId} ${attempt}`);
   held.add(
     "s",
@@ -98,7 +99,7 @@ test("of a key that came in one pull only the oldest runs, and the others are no
 
   Object.assign(first[0], { taken: false, due: 50, attempt: 4 });
   held.add("s", [pulled("a2", "a2 again"), pulled("b1")], () => 9);
-  assert.deepEqual(held.take(9, 10), { items: [], next: 50, hadNew: false });
+  assert.deepEqual(held.take(9, 10, new RetryShare()), { items: [], next: 50, hadNew: false });
   assert.deepEqual(described(take(50)), ["a1 4"]);
   held.delete(first[0]);
   assert.deepEqual(described(take(50)), ["a2 again 1"]);

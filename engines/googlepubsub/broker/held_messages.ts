@@ -5,7 +5,7 @@
  * @module
  */
 
-import { RetryShare } from "../../../runtime/broker/retry_share.ts";
+import type { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { PulledMessage } from "./api.ts";
 
 /** A consumer stops pulling while it holds this many messages, or this many bytes of message bodies. */
@@ -32,7 +32,6 @@ export interface HeldMessage {
 export class HeldMessages {
   /** The held messages, in the order in which they arrived. */
   readonly #heldMessages = new Map<string, HeldMessage>();
-  readonly #retryShare = new RetryShare();
 
   /** Whether the limit of held messages or bytes is reached, so that no more messages may be pulled. */
   get isFull(): boolean {
@@ -74,12 +73,13 @@ export class HeldMessages {
   }
 
   /**
-   * Takes up to `count` messages that are ready for a handler. In the result, `next` is the earliest time at which one
-   * of the remaining messages is due, and `hadNew` is whether any ready message was not a retry.
+   * Takes up to `count` messages that are ready for a handler. In the result, `next` is the earliest time at which a
+   * further message becomes due, and `hadNew` is whether any ready message was not a retry.
    */
   take(
     count: number,
     now: number,
+    share: RetryShare,
   ): { readonly items: HeldMessage[]; readonly next: number; readonly hadNew: boolean } {
     const readyMessages: HeldMessage[] = [];
     const seenKeys = new Set<string>();
@@ -94,18 +94,15 @@ export class HeldMessages {
     }
     const isRetry = ({ due }: HeldMessage): boolean => due > 0;
     const readyNewCount = readyMessages.filter((item) => !isRetry(item)).length;
-    const maxRetries = Math.max(this.#retryShare.retrySlotsOf(count), count - readyNewCount);
+    const maxRetries = Math.max(share.retrySlotsOf(count), Math.min(share.capacity, count - readyNewCount));
     const items: HeldMessage[] = [];
     let retryCount = 0;
     for (const item of readyMessages) {
-      if (items.length === count || isRetry(item) && retryCount === maxRetries) {
-        nextDueAt = Math.min(nextDueAt, item.due);
-      } else {
-        if (isRetry(item)) retryCount++;
-        items.push(Object.assign(item, { taken: true }));
-      }
+      if (items.length === count || isRetry(item) && retryCount === maxRetries) continue;
+      if (isRetry(item)) retryCount++;
+      items.push(Object.assign(item, { taken: true }));
     }
-    this.#retryShare.record(retryCount, items.length);
+    share.record(retryCount, items.length);
     return { items, next: nextDueAt, hadNew: readyNewCount > 0 };
   }
 

@@ -8,7 +8,8 @@
  */
 
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import type { Member, Reserved } from "../../../runtime/broker/member.ts";
+import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
+import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { EnvelopeRule } from "../../../runtime/broker/native.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
@@ -60,8 +61,9 @@ export interface PubSubConsumerOptions {
 }
 
 /** A consumer ({@link Member}) that pulls messages from a Pub/Sub subscription. */
-export class PubSubConsumer implements Member {
+export class PubSubConsumer implements InternalMember {
   readonly lease: number;
+  readonly retryShare: RetryShare = new RetryShare(() => this.#changeNotifier.wake());
   readonly #client: PubSubApi;
   readonly #options: PubSubConsumerOptions;
   readonly #heldMessages = new HeldMessages();
@@ -108,7 +110,7 @@ export class PubSubConsumer implements Member {
     }
     for (let hasPulled = false; !signal.aborted;) {
       const seenChangeCount = this.#changeNotifier.count;
-      const { items, next: nextDueAt, hadNew } = this.#heldMessages.take(count, clock.now());
+      const { items, next: nextDueAt, hadNew } = this.#heldMessages.take(count, clock.now(), this.retryShare);
       if (items.length > 0) {
         // If only retries were ready, pull new messages too. Otherwise new messages could starve, because some retry
         // may always be due.

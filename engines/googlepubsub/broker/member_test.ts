@@ -148,3 +148,21 @@ test("a member pulls although retries with keys are due, and gives new events ev
   await clock.advance(1);
   assert.deepEqual([await take(), await take(), await take(), await take()], ["new1", "b", "new2", "c"]);
 });
+
+test("a member holds due retries back until the subscription has a slot for them", async () => {
+  const { clock, server, member } = setUp();
+  const { signal } = new AbortController();
+  const keyed = (id) => ({ ...delivery(id), message: { ...delivery(id).message, orderingKey: id } });
+  server.redriven.push(...["a", "b", "c"].map(keyed));
+  for (const reserved of await member.take(3, signal)) await reserved.retry(10);
+  await clock.advance(10);
+
+  member.retryShare.capacity = 0;
+  let taken;
+  void member.take(3, signal).then((events) => taken = events.map(({ message }) => message.id));
+  await clock.advance(1);
+  assert.equal(taken, undefined);
+  member.retryShare.capacity = 2;
+  await clock.advance(1);
+  assert.deepEqual(taken, ["a", "b"]);
+});

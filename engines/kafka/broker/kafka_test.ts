@@ -185,6 +185,9 @@ describe("a partition", () => {
     assert.equal(partition.hungry, true);
     partition.add({ records: [record(300, undefined), record(301, undefined)], next: 302 });
     assert.deepEqual(Array.from({ length: 5 }, () => partition.take(10).record.offset), [300, 1, 301, 2, 3]);
+    partition.add({ records: [record(302, undefined)], next: 303 });
+    const takeNew = () => partition.take(10, Infinity, false)?.record.offset;
+    assert.deepEqual([takeNew(), takeNew()], [302, undefined]);
   });
 
   property("over retries and new owners, each event is done once, in the order of its key", (pick) => {

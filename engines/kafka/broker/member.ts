@@ -7,7 +7,8 @@
 
 import { type DeadLetter, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import type { Member, Reserved } from "../../../runtime/broker/member.ts";
+import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
+import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
@@ -45,13 +46,14 @@ export interface KafkaConsumerOptions {
 }
 
 /** A consumer ({@link Member}) that reads Kafka partitions. */
-export class KafkaConsumer implements Member {
+export class KafkaConsumer implements InternalMember {
   readonly lease: number;
   /**
    * True if groups are named only after their queue. A client other than muon may take over such a group, and would
    * repeat all events after the oldest unfinished event. So the consumer finishes its older events before it stops.
    */
   readonly retiresFromQueue: boolean;
+  readonly retryShare: RetryShare = new RetryShare(() => this.#changeNotifier.wake());
   readonly #cluster: KafkaCluster;
   readonly #options: KafkaConsumerOptions;
   readonly #changeNotifier: ChangeNotifier;
@@ -198,12 +200,15 @@ export class KafkaConsumer implements Member {
     const openPartitions = this.#partitionOwner.partitions.filter(({ closed }) => !closed);
     const fullPartitions = openPartitions.filter(({ hungry }) => !hungry);
     const pickedEntries: (readonly [Partition, PartitionEntry])[] = [];
+    let retryCapacity = this.retryShare.capacity;
     while (pickedEntries.length < count && openPartitions.length > 0) {
       const index = this.#roundRobinCursor++ % openPartitions.length;
       const partition = openPartitions[index]!;
-      const entry = partition.take(now, this.#drainEndOffsets && (this.#drainEndOffsets.get(partition) ?? 0));
+      const end = this.#drainEndOffsets && (this.#drainEndOffsets.get(partition) ?? 0);
+      const entry = partition.take(now, end, retryCapacity > 0);
       if (entry === undefined) openPartitions.splice(index, 1);
       else pickedEntries.push([partition, entry]);
+      if (entry !== undefined && entry.attempts > 0) retryCapacity--;
     }
     if (fullPartitions.some(({ hungry }) => hungry)) this.#fetcher.wake();
     return pickedEntries;

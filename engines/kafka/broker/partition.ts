@@ -233,7 +233,7 @@ export class Partition implements FetchCursor {
   }
 
   /** Takes the next event that is ready for a handler and whose offset is before `end`. */
-  take(now: number, end: number = Infinity): PartitionEntry | undefined {
+  take(now: number, end: number = Infinity, mayRetry: boolean = true): PartitionEntry | undefined {
     if (this.due <= now) {
       const delayedEntries = this.#delayedEntries;
       [this.#delayedEntries, this.due] = [[], Infinity];
@@ -242,7 +242,7 @@ export class Partition implements FetchCursor {
         else this.#enqueue(entry);
       }
     }
-    for (let entry; (entry = this.#readyEntries.shift()) !== undefined;) {
+    for (let entry; (entry = this.#readyEntries.shift(mayRetry)) !== undefined;) {
       if (entry.record.offset >= end) continue;
       this.#forgetRefusal(entry);
       this.begunUntilOffset = Math.max(this.begunUntilOffset, entry.record.offset + 1);

@@ -5,7 +5,7 @@
  */
 
 import type { JoinOptions } from "../../../runtime/broker/driver.ts";
-import type { Member, Reserved } from "../../../runtime/broker/member.ts";
+import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
@@ -49,8 +49,6 @@ const HAS_WORK_SQL = `SELECT ${lastPositionSql("q.topic")} > q.next OR
   msFromNowSql("$2::int")
 }) IS TRUE
 FROM muon_broker_queue q WHERE q.id = $1`;
-const TAKE_SQL = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5, $6)";
-const TAKE_WITHOUT_RETRY_SHARE_SQL = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5)";
 const STOP_CONSUMING_SQL =
   `WITH gone AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2) SELECT ${
     lastPositionSql("$3")
@@ -119,7 +117,7 @@ interface ReservedEvent extends Reserved {
 export async function joinQueue(
   server: BrokerDatabase,
   options: PostgresConsumerOptions,
-): Promise<Member<ReservedEvent>> {
+): Promise<InternalMember<ReservedEvent>> {
   const { topic, queue, lease, log, system: { clock, random, platform } } = options;
   const changeNotifier = server.changesOf(topic);
   const runPrepared = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
@@ -127,7 +125,7 @@ export async function joinQueue(
   // Pass a longer lease while idle, because the SQL functions count a consumer as alive for as long as its lease.
   const idleLeaseDuration = savesStatements(clock) ? Math.max(lease, LOW_TRAFFIC_CONSUMER_TTL) : lease;
   const idleTtl = savesStatements(clock) ? LOW_TRAFFIC_CONSUMER_TTL : CONSUMER_TTL;
-  const retryShare = new RetryShare();
+  const retryShare = new RetryShare(() => changeNotifier.wake());
   let membership = await join(undefined);
   let pendingJoin: Promise<void> | undefined;
   let renewAt = clock.now() + idleTtl / 3;
@@ -281,6 +279,7 @@ export async function joinQueue(
 
   return {
     lease,
+    retryShare,
 
     async take(count, signal) {
       // First wait for the results that are being sent. They free capacity for more events, and they hold the queue's
@@ -292,7 +291,7 @@ export async function joinQueue(
       if (whenResultsSent !== undefined) return await whenResultsSent.then((): never[] => []);
       for (;;) {
         const [currentMembership, seenChangeCount] = [membership, changeNotifier.count];
-        const rows = await server.consumerClient.run(async (session, { sharesRetries }) => {
+        const rows = await server.consumerClient.run(async (session, { takeParameterCount }) => {
           await server.listen(session);
           isPooled = session.pooled;
           const parameters = [
@@ -301,10 +300,14 @@ export async function joinQueue(
             Math.min(count, BATCH_ROWS),
             lease,
             drainEndPosition ?? Number.MAX_SAFE_INTEGER,
-          ];
-          return await (sharesRetries
-            ? session.prepared<TakenRow>(TAKE_SQL, [...parameters, retryShare.prefersNew])
-            : session.prepared<TakenRow>(TAKE_WITHOUT_RETRY_SHARE_SQL, parameters));
+            retryShare.prefersNew,
+            Math.min(count, BATCH_ROWS, retryShare.capacity),
+          ].slice(0, takeParameterCount);
+          const placeholders = parameters.map((_, index) => `$${index + 1}`).join(", ");
+          return await session.prepared<TakenRow>(
+            `SELECT * FROM muon_broker_take(${placeholders})`,
+            parameters,
+          );
         });
         const [firstRow] = rows;
         if (firstRow === undefined) await rejoin(currentMembership);

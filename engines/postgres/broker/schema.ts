@@ -36,7 +36,7 @@ import {
  * The revision of the SQL functions, which increases with each change within one format. A process of any revision can
  * use the functions of any other revision.
  */
-const FUNCTIONS_REVISION = 3;
+const FUNCTIONS_REVISION = 4;
 /** The first revision that has `muon_broker_catch_up`. */
 const CATCH_UP_REVISION = 2;
 /** The relations that only other programs use. Dropping them loses no event. */
@@ -63,9 +63,12 @@ const RELATIONS_COLUMN_SQL = `(SELECT coalesce(json_agg(relation), '[]') FROM (
 const SETTINGS_COLUMNS_SQL =
   `current_setting('server_version_num') AS version, current_setting('server_encoding') AS encoding,
   current_setting('transaction_isolation') AS isolation`;
+const mayTakeSql = (types: string): string =>
+  `has_function_privilege(to_regprocedure('muon_broker_take(bigint, bigint, int, float8, bigint, ${types})'), 'EXECUTE')`;
 const ORIGIN_COLUMNS_SQL = `origin AS id, pg_relation_filenode('muon_broker_event'::regclass)::text AS file,
-  has_function_privilege(to_regprocedure('muon_broker_take(bigint, bigint, int, float8, bigint, bool)'), 'EXECUTE') IS TRUE
-  AS "sharesRetries"`;
+  CASE WHEN ${mayTakeSql("bool, int")} THEN 7 WHEN ${
+  mayTakeSql("bool")
+} THEN 6 ELSE 5 END AS "takeParameterCount"`;
 const SELECT_ORIGIN_SQL = `SELECT ${ORIGIN_COLUMNS_SQL} FROM muon_broker`;
 /**
  * The only query that is needed if the tables are complete and have the current format. It returns no row for another

@@ -171,7 +171,7 @@ describe("the tables of the postgres broker", { skip }, () => {
     const address = await restricted("hooks");
     await sql(
       url,
-      "REVOKE ALL ON FUNCTION muon_broker_take(bigint, bigint, int, float8, bigint, bool) FROM PUBLIC",
+      "REVOKE ALL ON FUNCTION muon_broker_take(bigint, bigint, int, float8, bigint, bool, int) FROM PUBLIC",
     );
     await using broker = await open(address);
     await (await receiving(broker))("1", "2");

@@ -86,10 +86,10 @@ export interface TablesOrigin {
   /** The file node of the events table. It also changes after a restore, and if only the events were truncated. */
   readonly file: string;
   /**
-   * Whether `muon_broker_take` has the parameter `prefers_new`. It may be missing if the role lacks the privilege to
-   * update the function.
+   * How many parameters `muon_broker_take` has. The last ones are missing if the role lacks the privilege to update the
+   * function.
    */
-  readonly sharesRetries: boolean;
+  readonly takeParameterCount: number;
 }
 
 /** Options of {@link BrokerDatabase}. */

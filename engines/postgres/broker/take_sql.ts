@@ -1,8 +1,8 @@
 /**
  * The SQL function `muon_broker_take`, with which a consumer of the `postgres` broker reserves events.
  *
- * The function takes due retries for up to half of the batch, then new events, and then further retries, and returns
- * the reserved events. If there are none, it returns one row that says in how many ms an event is due. It returns no
+ * The function takes due retries for up to half of the batch, then new events, and then further retries, but no
+ * more than `most_retries`. It returns the reserved events. If there are none, it returns one row that says in how many ms an event is due. It returns no
  * row if the queue no longer exists.
  *
  * @module
@@ -55,24 +55,34 @@ function takeDueSql(condition: string, count: string): string {
 }
 
 /**
- * Returns the statement that creates the function.
+ * Returns the statements that create the function, with and without `most_retries`, which processes of 0.1.0 do not
+ * pass. Neither calls the other, because a role may have been granted only one.
  *
  * @param schema The quoted name of the function's schema.
  */
 export function takeSql(schema: string): string {
+  return takeFunctionSql(schema, { parameter: ", most_retries int", variable: "" }) +
+    takeFunctionSql(schema, { parameter: "", variable: "most_retries int := most;" });
+}
+
+function takeFunctionSql(
+  schema: string,
+  { parameter, variable }: Record<"parameter" | "variable", string>,
+): string {
   const remainingCapacitySql = "most - coalesce(cardinality(taken), 0)";
   return `
-CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint, prefers_new bool)
+CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint, prefers_new bool${parameter})
 RETURNS TABLE (wait float8, members int, "position" bigint, attempt int, interrupted bool, id text, key text, header text,
   body bytea, retries int) ${functionSettingsSql(schema)} AS $$
 #variable_conflict use_column
 DECLARE
   own muon_broker_queue; now timestamptz := clock_timestamp(); soonest timestamptz; page int; seen int; reached bigint;
-  taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0;
+  taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0; ${variable}
 BEGIN
   SELECT * INTO own FROM muon_broker_queue WHERE id = q;
   IF NOT FOUND THEN RETURN; END IF;
   SELECT min(due) INTO soonest FROM muon_broker_work WHERE queue = q AND due IS NOT NULL;
+  IF most_retries = 0 AND soonest >= 'epoch' THEN soonest := NULL; END IF;
   IF (soonest <= now) IS NOT TRUE AND
     NOT EXISTS (SELECT FROM muon_broker_event WHERE topic = own.topic AND position > own.next AND position <= last) THEN
     wait := ceil(extract(epoch FROM soonest - now) * 1000);
@@ -87,7 +97,7 @@ BEGIN
   SELECT count(*) INTO members FROM muon_broker_member WHERE queue = q AND until > now;
   most := least(most, ${BATCH_ROWS}, greatest(${MIN_EVENTS_PER_TAKE}, most / greatest(members, 1)));
   IF soonest <= now THEN
-    ${takeDueSql(DUE_CONDITIONS.retries, "(most + 1 - prefers_new::int) / 2")}
+    ${takeDueSql(DUE_CONDITIONS.retries, "least(most_retries, (most + 1 - prefers_new::int) / 2)")}
     retried := coalesce(cardinality(due_now), 0);
   END IF;
   IF soonest < 'epoch' THEN
@@ -133,7 +143,7 @@ BEGIN
   END LOOP;
   UPDATE muon_broker_queue SET next = own.next WHERE id = q AND next <> own.next;
   IF soonest <= now AND ${remainingCapacitySql} > 0 THEN
-    ${takeDueSql(DUE_CONDITIONS.retries, remainingCapacitySql)}
+    ${takeDueSql(DUE_CONDITIONS.retries, `least(most_retries - retried, ${remainingCapacitySql})`)}
     retried := retried + coalesce(cardinality(due_now), 0);
   END IF;
 

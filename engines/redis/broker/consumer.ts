@@ -9,7 +9,7 @@ import { sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import type { Member, Reserved } from "../../../runtime/broker/member.ts";
+import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import { Batches } from "../client/batches.ts";
 import type { Notifications } from "./notifications.ts";
@@ -43,7 +43,10 @@ export interface RedisConsumerOptions {
 }
 
 /** Adds a subscription on the server. If its queue disappears later, the subscription recreates it. */
-export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOptions): Promise<Member> {
+export async function joinRedisQueue(
+  store: RedisStore,
+  options: RedisConsumerOptions,
+): Promise<InternalMember> {
   const { consumerId: consumer, start, notifications, eviction, system: { clock, platform }, log } = options;
   const { topic, queue } = consumer;
   const changeNotifier = new ChangeNotifier(clock, FALLBACK_POLL_INTERVAL);
@@ -58,7 +61,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
     sizeOf: () => 0,
     send: (positions) => store.acknowledge(consumer, positions),
   });
-  const retryShare = new RetryShare();
+  const retryShare = new RetryShare(() => changeNotifier.wake());
   /** The positions of the events that this consumer holds. */
   const heldPositions = new Set<string>();
   /** Position of the last event that was taken. */
@@ -138,6 +141,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
   return {
     lease: store.lease,
     pipelined: true,
+    retryShare,
 
     get warnings() {
       return eviction.warnings;

@@ -175,7 +175,7 @@ return at`,
    *
    * ARGV: group, consumer, number of events, maximum number of events if there are other consumers, ms until other
    * consumers take over, ms until an idle consumer expires, the last position to deliver or "", "1" for a named queue,
-   * "1" if a new event rather than a retry gets the odd slot of the batch.
+   * "1" if a new event rather than a retry gets the odd slot of the batch, maximum number of retries.
    *
    * Returns one flat list, because nested lists cost both sides much more. It begins with: the number of other
    * consumers, ms until the next event is due or -1, the number of dead letters, 1 if the script has stopped at its
@@ -185,7 +185,7 @@ return at`,
   muonTake: {
     numberOfKeys: QUEUE_KEY_COUNT + 2,
     lua: `${LUA_PRELUDE}${SIZE_OF_LUA}
-local group, member, count, share, lease, ttl, last, named, prefersNew = unpack(ARGV)
+local group, member, count, share, lease, ttl, last, named, prefersNew, retries = unpack(ARGV)
 local at = now()
 ${requirePermissions("XACK", "HSETNX", "ZADD", "XCLAIM", "XPENDING", "ZRANGE", "HSET")}
 for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at, 'LIMIT', 0, 10)) do
@@ -199,7 +199,7 @@ for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at, 'LIMIT', 0, 10)
   end
 end
 local others = call('ZCARD', MEMBERS) - 1
-count = tonumber(count)
+count, retries = tonumber(count), tonumber(retries)
 if others > 0 then count = math.min(count, tonumber(share)) end
 
 local taken = { others, -1, call('XLEN', KEYS[8]), 0, 0 }
@@ -233,7 +233,7 @@ end
 local hasDue = call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, 1)[1]
 if hasDue then
   ${requirePermissions(...TAKE_DUE_COMMANDS)}
-  taken[5] = takeDue(0, at, math.floor((count + 1 - prefersNew) / 2))
+  taken[5] = takeDue(0, at, math.min(retries, math.floor((count + 1 - prefersNew) / 2)))
   takeDue('-inf', -1, count)
 end
 local scanned, largest = 0, 1
@@ -260,7 +260,7 @@ while count > 0 and scanned < 1024 and room > 0 do
     end
   end
 end
-if hasDue then taken[5] = taken[5] + takeDue(0, at, count) end
+if hasDue then taken[5] = taken[5] + takeDue(0, at, math.min(count, retries - taken[5])) end
 if scanned >= 1024 or room <= 0 then taken[4] = 1 end
 local holds = #taken > 5 or call('XPENDING', EVENTS, group, '-', '+', 1, member)[1]
 call('ZADD', MEMBERS, at + (holds and lease or ttl), member)
@@ -269,6 +269,7 @@ if #taken == 5 then
   local due = tonumber(call('ZRANGE', DUE, 0, 0, 'WITHSCORES')[2])
   local first = call('ZRANGE', MEMBERS, 0, 1, 'WITHSCORES')
   local other = tonumber(first[first[1] == member and 4 or 2])
+  if retries == 0 and due and due >= 0 then due = nil end
   if due or other then taken[2] = math.max(0, math.min(due or other, other or due) - at) end
 end
 seen(KEYS[7], group, at, ttl, named)

@@ -189,6 +189,7 @@ export class RedisStore implements LetterStore {
       last,
       isNamedFlag(consumer),
       share.prefersNew ? 1 : 0,
+      Math.min(count, share.capacity),
     ], { signal, patience: 2_000 }) as Reply[];
     const [otherConsumerCount, timeUntilDue, deadLetterCount, hasMoreFlag, retryCount] = reply as number[];
     this.size = deadLetterCount!;

@@ -11,7 +11,8 @@ import { BROKER_ABILITIES } from "../abilities.ts";
 import type { Message } from "../broker.ts";
 import type { MemoryDeadLetters } from "../dead_letters.ts";
 import type { JoinOptions, QueueDriver } from "../driver.ts";
-import type { Member, Reserved } from "../member.ts";
+import type { InternalMember, Reserved } from "../member.ts";
+import { RetryShare } from "../retry_share.ts";
 import { KeptEvents } from "./events.ts";
 import { type MemoryQueueEntry, StoredMemoryQueue } from "./queue.ts";
 
@@ -79,7 +80,7 @@ function join(
   name: string,
   joinOptions: JoinOptions,
   { events, deadLetters, clock }: StoringDriverOptions,
-): Member {
+): InternalMember {
   const topic = events.topic(name);
   const queue = topic.queue(joinOptions.queue) ?? new StoredMemoryQueue(joinOptions.queue, clock);
   if (!topic.queues.has(queue)) {
@@ -122,12 +123,14 @@ function join(
     };
   }
 
+  const retryShare = new RetryShare(() => queue.changeNotifier.wake());
   return {
+    retryShare,
     async take(count, signal) {
       // Distribute messages evenly: with several consumers, each takes one message at a time, and the consumer that
       // took the last message lets the others poll first.
       if (queue.lastTaker === this && queue.consumerCount > 1) await (clock.nextTurn?.() ?? sleep(clock, 0));
-      const takenEntries = queue.take(queue.consumerCount > 1 ? 1 : count);
+      const takenEntries = queue.take(queue.consumerCount > 1 ? 1 : count, retryShare);
       if (takenEntries.length > 0) queue.lastTaker = this;
       else if (topic.queues.has(queue)) {
         await queue.changeNotifier.after(queue.changeNotifier.count, { within: queue.untilNext, signal });

@@ -8,7 +8,7 @@ import type { Clock } from "../../system/clock.ts";
 import { type HeapTimer, TimerHeap } from "../../util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
 import { ChangeNotifier } from "../changes.ts";
-import { RetryShare } from "../retry_share.ts";
+import type { RetryShare } from "../retry_share.ts";
 
 /**
  * The longest delay that a timer accepts, in ms. It serves as the maximum wait, because in memory no change
@@ -49,7 +49,6 @@ export class StoredMemoryQueue {
    */
   readonly #dueNew = new TimerHeap<Offer>();
   readonly #dueRetries = new TimerHeap<Offer>();
-  readonly #retryShare = new RetryShare();
   #offerCount = 0;
   readonly #byKey = new Map<string, MemoryQueueEntry[]>();
 
@@ -65,9 +64,8 @@ export class StoredMemoryQueue {
     return { waiting: this.#entries.size, oldest: oldestEntry?.time };
   }
 
-  /** Time until the next message is due, in ms. */
+  /** Time until the next message is due that `take` has not yet found to be due, in ms. */
   get untilNext(): number {
-    if (this.#dueNew.size + this.#dueRetries.size > 0) return 0;
     return (this.#delayedOffers.first?.at ?? Infinity) - this.#clock.now();
   }
 
@@ -85,7 +83,7 @@ export class StoredMemoryQueue {
   }
 
   /** Reserves up to `count` entries that are due. */
-  take(count: number): MemoryQueueEntry[] {
+  take(count: number, share: RetryShare): MemoryQueueEntry[] {
     const now = this.#clock.now();
     for (
       let offer = this.#delayedOffers.first;
@@ -96,14 +94,18 @@ export class StoredMemoryQueue {
       (offer.isRetry ? this.#dueRetries : this.#dueNew).add({ ...offer, at: 0 });
     }
     const takenEntries: MemoryQueueEntry[] = [];
-    while (takenEntries.length < count) {
-      const [newOffer, retryOffer] = [this.#dueNew.first, this.#dueRetries.first];
+    for (let retryCapacity = share.capacity; takenEntries.length < count;) {
+      const [newOffer, retryOffer] = [
+        this.#dueNew.first,
+        retryCapacity > 0 ? this.#dueRetries.first : undefined,
+      ];
       const isRetryNext = newOffer === undefined ||
-        retryOffer !== undefined && retryOffer.order < newOffer.order && !this.#retryShare.prefersNew;
+        retryOffer !== undefined && retryOffer.order < newOffer.order && !share.prefersNew;
       const offer = isRetryNext ? retryOffer : newOffer;
       if (offer === undefined) break;
       (isRetryNext ? this.#dueRetries : this.#dueNew).remove(offer);
-      this.#retryShare.record(isRetryNext ? 1 : 0, 1);
+      share.record(isRetryNext ? 1 : 0, 1);
+      if (isRetryNext) retryCapacity--;
       takenEntries.push(offer.entry);
     }
     return takenEntries;

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../../testing.ts";
+import { RetryShare } from "../retry_share.ts";
 import { StoredMemoryQueue } from "./queue.ts";
 
 function queueWith(ids, clock) {
@@ -14,16 +15,15 @@ describe("a kept queue", () => {
   test("hands out the due entries in the order of their offers", async () => {
     const clock = new VirtualClock();
     const queue = queueWith("abcd", clock);
-    const [a, b, c] = queue.take(3);
-    assert.equal(queue.untilNext, 0);
+    const [a, b, c] = queue.take(3, new RetryShare());
     queue.offer(a, 300);
     queue.offer(b, 500);
     queue.offer(c, 100);
     await clock.advance(300);
-    assert.deepEqual(queue.take(9).map(({ message }) => message.id), ["d", "a", "c"]);
+    assert.deepEqual(queue.take(9, new RetryShare()).map(({ message }) => message.id), ["d", "a", "c"]);
     assert.equal(queue.untilNext, 200);
     await clock.advance(200);
-    assert.deepEqual([queue.take(9), queue.untilNext], [[b], Infinity]);
+    assert.deepEqual([queue.take(9, new RetryShare()), queue.untilNext], [[b], Infinity]);
   });
 
   test("does not look at each postponed entry in each take", () => {
@@ -34,9 +34,9 @@ describe("a kept queue", () => {
     const queue = queueWith([], Object.assign(new VirtualClock(), { now: () => time }));
     for (let id = 0; id < count; id++) {
       queue.add({ message: messageOf(`${id}`), time: 0 });
-      queue.offer(queue.take(1)[0], 60_000);
+      queue.offer(queue.take(1, new RetryShare())[0], 60_000);
     }
-    assert.deepEqual([queue.take(1), queue.untilNext], [[], 60_000]);
+    assert.deepEqual([queue.take(1, new RetryShare()), queue.untilNext], [[], 60_000]);
     assert.ok(uses < 10 * count, `The time was used ${uses} times`);
   });
 });

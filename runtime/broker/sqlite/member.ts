@@ -8,7 +8,7 @@ import { sleep } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import type { JoinOptions } from "../driver.ts";
-import type { Member } from "../member.ts";
+import type { InternalMember } from "../member.ts";
 import { RetryShare } from "../retry_share.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 import type { EventHistory, ReaderProgress } from "./history.ts";
@@ -36,9 +36,9 @@ export interface SqliteMemberOptions extends JoinOptions {
 export async function subscribeInEventsFile(
   file: EventsFile,
   options: SqliteMemberOptions,
-): Promise<Member<Reservation>> {
+): Promise<InternalMember<Reservation>> {
   const { topic, queue, lease, log, system: { clock, random } } = options;
-  const retryShare = new RetryShare();
+  const retryShare = new RetryShare(() => file.changeNotifier.wake());
   let joinedFile: OpenFile;
   let consumer: SqliteConsumerRef;
   let reservations: Reservations;
@@ -85,12 +85,14 @@ export async function subscribeInEventsFile(
   await join((history) => history.start(topic, options.from));
   return {
     lease,
+    retryShare,
 
     async take(count, signal) {
       if (!file.isCurrent(joinedFile)) await rejoin();
       const seenChangeCount = file.changeNotifier.count;
       const { store, writer } = joinedFile;
-      const status = file.repairAndRead(() => store.pollQueue(consumer, clock.wall()));
+      const mayRetry = retryShare.capacity > 0;
+      const status = file.repairAndRead(() => store.pollQueue(consumer, clock.wall(), mayRetry));
       if (status.next === undefined) {
         await rejoin();
         return [];

@@ -187,8 +187,11 @@ export class EventStore {
     return unhandledCount;
   }
 
-  /** Checks whether a queue has events to deliver now (`ready`), and when its next event becomes due (`due`). */
-  pollQueue({ queue, topic, id }: SqliteConsumerRef, now: number): {
+  /**
+   * Checks whether a queue has events to deliver now (`ready`), and when its next event becomes due (`due`). Retries
+   * count only if `mayRetry` is true.
+   */
+  pollQueue({ queue, topic, id }: SqliteConsumerRef, now: number, mayRetry: boolean): {
     readonly ready: boolean;
     readonly due: number;
     /** Position of the last event that the queue has started on; `undefined` if the queue no longer exists. */
@@ -200,7 +203,8 @@ export class EventStore {
     readonly yield: boolean;
   } {
     const row = this.#statements.look.get(queue, topic, queue, now, queue);
-    const dueAt = Number(row?.due ?? Infinity);
+    const firstDueAt = Number(row?.due ?? Infinity);
+    const dueAt = mayRetry || firstDueAt < 0 ? firstDueAt : Infinity;
     const isReady = dueAt <= now || row?.more === 1;
     return {
       ready: isReady,
@@ -226,7 +230,7 @@ export class EventStore {
       count: freeSlots,
     });
     const furtherRetries = retryClaims.length === maxRetries
-      ? takeDue(0, now, freeSlots - unread.length)
+      ? takeDue(0, now, Math.min(freeSlots - unread.length, share.capacity - maxRetries))
       : [];
     const claims = [...retryClaims, ...unblockedClaims, ...unread, ...furtherRetries];
     share.record(retryClaims.length + furtherRetries.length, claims.length);
