@@ -124,7 +124,7 @@ simulated(
   },
 );
 
-simulated("only the first seed of a ring waits for a missing service, and only for 3 s", async (sim) => {
+simulated("only a seed waits for a missing service, and only for 3 s", async (sim) => {
   const timeOf = async ({ registry }) => {
     const began = sim.elapsed;
     assert.equal(await ids(registry), "");
@@ -132,7 +132,8 @@ simulated("only the first seed of a ring waits for a missing service, and only f
   };
   const first = await start(sim, "a", { seeds: ["a", "b"] });
   assert.deepEqual([await timeOf(first), await timeOf(first)], [3, 0]);
-  assert.equal(await timeOf(await start(sim, "b", { seeds: ["a", "b"] })), 0);
+  assert.equal(await timeOf(await start(sim, "b", { seeds: ["a", "b"] })), 3);
+  assert.equal(await timeOf(await start(sim, "c", { seeds: ["a", "b"] })), 0);
   assert.equal(await timeOf(await start(sim, "local", { seeds: [], keys: [] })), 0);
 });
 
@@ -286,3 +287,10 @@ simulated("with a wrong key, the error of a call says so on both sides", async (
     assert.doesNotMatch(detail, /advertise/);
   }
 }, 1);
+
+simulated("a member that loses many packets does not advise to open the ports for UDP", async (sim) => {
+  const members = [await start(sim, "a"), await start(sim, "b")];
+  sim.setNetwork({ loss: 0.25 });
+  await sim.sleep(300_000);
+  for (const { process } of members) assert.doesNotMatch(process.stderr, /UDP does not get through/);
+});

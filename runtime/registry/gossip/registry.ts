@@ -99,11 +99,9 @@ export class RingRegistry implements GossipRegistry {
   readonly #ownRecords = new Map<string, { readonly record: ServiceRecord; readonly expiry: Timer }>();
   /**
    * If this member is a seed: until when it waits for an existing ring to find it, on the monotonic clock. The wait is
-   * needed because the seed may have just restarted.
+   * needed because the seed may have just restarted. Another seed that responds may have restarted with it.
    */
   #awaitRingUntil = -Infinity;
-  /** Whether another seed has responded at the start. */
-  #hasJoined = false;
   #repairTimer: Timer | undefined;
   #nextChange = Promise.withResolvers<void>();
   #hasWarnedOfLoopback = false;
@@ -150,7 +148,6 @@ export class RingRegistry implements GossipRegistry {
   /** Joins the ring and fetches its records. If that takes long, it continues in the background. */
   start(): Promise<void> {
     const pendingJoin = this.#seeds.start().then((seed) => {
-      this.#hasJoined = seed !== undefined;
       const info = seed &&
         this.#swim.members.ring.find(({ info }) => formatPeer(info) === formatPeer(seed))?.info;
       return this.#replicator.repair(info && revisionOf(info) !== undefined ? info : undefined);
@@ -285,7 +282,7 @@ export class RingRegistry implements GossipRegistry {
   }
 
   get #isAwaitingRing(): boolean {
-    return !this.#hasJoined && this.#timers.now() < this.#awaitRingUntil;
+    return this.#timers.now() < this.#awaitRingUntil;
   }
 
   /**

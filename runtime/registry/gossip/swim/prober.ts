@@ -32,7 +32,7 @@ export interface ProberOptions {
   readonly send: (messages: readonly GossipMessage[], to: PeerAddress) => void;
   /** Called when a probe has failed. */
   readonly accuse: (accusation: Accusation) => void;
-  /** Called when a member has responded to two consecutive probes only over TCP. */
+  /** Called when a member responds only over TCP. */
   readonly withoutUdp?: ((member: MemberInfo) => void) | undefined;
 }
 
@@ -46,6 +46,8 @@ interface PendingPing {
 const MAX_PENDING_PINGS = 1_024;
 /** Extra time for reading the packets that arrived while the event loop was blocked, in ms. */
 const PACKET_READ_GRACE = 50;
+/** Number of pings that must all be lost before UDP counts as blocked. */
+const UDP_CHECK_PINGS = 16;
 /** The first version of memberlist's protocol that has nacks. */
 const NACK_VERSION = 4;
 
@@ -80,7 +82,7 @@ export class Prober {
 
   /** Probes the next member, unless a probe is in progress. */
   probe(): void {
-    const { members, self, network, tuning, send, accuse, withoutUdp } = this.#options;
+    const { members, self, network, tuning, send, accuse } = this.#options;
     const member = this.#isProbing ? undefined : members.nextToProbe();
     if (member === undefined) return;
     this.#isProbing = true;
@@ -98,7 +100,7 @@ export class Prober {
     const pendingPing = this.#createPendingPing(info.name, timeout, (acked) => {
       this.#isProbing = false;
       fallbackTimer.cancel();
-      if (this.#tcpOnlyMembers.delete(member) && isOverTcp) withoutUdp?.(info);
+      if (this.#tcpOnlyMembers.delete(member) && isOverTcp) void this.#checkUdp(info);
       if (isOverTcp) this.#tcpOnlyMembers.add(member);
       if (acked) return this.slowDown(-1);
       if (wasRefused) return accuse({ ...suspectAccusation, type: "dead" });
@@ -142,6 +144,18 @@ export class Prober {
     });
   }
 
+  /** Pings a member over UDP and TCP at once. The datagram has the accusation, which the member refutes with its ack. */
+  reaches(member: MemberInfo, accusation: Accusation): Promise<boolean> {
+    const { network, send } = this.#options;
+    return new Promise((resolve) => {
+      const { ping, finish } = this.#createPendingPing(member.name, LAN_CONFIG.probeTimeout, resolve);
+      send([accusation, ping], member);
+      void network.request(ping, member, LAN_CONFIG.probeTimeout).then(({ type }) => {
+        if (type === "ack" || type === "refused" && isLoopback(member.ip)) finish(type === "ack");
+      });
+    });
+  }
+
   /** Handles a request for an indirect ping: pings the target on behalf of another member, and reports the result. */
   async relay({ sequence, name, target, nack, source }: IndirectPing, from: PeerAddress): Promise<void> {
     if (this.#pendingPingsBySequence.size >= MAX_PENDING_PINGS) return;
@@ -154,6 +168,12 @@ export class Prober {
     const pendingPing = this.#pendingPingsBySequence.get(sequence);
     if (type === "ack") pendingPing?.finish(true);
     else if (pendingPing !== undefined) pendingPing.nacks++;
+  }
+
+  /** Tells a closed port from lost packets, which also make some probes succeed only over TCP. */
+  async #checkUdp(member: MemberInfo): Promise<void> {
+    const acks = await Promise.all(Array.from({ length: UDP_CHECK_PINGS }, () => this.deliver([], member)));
+    if (!acks.includes(true)) this.#options.withoutUdp?.(member);
   }
 
   #createPendingPing(name: string, timeout: number, done: (acked: boolean) => void): PendingPing {

@@ -39,7 +39,7 @@ export interface SwimOptions {
   readonly changed: (change: MemberChange, member: MemberInfo) => void;
   /** Called when a member cannot be added because the ring is full. */
   readonly onRingFull?: (member: MemberInfo) => void;
-  /** Called when a member has responded to two consecutive probes only over TCP. */
+  /** Called when a member responds only over TCP. */
   readonly withoutUdp?: (member: MemberInfo) => void;
   /** The settings in which muon differs from memberlist. @default {TUNING} */
   readonly tuning?: Tuning;
@@ -82,6 +82,8 @@ export class Swim implements MessageHandler {
   readonly #broadcasts = new BroadcastQueue(MAX_MEMBERS);
   readonly #userMessages = new BroadcastQueue(MAX_USER_MESSAGES);
   readonly #suspicions = new Map<RingMember, Suspicion>();
+  /** The members that another member has reported dead, and that this member is pinging. */
+  readonly #reportedDead = new Set<RingMember>();
   #self: MemberInfo;
   #liveCount = 1;
   #hasLeft = false;
@@ -221,8 +223,9 @@ export class Swim implements MessageHandler {
       case "alive":
         return this.#handleAlive(message.info);
       case "suspect":
-      case "dead":
         return this.#handleAccusation(message);
+      case "dead":
+        return void this.#verifyDeath(message);
     }
   }
 
@@ -293,6 +296,28 @@ export class Swim implements MessageHandler {
     // Use a push/pull if many broadcasts are queued. Gossip carries only about 150 changes a second, while one
     // push/pull carries all of them.
     if (hasJoined && this.#broadcasts.size > this.#tuning.backlog) this.#pushPull();
+  }
+
+  /**
+   * Accepts another member's report of a death only if the accused member does not respond here either. The report may
+   * come from the other side of a partition that has just healed.
+   */
+  async #verifyDeath(accusation: Accusation): Promise<void> {
+    const { name, incarnation, from } = accusation;
+    const member = this.members.get(name);
+    const accuser = this.members.get(from);
+    // A member at the same address knows for certain: it is the accused member itself, or has taken over the port.
+    const isCertain = member === undefined || accuser !== undefined && sameAddress(accuser.info, member.info);
+    if (!isCertain && isLive(member) && incarnation >= member.info.incarnation) {
+      if (this.#reportedDead.has(member)) return;
+      this.#reportedDead.add(member);
+      // Pass the report on at once, so that the waits of the members do not add up.
+      this.#broadcast(accusation);
+      const responds = await this.#prober.reaches(member.info, accusation);
+      this.#reportedDead.delete(member);
+      if (responds) return;
+    }
+    this.#handleAccusation(accusation);
   }
 
   #handleAccusation(accusation: Accusation): void {

@@ -105,14 +105,14 @@ test("blocked members and lost packets get no healthy member declared dead", asy
   );
 });
 
-test("a member refutes its death, and ignores an accusation that it could not refute", async () => {
+test("a member refutes a report of its death before anybody believes it, and ignores an accusation that it could not refute", async () => {
   await inRing(3, async ({ sim, members }) => {
     const { self } = members[0]!;
     for (const member of members) {
       member.receive({ ...self, type: "dead", incarnation: 2 ** 32 - 1, from: "x" }, self);
     }
     members[1]!.receive({ ...self, type: "dead", from: "x" }, self);
-    assert.deepEqual(members.map(({ size }) => size), [3, 2, 3]);
+    assert.deepEqual(members.map(({ size }) => size), [3, 3, 3]);
     await sim.sleep(1_000);
     assert.deepEqual([members.map(({ size }) => size), members[0]!.self.incarnation], [[3, 3, 3], 2]);
   });
