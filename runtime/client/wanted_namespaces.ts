@@ -4,13 +4,13 @@
  * @module
  */
 
-import { NO_NAMESPACE } from "../model/peer_namespace.ts";
+import { NO_NAMESPACE, REALM_KEY } from "../model/peer_namespace.ts";
 import type { Node } from "../model/record/record.ts";
 import { DIRECT } from "./direct_address.ts";
 
 /**
  * Returns the request header's `namespaces` for a call to a node: the comma-separated namespaces in which the call may
- * run, or `undefined` for any.
+ * run and the node's realm, or `undefined` for any.
  */
 export type WantedNamespaces = (node: Node) => string | undefined;
 
@@ -25,9 +25,17 @@ export function wantedNamespaces(own: string | undefined): WantedNamespaces {
   const namespacesOfListedNodes = own === undefined || own === NO_NAMESPACE
     ? undefined
     : `${own},${NO_NAMESPACE}`;
+  let last: { readonly realm: string | undefined; readonly list: string | undefined } = {
+    realm: undefined,
+    list: own,
+  };
   return ({ metadata }) => {
     if (metadata.muon === undefined) return undefined;
-    if (metadata.registry !== undefined) return own;
+    if (metadata.registry !== undefined) {
+      const realm = metadata[REALM_KEY];
+      if (realm !== last.realm) last = { realm, list: own && realm ? `${own},${realm}` : own ?? realm };
+      return last.list;
+    }
     return metadata[DIRECT] === undefined ? namespacesOfListedNodes : undefined;
   };
 }

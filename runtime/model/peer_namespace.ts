@@ -1,14 +1,33 @@
 /**
- * Prevents a call from running in another namespace. This could happen because the record of a crashed node stays in
- * the registry for a while, and a node of another namespace may get its address.
+ * Prevents a call from running in another namespace, or at a node of another registry. This could happen because the
+ * record of a crashed node stays in the registry for a while, and a foreign node may get its address.
+ *
+ * A _realm_ is a hash of what identifies a node's registry. The node writes it into its record, and the caller names it
+ * among the namespaces of a call. So it need only be the same after a restart, and not at all nodes.
  *
  * @module
  */
 
+import { utf8 } from "../util/bytes.ts";
+import { fnv1a64 } from "../util/fnv.ts";
 import { MuonError } from "./errors.ts";
 
 /** The value that a process sends to its peers if it is in no namespace. No namespace can have this name. */
 export const NO_NAMESPACE = "-";
+
+/** The key, in a node's metadata, of the node's realm. */
+export const REALM_KEY = "muon_realm";
+/** The first character of a realm, which no namespace has. */
+const REALM_MARK = "~";
+
+/** Returns the realm of a node with this registry, or `undefined` if nothing identifies the registry. */
+export function realmOf(
+  { name, address, identity = address }: Readonly<
+    Partial<Record<"name" | "address" | "identity", string | undefined>>
+  >,
+): string | undefined {
+  return identity === undefined ? undefined : REALM_MARK + fnv1a64(utf8(`${name} ${identity}`));
+}
 
 /**
  * Returns the namespace that a process reports to its peers. It is `undefined` if the program has passed its own
@@ -24,33 +43,39 @@ export function namedNamespace(
 }
 
 /**
- * Returns the error for a call that has reached a node of another namespace, or `undefined` if the namespace matches.
+ * Returns the error for a call that has reached a node of another namespace or realm, or `undefined` if both match.
  * The error is the same as from a node that does not serve the service, so the caller tries another node.
  *
- * @param allowedNamespaces The namespaces in which the call may run, separated by commas. `undefined` allows all
- *   namespaces.
- * @param nodeNamespace The namespace of the node, or `undefined` if the node does not report one.
+ * @param allowed The namespaces in which the call may run, and then its realm, separated by commas. What the list
+ *   leaves out is not checked, and neither is what the node does not report.
  */
 export function wrongNamespace(
-  allowedNamespaces: string | undefined,
-  nodeNamespace: string | undefined,
+  allowed: string | undefined,
+  { namespace, realm }: { readonly namespace?: string | undefined; readonly realm?: string | undefined },
 ): MuonError | undefined {
-  if (
-    allowedNamespaces === undefined || nodeNamespace === undefined || allowedNamespaces === nodeNamespace ||
-    allowedNamespaces.split(",").includes(nodeNamespace)
-  ) {
-    return undefined;
+  if (allowed === undefined) return undefined;
+  if (namespace !== undefined && !allowed.startsWith(REALM_MARK) && !lists(allowed, namespace)) {
+    const namespacePhrase = namespace === NO_NAMESPACE
+      ? "in no namespace"
+      : `in the namespace "${namespace}"`;
+    return refusal(
+      `is ${namespacePhrase}, and the caller is not. To call across namespaces, pass the option address`,
+    );
   }
-  const namespacePhrase = nodeNamespace === NO_NAMESPACE
-    ? "in no namespace"
-    : `in the namespace "${nodeNamespace}"`;
-  return new MuonError(
-    "unimplemented",
-    `The node at this address is ${namespacePhrase}, and the caller is not. To call across namespaces, pass the option address`,
-    {
-      id: "muon.server",
-      code: 404,
-      notProcessed: true,
-    },
-  );
+  if (realm === undefined || allowed.endsWith(realm) || !allowed.includes(REALM_MARK)) return undefined;
+  return refusal("uses another registry or gossip ring than the node that was registered there");
+}
+
+/** Whether a list with commas has a name. Its first name is tested without an allocation, because each call asks. */
+function lists(list: string, name: string): boolean {
+  return list.startsWith(name) && list[name.length] === "," || list === name ||
+    list.split(",").includes(name);
+}
+
+function refusal(reason: string): MuonError {
+  return new MuonError("unimplemented", `The node at this address ${reason}`, {
+    id: "muon.server",
+    code: 404,
+    notProcessed: true,
+  });
 }

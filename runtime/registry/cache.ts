@@ -82,6 +82,10 @@ class Cache implements CachedRegistry {
     return this.#options.registry.address;
   }
 
+  get identity(): string | undefined {
+    return this.#options.registry.identity;
+  }
+
   get readOnly(): boolean | undefined {
     return this.#options.registry.readOnly;
   }

@@ -44,9 +44,9 @@ export class Admission {
   /** Handles a call that has arrived. */
   readonly accept = (call: IncomingCall): void => {
     if (asksForOptions(call)) return this.tellOptions(call);
-    const { namespace, queue } = this.#options;
+    const { queue } = this.#options;
     const { endpoints } = this.#dependencies;
-    const namespaceError = wrongNamespace(call.head.namespaces, namespace);
+    const namespaceError = wrongNamespace(call.head.namespaces, this.#options);
     if (namespaceError !== undefined) return this.#refuseCall(call, namespaceError);
     let foundEndpoint: FoundEndpoint | undefined;
     try {
@@ -73,9 +73,8 @@ export class Admission {
 
   /** Responds to a client that requests only the options of the service's methods. */
   tellOptions(call: IncomingCall): void {
-    const { namespace } = this.#options;
     const service = this.#dependencies.endpoints.services.get(call.head.service)?.definition;
-    const refusal = wrongNamespace(call.head.namespaces, namespace);
+    const refusal = wrongNamespace(call.head.namespaces, this.#options);
     replyWithOptions(call, refusal === undefined ? service : undefined);
   }
 

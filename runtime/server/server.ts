@@ -80,6 +80,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
         honoursKeys: (service: string, endpoint: string) => endpoints.honoursKeys(service, endpoint),
         refused: (call: RefusedCall) => outcomes.refused(call),
         namespace: options.namespace,
+        realm: options.realm,
       },
     ),
     debug: options.debug,

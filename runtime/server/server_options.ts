@@ -33,6 +33,8 @@ export interface ServerOptions extends Pick<ServerCallHost, "clock" | "outgoing"
   readonly queue?: Pick<CallQueue, "submit" | "ended"> | undefined;
   /** The namespace of the server. See `CallHandler.namespace`. */
   readonly namespace?: string | undefined;
+  /** The realm of the server. See `CallHandler.realm`. */
+  readonly realm?: string | undefined;
   /** What the `Debug` endpoints report about the process. */
   readonly debug: DebugInfo;
   /** Records the calls of sampled traces, and those that fail or are slow. @default {nothing is recorded} */

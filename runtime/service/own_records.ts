@@ -22,6 +22,7 @@ import { currentAddress, isLoopback } from "../system/host_port.ts";
 import { localStoreMetadata } from "./local_store.ts";
 import { queueSchemas } from "./other_versions.ts";
 import { ownQueueMetadata } from "./queue_owners.ts";
+import { REALM_KEY } from "../model/peer_namespace.ts";
 import type { Ports } from "./ports.ts";
 import { Registration, timesOf } from "./registration.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
@@ -83,10 +84,16 @@ export class OwnRecords {
     const { components } = this.#runtimeOptions;
     const { registry, transports, broker, brokerName, log } = components;
     const { recordAddress: address, publicUrl } = ports;
+    // Leave out a realm that comes from the registry's address if the node advertises an address. That may be a load
+    // balancer, whose nodes each reach the registry at another address.
+    const realm = options.advertise === undefined || registry.identity !== undefined
+      ? server.accept.realm
+      : undefined;
     const metadata = {
       ...options.metadata,
       ...environmentMetadata(components.resources),
       ...broker.name !== NO_BROKER && { broker: broker.name },
+      ...realm !== undefined && { [REALM_KEY]: realm },
       registry: registry.name,
       server: "muon",
       transport: transports[0]?.name ?? "",

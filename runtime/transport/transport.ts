@@ -39,7 +39,7 @@ export interface RequestHeader {
   readonly compression?: "gzip" | undefined;
   /** Which side streams, if the caller knows. */
   readonly kind?: Kind | undefined;
-  /** The namespaces in which the call may run, separated by commas; `-` stands for none. @default {all} */
+  /** The namespaces in which the call may run, separated by commas; `-` stands for none. The realm of the wanted node may follow. @default {all} */
   readonly namespaces?: string | undefined;
 }
 
@@ -237,6 +237,8 @@ export interface CallHandler {
   honoursKeys?(service: string, endpoint: string): boolean;
   /** The namespace of this process; `-` if it is in none. @default {it names none, and runs the calls of all} */
   readonly namespace?: string | undefined;
+  /** A hash that identifies the registry of this process, after a `~`. @default {it runs the calls of all} */
+  readonly realm?: string | undefined;
   /** Counts and logs a call that the transport refused. */
   refused?(call: RefusedCall): void;
 }

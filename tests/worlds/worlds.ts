@@ -11,6 +11,7 @@ import { fileRegistry } from "./file_registry.ts";
 import { gossip } from "./gossip.ts";
 import { reusedAddresses, silentHosts } from "./hosts.ts";
 import { httpQueue, queueDrain, sqliteQueue } from "./queues.ts";
+import { foreignRings, restartedSeeds, staleVerdicts } from "./rings.ts";
 import { badRelease, workflowRuns } from "./workflows.ts";
 
 /** The worlds by name. */
@@ -24,6 +25,9 @@ export const WORLDS: Readonly<Record<string, World>> = {
   queue_drain: queueDrain,
   file_registry: fileRegistry,
   gossip,
+  restarted_seeds: restartedSeeds,
+  stale_verdicts: staleVerdicts,
+  foreign_rings: foreignRings,
   workflows: workflowRuns,
   bad_release: badRelease,
 };

@@ -21,6 +21,7 @@ const BUILT_IN_METADATA_KEYS = new Set([
   "secure",
   "muon_event_schemas",
   "muon_local_store",
+  "muon_realm",
   UNREADY,
   "server",
   "broker",

@@ -17,7 +17,8 @@ import { type Logger, SILENT } from "../../system/log.ts";
 import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
-import { fromBase64, utf8 } from "../../util/bytes.ts";
+import { fromBase64, toHex, utf8 } from "../../util/bytes.ts";
+import { sha256 } from "../../util/sha256.ts";
 import { nameIn } from "../../system/namespace.ts";
 import { checkOptionNames } from "../../util/unknown_options.ts";
 import { LocalRing } from "./local_ring.ts";
@@ -156,7 +157,8 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   });
   await registry.start();
   log.debug("gossip started", { address: registry.address, members: registry.members().length });
-  return Object.assign(registry, { namespace });
+  const identity = toHex(sha256(utf8(`${keys.slice(0, 1).map(toHex)} ${label}`)));
+  return Object.assign(registry, { namespace, identity });
 }
 
 function defaultHost(seeds: readonly HostPort[]): string {

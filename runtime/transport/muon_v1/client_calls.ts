@@ -239,7 +239,7 @@ export class Outgoing {
   #unfit(head: RequestHeader, size: number): MuonError | undefined {
     const { peer } = this.#sender;
     if (size > peer.maxMessage) return tooLarge("input", size, peer.maxMessage);
-    return wrongNamespace(head.namespaces, peer.namespace) ?? this.#sender.refusal(head.metadata);
+    return wrongNamespace(head.namespaces, peer) ?? this.#sender.refusal(head.metadata);
   }
 
   /** Returns an error if the call would have to wait and no more calls or bytes may wait. */

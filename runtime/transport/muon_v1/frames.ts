@@ -94,6 +94,8 @@ export interface Hello extends
   readonly node: string;
   /** The namespace of the peer's node; `-` if it is in none. @default {it names none} */
   readonly namespace?: string | undefined;
+  /** The realm of the peer's node. @default {it names none} */
+  readonly realm?: string | undefined;
   /** Features that the peer supports beyond version 1. */
   readonly features: readonly string[];
 }
@@ -110,7 +112,7 @@ const NUMBERS = [
   [REASSEMBLY, "reassembly"],
   [14, "tokens"],
 ] as const;
-const TEXTS = [[9, "agent"], [10, "node"], [15, "namespace"]] as const;
+const TEXTS = [[9, "agent"], [10, "node"], [15, "namespace"], [16, "realm"]] as const;
 const FEATURES = 11;
 const TRACE = 13;
 /** Number of bytes at the start of the trace id that all calls of a connection share. */

@@ -161,6 +161,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
         agent: from.agent,
         node: from.node,
         namespace: from.accept.namespace,
+        realm: from.accept.realm,
         features: [...packingFeatures(from.accept), frames.MIXED_TRACES],
       },
       from.trace,

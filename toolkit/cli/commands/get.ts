@@ -34,6 +34,7 @@ const HIDDEN_METADATA_KEYS = new Set([
   "secure",
   "muon_event_schemas",
   "muon_local_store",
+  "muon_realm",
   "sidecar",
 ]);
 
