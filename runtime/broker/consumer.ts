@@ -59,7 +59,6 @@ import {
   DEFAULT_BROKER_LEASE,
   type InternalMember,
   type InternalReserved,
-  type Member,
   MESSAGES_AWAITING_FORWARD,
   type Reserved,
 } from "./member.ts";

@@ -303,12 +303,10 @@ export class Swim implements MessageHandler {
    * come from the other side of a partition that has just healed.
    */
   async #verifyDeath(accusation: Accusation): Promise<void> {
-    const { name, incarnation, from } = accusation;
-    const member = this.members.get(name);
-    const accuser = this.members.get(from);
-    // A member at the same address knows for certain: it is the accused member itself, or has taken over the port.
-    const isCertain = member === undefined || accuser !== undefined && sameAddress(accuser.info, member.info);
-    if (!isCertain && isLive(member) && incarnation >= member.info.incarnation) {
+    const member = this.#findAccused(accusation);
+    const accuser = this.members.get(accusation.from);
+    // An accuser at the same address knows for certain: it is the accused member itself, or has taken over the port.
+    if (member !== undefined && (accuser === undefined || !sameAddress(accuser.info, member.info))) {
       if (this.#reportedDead.has(member)) return;
       this.#reportedDead.add(member);
       // Pass the report on at once, so that the waits of the members do not add up.
@@ -320,15 +318,20 @@ export class Swim implements MessageHandler {
     this.#handleAccusation(accusation);
   }
 
+  /** Returns the live member that an accusation is about, unless the accusation is outdated or cannot be refuted. */
+  #findAccused({ name, incarnation }: Accusation): RingMember | undefined {
+    const member = this.members.get(name);
+    if (member === undefined || !isLive(member)) return undefined;
+    const incarnationDifference = incarnation - member.info.incarnation;
+    return incarnationDifference >= 0 && incarnationDifference <= MAX_INCARNATION_STEP ? member : undefined;
+  }
+
   #handleAccusation(accusation: Accusation): void {
     const { type, name, incarnation, from } = accusation;
     const { clock, changed } = this.#options;
     if (name === this.#self.name) return this.#refute(incarnation);
-    const member = this.members.get(name);
-    if (member === undefined || !isLive(member)) return;
-    if (
-      incarnation < member.info.incarnation || incarnation - member.info.incarnation > MAX_INCARNATION_STEP
-    ) return;
+    const member = this.#findAccused(accusation);
+    if (member === undefined) return;
     if (type === "suspect" && this.#suspicions.get(member)?.confirm(from) === false) return;
     member.info = { ...member.info, incarnation };
     this.#broadcast(accusation);
