@@ -5,7 +5,7 @@
  * @module
  */
 
-/** The header that preserves the time of an external record when muon copies the record, in ms since the epoch. */
+/** The header with the time of an event, in ms since the epoch. On an external topic, only copies of a record have it. */
 export const TIME_HEADER = "Micro-Time";
 
 /** The names that muon and Go Micro give their own headers. */

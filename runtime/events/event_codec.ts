@@ -227,7 +227,9 @@ export function metadataOf(header: Readonly<Record<string, string>>): Metadata {
   let entries: Map<string, string> | undefined;
   for (const name of Object.keys(header)) {
     // Fast path: skip the reserved headers that every event has.
-    if (name === "Content-Type" || name === "Micro-Topic" || name === "Micro-Id") continue;
+    if (name === "Content-Type" || name === "Micro-Topic" || name === "Micro-Id" || name === "Micro-Time") {
+      continue;
+    }
     const key = name.toLowerCase();
     if (isReservedHeader(key)) continue;
     const value = header[name]!;

@@ -36,6 +36,31 @@ test("an event comes after its delay or at its time, unless it is canceled or re
   assert.equal(await service.cancelEvent("due", "1"), false);
 });
 
+test("an event's time is when it was published or became due, also at a retry", async () => {
+  const clock = new VirtualClock();
+  const system = createVirtualSystem({ clock });
+  const start = clock.wall();
+  const times = [];
+  await using service = createService({
+    ...inMemory(),
+    name: "shop",
+    system,
+    broker: createMemoryBroker({ system }),
+    log: SILENT,
+  })
+    .subscribe("due", (word, { eventTime, eventAttempt }) => {
+      times.push(`${word} ${eventTime - start}`);
+      return eventAttempt === 1 ? { retry: 100 } : undefined;
+    }, { everyNode: true });
+  await service.start();
+  await clock.advance(7);
+  await service.publish("due", "now");
+  await service.publish("due", "past", { at: new Date(0) });
+  await service.publish("due", "later", { delay: 1_000 });
+  await clock.advance(5_000);
+  assert.deepEqual(times.sort(), ["later 1007", "later 1007", "now 7", "now 7", "past 7", "past 7"]);
+});
+
 test("the memory broker waits longer than a timer can, and for room", async () => {
   const clock = new VirtualClock();
   await using broker = createMemoryBroker({

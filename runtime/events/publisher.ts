@@ -15,6 +15,7 @@ import { captureContext } from "../system/async_context.ts";
 import { checkEventId, dueTime, NO_BROKER } from "../model/event.ts";
 import { brokersInsteadOf } from "../broker/abilities.ts";
 import { OCCURRENCE_HEADER, occurrenceOf } from "../broker/event_identity.ts";
+import { TIME_HEADER } from "../broker/headers.ts";
 import { isSystemTopic, noBrokerError } from "../broker/no_broker.ts";
 import { brokerOf, externalBrokerOf } from "../broker/routes.ts";
 import { uuid } from "../system/entropy.ts";
@@ -335,7 +336,7 @@ export class Publisher {
       readonly occurrence: string | undefined;
     },
   ): Promise<Receipt> {
-    const { use } = this.#options;
+    const { use, system: { clock } } = this.#options;
     const name = invocation.endpoint;
     const broker = brokerOf(this.#options.broker, name);
     const isExternal = externalBrokerOf(this.#options.broker, name) !== undefined;
@@ -359,6 +360,8 @@ export class Publisher {
     const message: Message = { id, header: metadata, body, key: options.key };
     metadata["Micro-Topic"] = name;
     metadata["Micro-Id"] = id;
+    // The server of an external topic has a time of its own for each record.
+    if (!isExternal) metadata[TIME_HEADER] = `${Math.floor(Math.max(at ?? 0, clock.wall()))}`;
     if (occurrence !== undefined) metadata[OCCURRENCE_HEADER] = occurrence;
     if (account !== undefined) metadata[ACCOUNT_HEADER] = account;
     if (broker.learnAbilities && (options.key !== undefined || options.required) && !vouched?.relayed) {

@@ -174,8 +174,8 @@ export interface Context extends Caller {
    */
   readonly eventHeaders?: Readonly<Record<string, string>> | undefined;
   /**
-   * The time of an external topic's record, in ms since the epoch. `undefined` on `nats`, on RabbitMQ if the producer has set
-   * no `timestamp`, on other topics, and in a call.
+   * When the event was sent to the broker or became due, in ms since the epoch. On an external topic, it is the time of
+   * the record. `undefined` in a call, and if the publisher has set no time, as Go Micro and muon 0.1.0 do not.
    */
   readonly eventTime?: number | undefined;
   /**
