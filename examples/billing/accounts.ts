@@ -8,37 +8,17 @@ import * as z from "zod";
 import { accounts } from "./schema.ts";
 import { db } from "./shared.ts";
 
-const Login = z.object({
-  mail: z.email().max(254),
-  password: z.string().min(8).max(200),
-});
-const errors = {
-  MailTaken: {
-    status: "already_exists",
-    message: "This address has an account",
-  },
-} as const;
+const Login = z.object({ mail: z.email().max(254), password: z.string().min(8).max(200) });
+const errors = { MailTaken: { status: "already_exists", message: "This address has an account" } } as const;
 const visitors = [allowPublic, limit({ rate: 20 })];
 
 @Service("accounts", { uses: [db] })
 export class Accounts {
-  @Method({
-    input: Login,
-    errors,
-    http: "POST /accounts",
-    interceptors: visitors,
-  })
-  async signUp(
-    { mail, password }: Input<typeof Login>,
-    ctx: Context & Throws<typeof errors>,
-  ) {
+  @Method({ input: Login, errors, http: "POST /accounts", interceptors: visitors })
+  async signUp({ mail, password }: Input<typeof Login>, ctx: Context & Throws<typeof errors>) {
     const salt = randomUUID();
     const hash = (await hashOf(password, salt)).toString("hex");
-    const [account] = await ctx.use(db).insert(accounts).values({
-      mail,
-      salt,
-      hash,
-    }).onConflictDoNothing()
+    const [account] = await ctx.use(db).insert(accounts).values({ mail, salt, hash }).onConflictDoNothing()
       .returning();
     if (!account) throw ctx.error("MailTaken");
     await beginSession(account.id, ctx);
@@ -46,15 +26,10 @@ export class Accounts {
 
   @Method({ input: Login, http: "POST /session", interceptors: visitors })
   async logIn({ mail, password }: Input<typeof Login>, ctx: Context) {
-    const [account] = await ctx.use(db).select().from(accounts).where(
-      eq(accounts.mail, mail),
-    );
+    const [account] = await ctx.use(db).select().from(accounts).where(eq(accounts.mail, mail));
     if (
       !account ||
-      !timingSafeEqual(
-        await hashOf(password, account.salt),
-        Buffer.from(account.hash, "hex"),
-      )
+      !timingSafeEqual(await hashOf(password, account.salt), Buffer.from(account.hash, "hex"))
     ) {
       throw new MuonError("unauthenticated", "Wrong address or password");
     }
@@ -68,16 +43,9 @@ export class Accounts {
     clearTokenCookie(ctx);
   }
 
-  @Method({
-    input: z.uuid(),
-    output: z.string(),
-    idempotent: true,
-    interceptors: [allow("internal")],
-  })
+  @Method({ input: z.uuid(), output: z.string(), idempotent: true, interceptors: [allow("internal")] })
   async mailOf(id: string, ctx: Context) {
-    const [account] = await ctx.use(db).select().from(accounts).where(
-      eq(accounts.id, id),
-    );
+    const [account] = await ctx.use(db).select().from(accounts).where(eq(accounts.id, id));
     if (!account) throw new MuonError("not_found", "No such account");
     return account.mail;
   }
@@ -88,10 +56,5 @@ function hashOf(password: string, salt: string): Promise<Buffer> {
 }
 
 async function beginSession(id: string, ctx: Context): Promise<void> {
-  setTokenCookie(
-    ctx,
-    await ctx.use(auth).issue({ id, scopes: ["customer"] }, {
-      ttl: 8 * 3_600_000,
-    }),
-  );
+  setTokenCookie(ctx, await ctx.use(auth).issue({ id, scopes: ["customer"] }, { ttl: 8 * 3_600_000 }));
 }

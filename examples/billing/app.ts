@@ -9,13 +9,8 @@ import { Payments } from "./payments.ts";
 /** All five services in one process. Their calls to each other have the scope `internal`. */
 export function createApp(options: ServiceOptions = {}) {
   const callInterceptors = [
-    serviceToken("billing", {
-      scopes: ["internal"],
-      to: ["accounts", "billing", "payments"],
-    }),
+    serviceToken("billing", { scopes: ["internal"], to: ["accounts", "billing", "payments"] }),
   ];
   return createService({ ...options, callInterceptors })
-    .handle(Accounts).handle(Billing).handle(Payments).handle(Mailer).handle(
-      Hooks,
-    );
+    .handle(Accounts).handle(Billing).handle(Payments).handle(Mailer).handle(Hooks);
 }

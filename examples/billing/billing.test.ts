@@ -28,16 +28,8 @@ test("a year has a trial, twelve charges, and a mail and a webhook for each chan
   await ada.billing.start({ card: "good" }); // There is no second trial.
   await world.clock.advance(DAY);
 
-  const payments = Array.from(
-    { length: 12 },
-    (_, period) => `${14 + 30 * period} paid`,
-  );
-  assert.deepEqual(world.days(), [
-    "0 trial_started",
-    "11 trial_will_end",
-    ...payments,
-    "374 ended",
-  ]);
+  const payments = Array.from({ length: 12 }, (_, period) => `${14 + 30 * period} paid`);
+  assert.deepEqual(world.days(), ["0 trial_started", "11 trial_will_end", ...payments, "374 ended"]);
   assert.equal(await world.db.$count(charges), 12);
   assert.equal(await world.db.$count(mails), 15);
   assert.deepEqual(await ada.billing.get(), { state: "ended", until: null });
@@ -48,11 +40,7 @@ test("a declined card is tried three times", async () => {
   const ada = await world.customer();
   await ada.billing.start({ card: "declined" });
   await world.clock.advance(365 * DAY);
-  assert.deepEqual(world.days().slice(2), [
-    "14 payment_failed",
-    "15 payment_failed",
-    "18 canceled",
-  ]);
+  assert.deepEqual(world.days().slice(2), ["14 payment_failed", "15 payment_failed", "18 canceled"]);
   assert.equal(await world.db.$count(charges), 0);
 });
 
@@ -61,17 +49,11 @@ test("only the customer can cancel, and is not charged afterwards", async () => 
   const ada = await world.customer();
   const bob = await world.customer();
   await ada.billing.start({ card: "good" });
-  await assert.rejects(bob.runs.subscription(ada.id).cancel(), {
-    status: "permission_denied",
-  });
+  await assert.rejects(bob.runs.subscription(ada.id).cancel(), { status: "permission_denied" });
   await world.clock.advance(50 * DAY);
   await ada.billing.cancel();
   await world.clock.advance(365 * DAY);
-  assert.deepEqual(world.days().slice(2), [
-    "14 paid",
-    "44 paid",
-    "50 canceled",
-  ]);
+  assert.deepEqual(world.days().slice(2), ["14 paid", "44 paid", "50 canceled"]);
   assert.equal(await world.db.$count(charges), 2);
 });
 
@@ -82,32 +64,13 @@ test("a webhook is signed, and repeated for three days", async () => {
   await world.clock.advance(10 * DAY);
 
   const minutes = world.received.map(({ after }) => Math.round(after / 60_000));
-  assert.deepEqual(minutes, [
-    0,
-    0,
-    5,
-    35,
-    155,
-    455,
-    1_055,
-    1_895,
-    3_095,
-    4_535,
-  ]);
-  assert.deepEqual((await ada.hooks.log()).map(({ state }) => state), [
-    "failed",
-  ]);
+  assert.deepEqual(minutes, [0, 0, 5, 35, 155, 455, 1_055, 1_895, 3_095, 4_535]);
+  assert.deepEqual((await ada.hooks.log()).map(({ state }) => state), ["failed"]);
   const [{ headers, body }] = world.received;
-  const signature = createHmac(
-    "sha256",
-    Buffer.from(ada.secret.replace("whsec_", ""), "base64"),
-  ).update(
+  const signature = createHmac("sha256", Buffer.from(ada.secret.replace("whsec_", ""), "base64")).update(
     `${headers["webhook-id"]}.${headers["webhook-timestamp"]}.${body}`,
   );
-  assert.equal(
-    headers["webhook-signature"],
-    `v1,${signature.digest("base64")}`,
-  );
+  assert.equal(headers["webhook-signature"], `v1,${signature.digest("base64")}`);
 });
 
 test("a customer gets five webhooks a second, and delays no other customer", async () => {
@@ -115,11 +78,7 @@ test("a customer gets five webhooks a second, and delays no other customer", asy
   const ada = await world.customer();
   const bob = await world.customer();
   for (const account of [...Array(30).fill(ada.id), bob.id]) {
-    await world.app.publish(
-      changed,
-      { account, type: "paid", at: new Date() },
-      { key: account },
-    );
+    await world.app.publish(changed, { account, type: "paid", at: new Date() }, { key: account });
   }
   await world.clock.advance(DAY);
 
@@ -143,12 +102,7 @@ async function startWorld({ status = 204 } = {}) {
   })[] = [];
   const receiver = stack.use(createServer(async (request, response) => {
     const body = await text(request);
-    received.push({
-      ...JSON.parse(body),
-      after: clock.wall() - began,
-      headers: request.headers,
-      body,
-    });
+    received.push({ ...JSON.parse(body), after: clock.wall() - began, headers: request.headers, body });
     response.writeHead(status, { connection: "close" }).end();
   }));
   await once(receiver.listen(0, "127.0.0.1"), "listening");
@@ -159,45 +113,23 @@ async function startWorld({ status = 204 } = {}) {
     clock,
     env: { MUON_SQL: database.url, BILLING_HOSTS: JSON.stringify([host]) },
   });
-  const app = stack.use(
-    createApp({ ...inMemory(), environment: true, system }),
-  );
+  const app = stack.use(createApp({ ...inMemory(), environment: true, system }));
   await app.start();
   await applyMigrations(app.use(db));
 
   async function customer() {
     const id = randomUUID();
-    await app.use(db).insert(accounts).values({
-      id,
-      mail: `${id}@example.com`,
-      salt: "",
-      hash: "",
-    });
-    const token = await app.use(auth).issue({ id, scopes: ["customer"] }, {
-      ttl: 500 * DAY,
-    });
+    await app.use(db).insert(accounts).values({ id, mail: `${id}@example.com`, salt: "", hash: "" });
+    const token = await app.use(auth).issue({ id, scopes: ["customer"] }, { ttl: 500 * DAY });
     const login = { metadata: { authorization: `Bearer ${token}` } };
     const billing = app.client<Billing>("billing", login);
     const hooks = app.client<Hooks>("hooks", login);
     const secret = await hooks.register({ url: `http://${host}/` });
-    return {
-      id,
-      billing,
-      hooks,
-      secret,
-      runs: workflows<Billing>(app, "billing", login),
-    };
+    return { id, billing, hooks, secret, runs: workflows<Billing>(app, "billing", login) };
   }
 
   const days = () => received.map(({ after, type }) => `${Math.floor(after / DAY)} ${type}`);
-  return Object.assign(stack.move(), {
-    clock,
-    app,
-    db: app.use(db),
-    received,
-    days,
-    customer,
-  });
+  return Object.assign(stack.move(), { clock, app, db: app.use(db), received, days, customer });
 }
 
 async function createDatabase() {

@@ -18,52 +18,32 @@ const Delivery = z.object({
   status: z.int().nullable(),
 });
 const customer = allow("customer");
-const ratePerCustomer = limit({
-  rate: 5,
-  by: (_, { account }: Change) => account,
-  shared: true,
-});
+const ratePerCustomer = limit({ rate: 5, by: (_, { account }: Change) => account, shared: true });
 
 @Service("hooks", { uses: [db, settings] })
 export class Hooks {
   /** Returns the secret with which the customer checks signatures. */
-  @Method({
-    input: Endpoint,
-    output: z.string(),
-    http: "PUT /webhook",
-    interceptors: [customer],
-  })
+  @Method({ input: Endpoint, output: z.string(), http: "PUT /webhook", interceptors: [customer] })
   async register({ url }: Input<typeof Endpoint>, ctx: Context) {
     const { hosts } = await ctx.use(settings).get();
     if (!hosts.includes(new URL(url).host)) {
       throw new MuonError("invalid_argument", "This host is not allowed");
     }
     const set = { url, secret: randomBytes(24).toString("base64") };
-    await ctx.use(db).insert(endpoints).values({
-      account: accountOf(ctx)!.id,
-      ...set,
-    })
+    await ctx.use(db).insert(endpoints).values({ account: accountOf(ctx)!.id, ...set })
       .onConflictDoUpdate({ target: endpoints.account, set });
     return `whsec_${set.secret}`;
   }
 
-  @Method({
-    output: z.array(Delivery),
-    http: "GET /webhook/deliveries",
-    interceptors: [customer],
-  })
+  @Method({ output: z.array(Delivery), http: "GET /webhook/deliveries", interceptors: [customer] })
   async log(_: void, ctx: Context) {
-    return await ctx.use(db).select().from(deliveries).where(
-      eq(deliveries.account, accountOf(ctx)!.id),
-    );
+    return await ctx.use(db).select().from(deliveries).where(eq(deliveries.account, accountOf(ctx)!.id));
   }
 
   @Subscribe(changed, { queue: "hooks", interceptors: [ratePerCustomer] })
   async deliver(change: Change, ctx: Context) {
     const { account } = change;
-    const [endpoint] = await ctx.use(db).select().from(endpoints).where(
-      eq(endpoints.account, account),
-    );
+    const [endpoint] = await ctx.use(db).select().from(endpoints).where(eq(endpoints.account, account));
     if (!endpoint) return;
 
     const id = ctx.eventId!;
@@ -76,10 +56,7 @@ export class Hooks {
   }
 }
 
-function stateAfter(
-  status: number | null,
-  attempts: number,
-): "delivered" | "failed" | "waiting" {
+function stateAfter(status: number | null, attempts: number): "delivered" | "failed" | "waiting" {
   if (status !== null && status < 300) return "delivered";
   return status === 410 || attempts > PAUSES.length ? "failed" : "waiting";
 }
@@ -91,9 +68,7 @@ async function post(
   body: string,
 ): Promise<number | null> {
   const time = String(Math.floor(Date.now() / 1_000));
-  const signature = createHmac("sha256", Buffer.from(secret, "base64")).update(
-    `${id}.${time}.${body}`,
-  );
+  const signature = createHmac("sha256", Buffer.from(secret, "base64")).update(`${id}.${time}.${body}`);
   const response = await fetch(url, {
     method: "POST",
     headers: {

@@ -9,10 +9,6 @@ export class Mailer {
   @Subscribe(changed, { queue: "mailer" })
   async send({ account, type }: Change, ctx: Context) {
     const to = await ctx.client<Accounts>("accounts").mailOf(account);
-    await ctx.use(db).insert(mails).values({
-      id: ctx.eventId!,
-      to,
-      subject: type,
-    }).onConflictDoNothing();
+    await ctx.use(db).insert(mails).values({ id: ctx.eventId!, to, subject: type }).onConflictDoNothing();
   }
 }

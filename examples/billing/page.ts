@@ -26,10 +26,7 @@ async function refresh(): Promise<void> {
     const view = await billing.get();
     if (view === null) show("You have no subscription.", ["start", "logOut"]);
     else if (view.until === null) show(TEXTS[view.state], ["logOut"]);
-    else {show(`${TEXTS[view.state]} ${view.until.toLocaleString()}.`, [
-        "cancel",
-        "logOut",
-      ]);}
+    else show(`${TEXTS[view.state]} ${view.until.toLocaleString()}.`, ["cancel", "logOut"]);
   } catch (error) {
     if (error instanceof CallError && error.status === "unauthenticated") {
       show("Please log in.", ["login"]);
@@ -39,23 +36,14 @@ async function refresh(): Promise<void> {
 
 async function act(event: Event, call: Promise<unknown>): Promise<void> {
   event.preventDefault();
-  element("error").textContent = await call.then(
-    () => "",
-    (error: CallError) => error.detail,
-  );
+  element("error").textContent = await call.then(() => "", (error: CallError) => error.detail);
   await refresh();
 }
 
 element("login").onsubmit = (event) => {
-  const login = {
-    mail: element("mail").value,
-    password: element("password").value,
-  };
+  const login = { mail: element("mail").value, password: element("password").value };
   element("password").value = "";
-  return act(
-    event,
-    event.submitter?.id === "signUp" ? accounts.signUp(login) : accounts.logIn(login),
-  );
+  return act(event, event.submitter?.id === "signUp" ? accounts.signUp(login) : accounts.logIn(login));
 };
 element("start").onsubmit = (event) => act(event, billing.start({ card: element("card").value }));
 element("cancel").onclick = (event) => act(event, billing.cancel());

@@ -16,10 +16,7 @@ const errors = { Declined: { status: "failed_precondition" } } as const;
 @Service("payments", { uses: [db], interceptors: [allow("internal")] })
 export class Payments {
   @Method({ input: Charge, errors, idempotent: true })
-  async charge(
-    { card, ...charge }: Input<typeof Charge>,
-    ctx: Context & Throws<typeof errors>,
-  ) {
+  async charge({ card, ...charge }: Input<typeof Charge>, ctx: Context & Throws<typeof errors>) {
     if (card === "declined") throw ctx.error("Declined");
     await ctx.use(db).insert(charges).values(charge).onConflictDoNothing();
   }

@@ -2,10 +2,5 @@ import { defineWeb, docsPage, openApiDocument, staticFiles, typedCalls } from "@
 
 export default defineWeb({
   expose: "accounts,billing,hooks",
-  handlers: [
-    typedCalls,
-    staticFiles(`${import.meta.dirname}/public`),
-    openApiDocument,
-    docsPage,
-  ],
+  handlers: [typedCalls, staticFiles(`${import.meta.dirname}/public`), openApiDocument, docsPage],
 });
