@@ -26,7 +26,7 @@ import type { Catalog } from "./catalog.ts";
 import { bookErrors, orderErrors } from "./errors.ts";
 import project from "./muon.json" with { type: "json" };
 
-const Login = z.object({ code: z.string() });
+const Login = z.object({ password: z.string() });
 const NewOrder = z.object({ book: z.string() });
 const Id = z.object({ id: z.string() });
 const Order = z.object({
@@ -41,16 +41,16 @@ export const orders = table("orders", Order);
 export const orderPlaced = topic("order.placed", Placed);
 const signals = { paid: z.void() };
 
-// A real shop would send each customer a code by email.
+// A real shop would send each customer a one-time password by email.
 const customers = new Map([["k3Jd9xQ2", "ada"], ["p7Wm4zR8", "bob"]]);
 const loggedIn = [allow("*")];
 
 @Service("orders", { version: "1.1.0", uses: [orders] })
 export class Orders {
   @Method({ input: Login, output: z.string(), http: "POST /login", interceptors: [allowPublic] })
-  login({ code }: Input<typeof Login>, ctx: Context) {
-    const id = customers.get(code);
-    if (id === undefined) throw new MuonError("unauthenticated", "This code is not known");
+  login({ password }: Input<typeof Login>, ctx: Context) {
+    const id = customers.get(password);
+    if (id === undefined) throw new MuonError("unauthenticated", "This password is not known");
     return ctx.use(sessions).start({ id });
   }
 

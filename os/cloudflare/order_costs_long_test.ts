@@ -51,7 +51,7 @@ test("a paid order costs what the guide says", async () => {
     assert.ok(response.ok, text);
     return text && JSON.parse(text);
   };
-  headers.authorization = `Bearer ${await request("/login", { code: "k3Jd9xQ2" })}`;
+  headers.authorization = `Bearer ${await request("/login", { password: "k3Jd9xQ2" })}`;
   const documented = await documentedBill();
   let bill;
   // The first order also pays for the start, and a run that works across a full second looks for due runs once more.

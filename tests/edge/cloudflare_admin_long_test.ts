@@ -83,7 +83,7 @@ test("the shop moves from SQLite to a Worker and back, with its sessions, waitin
   await using first = project.start("bun process.ts");
   const home = `http://${(await first.ready(SITE))[1]}`;
   await sh(`${MUON} call catalog add id=ulysses title=Ulysses cents=700`);
-  const ada = await customer(home)("/login", { code: "k3Jd9xQ2" });
+  const ada = await customer(home)("/login", { password: "k3Jd9xQ2" });
   const adasOrder = await reserve(customer(home, ada), "ulysses");
   await first.stop();
   await sh("bun many.ts seed");
@@ -117,7 +117,7 @@ test("the shop moves from SQLite to a Worker and back, with its sessions, waitin
   await muon("call catalog add id=emma title=Emma cents=400");
   assert.deepEqual((await customer(url)("/books")).map(({ title }) => title), ["Emma", "Dune"]);
   assert.match(await sh(`bun many.ts rewrite ${url}`), /"written":100000,/);
-  const bob = await customer(url)("/login", { code: "p7Wm4zR8" });
+  const bob = await customer(url)("/login", { password: "p7Wm4zR8" });
   const bobsOrder = await reserve(customer(url, bob), "dune");
   await muon("store backup back.jsonl");
   assert.ok(!(dev.stdout + dev.stderr).includes(SECRET));

@@ -58,6 +58,7 @@ for (const [name, broker, skip] of BROKERS) {
     await dashboard.open("/events");
     await shows(/\b1 to 50 of/);
     await page.setViewport({ width: 760, height: 900 });
+    await page.click(".dead summary");
     assert.match(
       (await texts(".dead tbody tr"))[0],
       /\d{4}, [\d:]+\s+1 attempt[^]*long [^]*…\s+id invoice-\d+/,

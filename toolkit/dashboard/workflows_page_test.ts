@@ -233,7 +233,7 @@ function testPage(kv) {
     await open("/bank/pay/1");
     await shows("--no_effect");
     assert.match(await page.$eval(".time-line li", ({ innerText }) => innerText), /book\s+blocked/);
-    await press("Resume with no effect…");
+    await press("Resume with --no_effect…");
     await shows("it takes effect twice");
     assert.equal(bookings, 1);
     await press("It had no effect: resume");

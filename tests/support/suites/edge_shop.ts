@@ -66,8 +66,8 @@ const EMMA = { id: "emma", title: "Emma", cents: 400 };
 
 /** Sends the requests of the tutorial. `restart` replaces all instances while Ada's run waits for her payment. */
 export async function assertSells(send: Send, restart: () => Promise<void>) {
-  const order = async (code: string) => {
-    const headers = { authorization: `Bearer ${(await send("POST /login", { body: { code } })).body}` };
+  const order = async (password: string) => {
+    const headers = { authorization: `Bearer ${(await send("POST /login", { body: { password } })).body}` };
     const { status, body: id } = await send("POST /orders", { headers, body: { book: "dune" } });
     assert.equal(status, 200, JSON.stringify(id));
     return {

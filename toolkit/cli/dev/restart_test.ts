@@ -189,7 +189,7 @@ test("a guess that starts no service asks for the entry files", async (t) => {
 });
 
 const SHOP = `import { Method, run, Service } from "${pathToFileURL(join(ROOT, "mod.ts"))}";
-@Service("shop") class Shop { @Method() secret() {} }
+@Service("shop") class Shop { @Method() secret() {} @Method() tell(_, ctx) { ctx.log.info("told"); } }
 await run(Shop);`;
 
 /** Starts `muon dev` with a gateway, and returns a function that posts to that gateway. */
@@ -292,7 +292,28 @@ test("the dashboard gets the requests of the gateway, with and without a site", 
       "secret",
     ]);
     assert.doesNotMatch(muon.stdout + muon.stderr, /nothing|is unknown/);
+    await post("/foreign", { host: "other.example" });
+    await until(async () => {
+      const [{ path, status }] = await (await fetch(`${page}/-/requests`, { headers })).json();
+      return path === "/foreign" && status === 403;
+    });
   }));
+});
+
+test("the dashboard keeps a call's input over a save, although no page is open", async (t) => {
+  const { muon, post, write, ready } = await devWithApi(t, {});
+  await until(async () => (await post("/shop/secret")).status === 204);
+  const [, page, token] = /^web +(http\S+)\/\?token=(\w+)/m.exec(muon.stdout);
+  const get = async (path) =>
+    (await fetch(`${page}/-/${path}`, { headers: { authorization: `Bearer ${token}` } })).json();
+  const [{ trace }] = await get("requests");
+  // The records of a process arrive in order, so the call has arrived when a later line has.
+  await post("/shop/tell");
+  await until(async () => (await get("lines?words=told")).count > 0);
+  await write("shop.ts", `${SHOP} // saved`);
+  await ready(2);
+  const { id } = (await get(`trace?id=${trace}`)).spans.find(({ hasPayload }) => hasPayload);
+  assert.notEqual(await get(`payload?span=${id}`), null);
 });
 
 test("a site starts before its page is built, and /docs does not hide that page", async (t) => {

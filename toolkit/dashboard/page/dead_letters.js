@@ -10,7 +10,7 @@ import { ActionButton, ConfirmPrompt, RowAction } from "./buttons.js";
 import { formatCount, formatDateTime } from "./format.js";
 import { Pager } from "./pager.js";
 import { html, useState } from "./preact.js";
-import { Table, withWrapPoints } from "./table.js";
+import { FoldedText, Table, withWrapPoints } from "./table.js";
 
 /** @import { LetterPage } from "../model.ts" */
 
@@ -84,8 +84,8 @@ function letterRow({ id, uniqueId, letterId, time, topic, queue, reason, attempt
       <td class="time">${formatDateTime(time)}<small>${formatCount(attempts, "attempt")}</small></td>
       <td class="topic">${withWrapPoints(topic)}<small>${queue && `queue ${queue}`}</small></td>
       <td class="broken">${reason}</td>
-      <td class="event">
-        <div class="signature" tabindex="0">${event}</div>
+      <td class="event signature">
+        <${FoldedText} text=${event} />
         <small>${id && `id ${id}`}</small>
       </td>
       <td>

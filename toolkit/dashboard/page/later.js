@@ -9,7 +9,7 @@ import { useRequest } from "./asked.js";
 import { ActionButton, RowAction } from "./buttons.js";
 import { formatAge } from "./format.js";
 import { html } from "./preact.js";
-import { Table } from "./table.js";
+import { FoldedText, Table } from "./table.js";
 
 /** @import { LaterList, ListedDelayedEvent } from "../../../runtime/model/event.ts" */
 
@@ -79,8 +79,8 @@ function DelayedEventRow({ listed: { id, topic, at, keptIn, event }, now }) {
       <td class="topic">${topic}</td>
       <td class="topic">${id}</td>
       <td class="wide">${keptIn}</td>
-      <td class="event">
-        <div class="signature" tabindex="0">${event}</div>
+      <td class="event signature">
+        <${FoldedText} text=${event} />
       </td>
       <td>
         <${RowAction} path="-/deliver" body=${{ topic, id }}>Deliver now<//></td>

@@ -11,7 +11,7 @@ import { formatCount, formatTime } from "./format.js";
 import { Pager } from "./pager.js";
 import { html } from "./preact.js";
 import { withoutPrefix } from "./state.js";
-import { Table } from "./table.js";
+import { FoldedText, Table } from "./table.js";
 
 /** @import { Filters } from "./address.js" */
 /** @import { Line, LogPage } from "../model.ts" */
@@ -77,7 +77,7 @@ export function LogTable({ state, lines }) {
               ${trace !== undefined && state.traces.has(trace)
                 ? html`<a href=${`#/calls/${trace}`}>${message}</a>`
                 : message}
-              <${LogFields} fields=${fields} />
+              <${FoldedText} text=${fields} summary=${innermostCauseIn(fields)} />
             </td>
           </tr>
         `
@@ -86,22 +86,11 @@ export function LogTable({ state, lines }) {
   `;
 }
 
-/** The fields of a line are collapsed if they have more characters than this. */
-const MAX_INLINE_FIELDS_LENGTH = 80;
-
 /**
- * Shows the fields of a log line. Long fields are collapsed into one row. If they include an error, that row shows the
- * error's innermost cause.
+ * Returns the message of the innermost cause, if the fields of a line include an error.
  *
- * @param {{ fields: string }} props
+ * @param {string} fields
  */
-function LogFields({ fields }) {
-  if (fields.length <= MAX_INLINE_FIELDS_LENGTH) return html`<span> ${fields}</span>`;
-  const reason = [...fields.matchAll(/^error(?:\.cause)*\.message=(.+)/gm)].at(-1)?.[1];
-  return html`
-    <details>
-      <summary>${reason ?? fields}</summary>
-      <pre>${fields}</pre>
-    </details>
-  `;
+function innermostCauseIn(fields) {
+  return [...fields.matchAll(/^error(?:\.cause)*\.message=(.+)/gm)].at(-1)?.[1];
 }

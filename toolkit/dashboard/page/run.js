@@ -89,7 +89,7 @@ export function Run({ names }) {
           ${run?.state === "blocked" &&
             html`<${ActionButton} class="main" action=${actionHandler("resume")}>Resume<//>`}
           ${isPossible.noEffect &&
-            html`<${ActionButton} action=${() => setQuestion("noEffect")}>Resume with no effect…<//>`}
+            html`<${ActionButton} action=${() => setQuestion("noEffect")}>Resume with --no_effect…<//>`}
           ${isPossible.retry &&
             html`<${ActionButton} class="main" action=${actionHandler("retry")}>Retry<//>`}
           ${isPossible.cancel && html`<${ActionButton} action=${() => setQuestion("cancel")}>Cancel run<//>`}

@@ -34,3 +34,21 @@ export function Table({ columns, children, ...attributes }) {
 export function withWrapPoints(text) {
   return text.split(/(?<=\.)/).map((part) => html`${part}<wbr />`);
 }
+
+/** A text is folded if it has more characters than this. */
+const MAX_UNFOLDED_LENGTH = 80;
+
+/**
+ * Shows a text in a cell. A long text is folded into one line, which shows `summary` or else its beginning.
+ *
+ * @param {{ text: string, summary?: string }} props
+ */
+export function FoldedText({ text, summary = text }) {
+  if (text.length <= MAX_UNFOLDED_LENGTH) return html`<span> ${text}</span>`;
+  return html`
+    <details>
+      <summary>${summary}</summary>
+      <pre>${text}</pre>
+    </details>
+  `;
+}
