@@ -68,7 +68,7 @@ describe("the application for several organisations", () => {
     const path = `/orgs/${org}`;
     const invite = () => call(admin, `POST ${path}/invite`, { role: "member" });
     const keyFor = async (role) => ({ "x-api-key": await call(admin, `POST ${path}/keys`, { role }) });
-    await call(member, `POST ${path}/join`, { code: await invite() });
+    await call(member, `POST ${path}/join`, { secret: await invite() });
     await call(member, `POST ${path}/notes`, { text: name });
     const [adminKey, memberKey, code] = [await keyFor("admin"), await keyFor("member"), await invite()];
     return { org, path, admin, member, memberId, adminKey, memberKey, code };
@@ -135,7 +135,7 @@ describe("the application for several organisations", () => {
 
   test("a role holds only in its organisation", async () => {
     const [acme, beta] = [await found("acme"), await found("beta")];
-    await call(acme.admin, `POST ${beta.path}/join`, { code: beta.code });
+    await call(acme.admin, `POST ${beta.path}/join`, { secret: beta.code });
     for (const caller of [acme.admin, beta.member, beta.memberKey]) {
       assert.deepEqual(await newest(caller, beta), ["beta"]);
       for (const [route, body] of adminRoutes(beta)) {
@@ -148,10 +148,10 @@ describe("the application for several organisations", () => {
     const [acme, beta] = [await found("acme"), await found("beta")];
     const { code } = acme;
     const guests = [await logIn(), await logIn(), await logIn()];
-    assert.equal(await statusOf(guests[0], `POST ${beta.path}/join`, { code }), 404);
+    assert.equal(await statusOf(guests[0], `POST ${beta.path}/join`, { secret: code }), 404);
     assert.equal(await statusOf({ authorization: `Bearer ${code}` }, `GET ${acme.path}/notes`), 401);
     assert.equal(await statusOf({ "x-api-key": code }, `GET ${acme.path}/notes`), 403);
-    await Promise.all(guests.map((guest) => statusOf(guest, `POST ${acme.path}/join`, { code })));
+    await Promise.all(guests.map((guest) => statusOf(guest, `POST ${acme.path}/join`, { secret: code })));
     const statusesIn = async ({ path }) =>
       (await Promise.all(guests.map((guest) => statusOf(guest, `GET ${path}/notes`)))).sort();
     assert.deepEqual([await statusesIn(acme), await statusesIn(beta)], [[200, 403, 403], [403, 403, 403]]);

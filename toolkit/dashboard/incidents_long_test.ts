@@ -88,7 +88,7 @@ describe("the first screen of the dashboard", { skip: without("chromium", "nginx
     const mesh = stack.use(await connect(code));
     const web = stack.use(startMuon(`web --web_address :0 --web_token ${TOKEN} ${host}`, { code }));
     const guide = await readFile(join(ROOT, "docs/guides/see_what_is_running.md"), "utf8");
-    const location = /```nginx\n(.*)\n```/.exec(guide)![1]!.replace(
+    const location = /```nginx\n([^]*?)\n```/.exec(guide)![1]!.replace(
       "http://127.0.0.1:8082",
       await web.printed(/http:\S+/),
     );
@@ -164,7 +164,7 @@ describe("the first screen of the dashboard", { skip: without("chromium", "nginx
     await shop.page.evaluate(() => location.hash = "/calls");
     await shop.shows("calls", ".calls tbody tr", ["front"]);
     await shop.page.select(".calls select", "acme.shop.search");
-    await shop.shows("no_calls", ".calls .empty", ["None yet"]);
+    await shop.shows("no_calls", ".calls .empty", ["No call fits"]);
     await shop.page.select(".calls select", "acme.shop.payments");
     await shop.shows("calls", ".calls tbody tr", ["front"]);
   });
