@@ -49,6 +49,18 @@ const SEARCHES = {
   workfows: "guides/workflows",
 };
 
+/** For each query, the end of the address of the first result. */
+const EXACT_SEARCHES = {
+  run: "api/muon/functions/run.html",
+  event: "/event.html",
+  limit: "/limit.html",
+  workflows: "/workflows.html",
+  Registry: "/Registry.html",
+  "getting started": "docs/start.html",
+  "Brokers that store events": "docs/reference/brokers.html#brokers-that-store-events",
+  "nodes that fail": "docs/guides/load_balancing.html#nodes-that-fail",
+};
+
 describe("the site", { skip: without("chromium") }, () => {
   let copy: string;
   let task: Spawned;
@@ -92,6 +104,11 @@ describe("the site", { skip: without("chromium") }, () => {
       `\n## 9. A \`quokka\`, & more\n\n${TEXT}\n\n\`{{ code }}\`\n`,
     );
     await writeFile(join(copy, "docs", "diagram.md"), `# Diagram\n\n\`\`\`mermaid\n${DIAGRAM}\n\`\`\`\n`);
+    const diagrams = `\`\`\`mermaid\n${DIAGRAM}\n\`\`\`\n\n`.repeat(2);
+    await writeFile(
+      join(copy, "docs", "diagrams.md"),
+      `# Diagrams\n\n${diagrams}## Wombat\n\n${"Text.\n\n".repeat(60)}`,
+    );
     await writeFile(join(copy, "docs", "wrong_diagram.md"), "# Wrong\n\n```mermaid\nno diagram\n```\n");
     task = runTask("--base=/muon", "--serve");
     site = (await task.ready(/http:\S+/, PATIENCE))[0];
@@ -167,23 +184,62 @@ describe("the site", { skip: without("chromium") }, () => {
     }
   });
 
+  /** Types a query into the open search, and returns the addresses of the results. */
+  async function search(page: Page, query: string): Promise<string[]> {
+    await page.locator("#localsearch-input").fill("zzzzzz");
+    await page.waitForSelector(".no-results");
+    await page.$eval("#localsearch-input", (input: HTMLInputElement) => input.select());
+    // Insert the query at once, so that no result is for a part of it.
+    await page.keyboard.sendCharacter(query);
+    await page.waitForSelector("a.result");
+    return await page.$$eval("a.result", (links) => links.map(({ href }) => href));
+  }
+
   test("finds a page by any form of a word", async () => {
     const missed = [];
     await using tab = await open("");
     await tab.page.locator("#local-search button").click();
     for (const [query, page] of Object.entries(SEARCHES)) {
-      await tab.page.locator("#localsearch-input").fill("zzzzzz");
-      await tab.page.waitForSelector(".no-results");
-      await tab.page.$eval("#localsearch-input", (input: HTMLInputElement, query) => {
-        input.value = query;
-        input.dispatchEvent(new Event("input"));
-      }, query);
-      await tab.page.waitForSelector("a.result");
-      const found = await tab.page.$$eval("a.result", (links) => links.map(({ pathname }) => pathname));
-      const path = `/muon/docs/${page}.html`.replace("index.html", "");
-      if (!found.slice(0, 4).includes(path)) missed.push(query);
+      const found = (await search(tab.page, query)).map((href) => href.split("#")[0]);
+      if (!found.slice(0, 4).includes(`${site}docs/${page}.html`.replace("index.html", ""))) {
+        missed.push(query);
+      }
     }
     assert.deepEqual(missed, []);
+  });
+
+  test("puts an exact name or heading first", async () => {
+    const missed = [];
+    await using tab = await open("");
+    await tab.page.locator("#local-search button").click();
+    for (const [query, end] of Object.entries(EXACT_SEARCHES)) {
+      const [first] = await search(tab.page, query);
+      const address = end.includes("#") ? first : first.split("#")[0];
+      if (!address.endsWith(end) || end.startsWith("/") && !first.startsWith(`${site}api/`)) {
+        missed.push(first);
+      }
+    }
+    assert.deepEqual(missed, []);
+  });
+
+  test("keeps a heading at the top while the diagrams above it are drawn", async () => {
+    const topAfterDrawing = async (page: Page) => {
+      await page.waitForFunction(() => document.querySelectorAll("main .diagram svg").length === 2);
+      return await page.$eval("#wombat", (heading) => Math.round(heading.getBoundingClientRect().top));
+    };
+    await using direct = await open("docs/diagrams.html#wombat");
+    const tops = [await topAfterDrawing(direct.page)];
+    await using tab = await open("");
+    // The second time, Mermaid is loaded already.
+    for (let visit = 0; visit < 2; visit++) {
+      await tab.page.locator("#local-search button").click();
+      await search(tab.page, "wombat");
+      await tab.page.keyboard.press("Enter");
+      tops.push(await topAfterDrawing(tab.page));
+      await tab.page.goBack();
+      await tab.page.waitForSelector("#wombat", { hidden: true });
+    }
+    assert.ok(tops.every((top) => top > 64 && top < 150), `${tops}`);
   });
 
   test("redirects the address of a former page, with its heading", async () => {

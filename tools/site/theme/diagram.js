@@ -5,10 +5,7 @@
  */
 
 import { useData } from "vitepress";
-import { defineComponent, h, onMounted, shallowRef, watch } from "vue";
-
-/** Mermaid needs a new id for each drawing. */
-let drawings = 0;
+import { defineComponent, h, onBeforeUpdate, onMounted, onUpdated, shallowRef, watch } from "vue";
 
 /** Shows `source` as a diagram in the page's colors. Until it is drawn, and if that fails, the source is shown. */
 export default defineComponent({
@@ -16,11 +13,19 @@ export default defineComponent({
   setup(props) {
     const { isDark } = useData();
     const drawing = shallowRef({});
+    // Keep a link's heading in its place, because a drawing has another height than its source.
+    let target;
+    onBeforeUpdate(() => target = visibleTarget());
+    onUpdated(() => target && scrollBy(0, target.heading.getBoundingClientRect().top - target.top));
     onMounted(() =>
       watch([() => props.source, isDark], async ([source, dark], _before, onCleanup) => {
         let isCurrent = true;
         onCleanup(() => isCurrent = false);
-        const result = await draw(source, dark).catch((error) => ({ error }));
+        // VitePress scrolls to a link's heading in the next frame, by a position that it has measured before.
+        for (let frame = 0; frame < 2; frame++) await new Promise(requestAnimationFrame);
+        const result = await import("./draw.js").then(({ draw }) => draw(source, dark)).catch((error) => ({
+          error,
+        }));
         if (isCurrent) drawing.value = result;
       }, { immediate: true })
     );
@@ -42,10 +47,11 @@ export default defineComponent({
   },
 });
 
-async function draw(source, dark) {
-  const { default: mermaid } = await import("mermaid");
-  mermaid.initialize({ startOnLoad: false, suppressErrorRendering: true, theme: dark ? "dark" : "neutral" });
-  const { svg } = await mermaid.render(`diagram-${++drawings}`, source);
-  const { viewBox } = new DOMParser().parseFromString(svg, "text/html").querySelector("svg");
-  return { svg, width: viewBox.baseVal.width };
+/** Returns the heading that the address names, if it is on the screen, with its distance from the top. */
+function visibleTarget() {
+  const heading = [...document.querySelectorAll("main [id]")].find(({ id }) =>
+    `#${encodeURI(id)}` === location.hash
+  );
+  const top = heading?.getBoundingClientRect().top;
+  return top >= 0 && top < innerHeight ? { heading, top } : undefined;
 }

@@ -5,7 +5,7 @@
  */
 
 import DefaultTheme from "vitepress/theme-without-fonts";
-import { defineAsyncComponent } from "vue";
+import Diagram from "./diagram.js";
 import { MINI_SEARCH } from "./search.js";
 import "./style.css";
 import "./first_page.css";
@@ -14,8 +14,7 @@ import "./first_page.css";
 export default {
   extends: DefaultTheme,
   enhanceApp({ app, siteData }) {
-    // Every page preloads what this file imports, even with `import()`. So only diagram.js names Mermaid.
-    app.component("Diagram", defineAsyncComponent(() => import("./diagram.js")));
+    app.component("Diagram", Diagram);
     siteData.value = withSearchRules(siteData.value);
   },
 };
