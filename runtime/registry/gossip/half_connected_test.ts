@@ -137,6 +137,14 @@ simulated("only a seed waits for a missing service, and only for 3 s", async (si
   assert.equal(await timeOf(await start(sim, "local", { seeds: [], keys: [] })), 0);
 });
 
+simulated("a seed whose start is slow still waits for its ring afterwards", async (sim) => {
+  (await start(sim, "b", { seeds: ["a", "b"] })).process.block(60_000);
+  const { registry } = await start(sim, "a", { seeds: ["a", "b"] });
+  const startedAt = sim.elapsed;
+  assert.equal(await ids(registry), "");
+  assert.deepEqual([startedAt >= 3_000, Math.round((sim.elapsed - startedAt) / 1_000)], [true, 3]);
+});
+
 /** Connects on the machine of the seed, or on another machine. */
 const meshOn = (sim, machine, options = {}) =>
   sim.spawn(`mesh on ${machine}`, (system) => connect({ system, ...options }), {

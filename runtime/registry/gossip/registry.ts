@@ -127,10 +127,9 @@ export class RingRegistry implements GossipRegistry {
     this.#missingServices = new MissingServiceExplainer(swim, catalogue);
     const replicator = this.#replicator = new Replicator({ swim, catalogue, port, clock, random });
     this.#seedPort = defaultPort && new SeedPort({ swim, port, defaultAddress: defaultPort, clock, log });
-    const beganAt = clock.now();
     const foundSelf = (): void => {
       this.#seedPort?.announceTakeoverAllowed();
-      if (source.remove === undefined) this.#awaitRingUntil = beganAt + TIMEOUTS.start;
+      if (source.remove === undefined) this.#awaitRingUntil = clock.now() + TIMEOUTS.start;
     };
     this.#seeds = new Seeds({ ...options, swim, clock, random, onSelfIsSeed: foundSelf });
     if (options.currentIp !== undefined) this.#watchOwnAddress();
@@ -146,13 +145,15 @@ export class RingRegistry implements GossipRegistry {
   }
 
   /** Joins the ring and fetches its records. If that takes long, it continues in the background. */
-  start(): Promise<void> {
+  async start(): Promise<void> {
     const pendingJoin = this.#seeds.start().then((seed) => {
       const info = seed &&
         this.#swim.members.ring.find(({ info }) => formatPeer(info) === formatPeer(seed))?.info;
       return this.#replicator.repair(info && revisionOf(info) !== undefined ? info : undefined);
     });
-    return this.#waitFor([pendingJoin], TIMEOUTS.start);
+    await this.#waitFor([pendingJoin], TIMEOUTS.start);
+    // Count a seed's wait from now, because a busy machine may have spent it on the start.
+    if (this.#awaitRingUntil > -Infinity) this.#awaitRingUntil = this.#timers.now() + TIMEOUTS.start;
   }
 
   get address(): string {
