@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { createService } from "@muon/muon";
 import { sql } from "drizzle-orm";
@@ -19,6 +20,14 @@ const TABLE = sql`drizzle.__drizzle_migrations`;
  */
 export async function applyMigrations(database: Database) {
   const folder = fileURLToPath(new URL("migrations", import.meta.url));
+  const listed = journal.entries.map(({ tag }) => `${tag}.sql`);
+  for (const name of readdirSync(folder)) {
+    if (!name.endsWith(".sql") || listed.includes(name)) continue;
+    throw new Error(
+      `The migration ${name} is not in the journal, as after a merge. ` +
+        "Delete it, and generate it again",
+    );
+  }
   const files = readMigrationFiles({ migrationsFolder: folder }).map((file) => (
     { ...file, hashes: [file.hash, ...hashesWithEachLineEnd(file.sql)] }
   ));

@@ -86,6 +86,8 @@ for (const runtime of RUNTIMES) {
         await migrate();
         await shop.write("migrations/older.sql", "ALTER TABLE customers ADD other text;");
         await assert.rejects(migrate(), /The migration older has changed/);
+        await shop.write("migrations/lost.sql", "ALTER TABLE customers ADD lost text;");
+        await assert.rejects(migrate(), /lost\.sql is not in the journal/);
       } finally {
         await shop.sh("rm -r migrations && mv original migrations");
       }
