@@ -61,7 +61,7 @@ export function adoptRegistryVariables(runtimeArgs: readonly string[]): void {
   const namedFiles = runtimeArgs.flatMap((arg) =>
     arg === "--env-file" ? ".env" : /^--env-file(?:-if-exists)?=(.+)/.exec(arg)?.[1] ?? []
   );
-  const isLoadedByBun = namedFiles.length === 0 && !("Bun" in globalThis) &&
+  const isLoadedByBun = namedFiles.length === 0 &&
     projectRuntime(resolve(".env")) === "bun";
   // Note first which files this process has loaded by itself.
   inheritedVariables();
