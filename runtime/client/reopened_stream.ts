@@ -62,7 +62,7 @@ export function isRepeatable({ route, metadata }: FirstCall): boolean {
 
 /** Whether an error reports a lost connection or a shutdown, and not a failure of the handler. */
 export function isInterruption(error: unknown): boolean {
-  return isEndlessStreamStop(error) ||
+  return isEndlessStreamStop(error) || errorReason(error) === "stream_reset" ||
     error instanceof MuonError && error.status === "unavailable" && error.id.startsWith("muon.") &&
       errorReason(error) !== "dependency_unavailable";
 }

@@ -36,6 +36,8 @@ export type ErrorReason =
   | "inner_outcome_unknown"
   /** An earlier call with the same idempotency key may have taken effect, and its response is not known. */
   | "outcome_unknown"
+  /** The peer has reset a gRPC stream without a status, as a proxy does when its server crashes. */
+  | "stream_reset"
   /** A run has ended, so it takes no signal, and cannot be canceled or resumed. */
   | "run_ended"
   /** muon has raised the error, although its `id` does not say so, and no other reason applies. */

@@ -34,7 +34,7 @@ import { fieldsOrJsonOf, type InputTarget } from "./input.ts";
 import { finalizeRouteResponse, type OutputTarget } from "./route_response.ts";
 import type { RouteMatch } from "./route_table.ts";
 import { reconnectingEvents } from "./reconnect.ts";
-import { alwaysReconnects, eventStreamFormatFor, type StreamTarget } from "./route_events.ts";
+import { alwaysReconnects, eventStreamFormatFor, isResumed, type StreamTarget } from "./route_events.ts";
 import { LAST_EVENT_ID, RESUME_BY } from "../model/resume.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_EVENTS } from "../model/http_route.ts";
 import { withTypedItemMarks } from "./typed_mark.ts";
@@ -215,8 +215,9 @@ export class RestServer<T extends RestTarget> {
     const path = request.path ?? pathOfUrl(request.url);
     const queryAt = path.indexOf("?");
     const query = queryAt < 0 ? "" : path.slice(queryAt + 1);
-    const timeout = timeoutOf(callHeaders.timeout) ?? target.timeout;
     const metadata = callHeaders.metadata(maxMetadata, (key) => isExcludedKey(key, without));
+    const timeout = timeoutOf(callHeaders.timeout) ??
+      (isResumed(target, metadata) ? undefined : target.timeout);
     const typedCallHeader = servesTypedCalls ? null : request.headers.get(TYPED_CALL_HEADER);
     // Refuse a request of the typed client that this server does not support, because reading it as plain REST could
     // change its input.

@@ -6,7 +6,8 @@
 
 import { MuonError } from "../model/errors.ts";
 import { ENDED_BY_STOP } from "../model/http_response.ts";
-import { encodeEventId, isEventId } from "../model/resume.ts";
+import type { Metadata } from "../model/metadata.ts";
+import { encodeEventId, isEventId, LAST_EVENT_ID } from "../model/resume.ts";
 import type { StreamFormat } from "../transport/http/stream_format.ts";
 import { LAST_EVENT, SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { concat, text, utf8 } from "../util/bytes.ts";
@@ -59,6 +60,11 @@ export function eventStreamFormatFor(target: StreamTarget): StreamFormat {
     ...resumeBy !== undefined && { item: formatItem },
     ...serverSentEvents && { end: formatEnd },
   };
+}
+
+/** Whether a call resumes a stream. It has no limit for its first item, because its reader may be up to date. */
+export function isResumed({ resumeBy }: StreamTarget, metadata: Metadata): boolean {
+  return resumeBy !== undefined && metadata.has(LAST_EVENT_ID);
 }
 
 /** Returns the error that ends a stream. A handler that has returned because its node stops has not sent all items. */

@@ -16,7 +16,9 @@ export function withoutAddresses(error: MuonError, service: string): MuonError {
   const { id, status, code } = error;
   const hasFailed = status === "unavailable" || status === "failed_precondition" ||
     errorReason(error) === "engine_full";
-  if (!hasFailed || !/^muon\.(?!service$|server$|endless$)/.test(id) || declaredOf(error) !== undefined) {
+  if (
+    !hasFailed || !/^muon\.(?!service$|server$|endless$|rest$)/.test(id) || declaredOf(error) !== undefined
+  ) {
     return error;
   }
   return ownError(status, "Something that this service depends on has failed", {

@@ -219,3 +219,20 @@ for (const door of ["a site", "muon api"]) {
     if (api !== undefined) assert.match(await (await open()).text(), retry);
   });
 }
+
+test("a method's own timeout does not limit the first item of a resumed stream", async () => {
+  @Service("quiet")
+  class Quiet {
+    @Method({ output: Row, http: "GET /quiet", resumeBy: "id", timeout: 50 })
+    async *rows(_, ctx: Context) {
+      await new Promise((resolve) => setTimeout(resolve, 300));
+      yield* rowsAfter(ctx);
+    }
+  }
+  await using site = await siteDoors([Quiet], web);
+  await site.each(async ({ address }) => {
+    const quiet = createClient("quiet", { url: `http://${address}`, routes: true });
+    await assert.rejects(idsOf(quiet.rows()), { status: "deadline_exceeded" });
+    assert.deepEqual(await idsOf(quiet.rows(undefined, { lastEventId: 2 })), [3]);
+  });
+});

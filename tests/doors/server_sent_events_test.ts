@@ -84,6 +84,28 @@ test("an answer that its handler ends because the node stops fails, and has no [
   assert.match(text, /data: "Half"\n\nevent: error\nid: end\ndata: \{"error":\{[^}]*"unavailable"\}.*\n\n$/);
 });
 
+test("an answer that a stop cuts off names the stop as the cause", async () => {
+  @Service("cut")
+  class Cut {
+    @Method({ output: z.string(), http: "POST /api/chat", serverSentEvents: true })
+    async *chat(_, { signal }) {
+      yield "Half";
+      await once(signal, "abort");
+    }
+  }
+  await using service = createService({
+    ...inMemory(),
+    web,
+    publicAddress: "127.0.0.1:0",
+    log: SILENT,
+    stopTimeout: 50,
+  });
+  await service.handle(Cut).start();
+  const response = await ask({ address: service.publicAddress });
+  const [text] = await Promise.all([response.text(), service.stop().catch(() => {})]);
+  assert.match(text, /"message":"this node stops/);
+});
+
 test("heartbeats begin before the method has returned its stream", async () => {
   const model = Promise.withResolvers();
   const asked = Promise.withResolvers();

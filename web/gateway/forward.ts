@@ -30,7 +30,7 @@ import { jsonOfOutput, jsonOutputOptionFor } from "./json_outputs.ts";
 import type { Forward } from "./queued_calls.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";
 import type { SocketCall } from "../calls/sockets.ts";
-import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
+import { alwaysReconnects, isResumed } from "../../runtime/rest/route_events.ts";
 import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
 
 /** Options of {@link createForwarder}. */
@@ -88,6 +88,8 @@ export function createForwarder(options: ForwardOptions): Forward {
       metadata,
       ...(timeout > 0
         ? { timeout: Math.min(timeout, maxTimeout) }
+        : isResumed(target, metadata)
+        ? { timeout: Infinity }
         : defaultTimeout !== undefined && timeoutOptionFor(target, defaultTimeout)),
       ...(target.node && pinToNodeOptions(target.node)),
       ...(target.weights && { weights: target.weights }),

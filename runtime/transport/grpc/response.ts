@@ -6,7 +6,7 @@
 
 import { ErrorCode } from "../../http2/errors.ts";
 import { headerOf, sameFields } from "../../http2/fields.ts";
-import { MuonError, type Status } from "../../model/errors.ts";
+import { MuonError, type Status, withReason } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { HeaderField } from "../../system/host.ts";
 import { MUON_ERROR, statusOfHttp } from "../error_fields.ts";
@@ -117,8 +117,9 @@ const STATUS_OF_RESET: Readonly<Record<number, Status>> = {
 /** Returns the error for a stream that was reset. If `code` is `undefined`, returns the error for a lost connection. */
 export function resetError(code: number | undefined, reason: string): MuonError {
   const status = code === undefined ? "unavailable" : STATUS_OF_RESET[code] ?? "internal";
-  return new MuonError(status, reason, {
+  const error = new MuonError(status, reason, {
     id: GRPC_ERROR_ID,
     notProcessed: code === ErrorCode.REFUSED_STREAM,
   });
+  return code === ErrorCode.INTERNAL_ERROR ? withReason(error, "stream_reset") : error;
 }
