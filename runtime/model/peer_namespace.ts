@@ -20,13 +20,15 @@ export const REALM_KEY = "muon_realm";
 /** The first character of a realm, which no namespace has. */
 const REALM_MARK = "~";
 
-/** Returns the realm of a node with this registry, or `undefined` if nothing identifies the registry. */
-export function realmOf(
-  { name, address, identity = address }: Readonly<
-    Partial<Record<"name" | "address" | "identity", string | undefined>>
-  >,
-): string | undefined {
-  return identity === undefined ? undefined : REALM_MARK + fnv1a64(utf8(`${name} ${identity}`));
+/** Returns the realms in which a node with this registry runs calls. The first is for its record. */
+export function realmsOf(
+  { name, address = "", identities = [address] }: {
+    readonly name: string;
+    readonly address?: string | undefined;
+    readonly identities?: readonly string[] | undefined;
+  },
+): string[] {
+  return identities.map((identity) => REALM_MARK + fnv1a64(utf8(`${name} ${identity}`)));
 }
 
 /**
@@ -62,7 +64,9 @@ export function wrongNamespace(
       `is ${namespacePhrase}, and the caller is not. To call across namespaces, pass the option address`,
     );
   }
-  if (realm === undefined || allowed.endsWith(realm) || !allowed.includes(REALM_MARK)) return undefined;
+  if (realm === undefined || allowed.endsWith(realm)) return undefined;
+  const realmAt = allowed.indexOf(REALM_MARK);
+  if (realmAt < 0 || lists(realm, allowed.slice(realmAt))) return undefined;
   return refusal("uses another registry or gossip ring than the node that was registered there");
 }
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { NO_NAMESPACE, realmOf, wrongNamespace } from "./peer_namespace.ts";
+import { NO_NAMESPACE, realmsOf, wrongNamespace } from "./peer_namespace.ts";
 
 test("a call runs only in a namespace that it names in full", () => {
   for (const own of ["shop-test", "eu", NO_NAMESPACE]) {
@@ -14,7 +14,7 @@ test("a call runs only in a namespace that it names in full", () => {
 });
 
 test("a call runs only in the realm that it names", () => {
-  const [realm, other] = ["etcd-a", "etcd-b"].map((address) => realmOf({ name: "etcd", address }));
+  const [realm, other] = ["etcd-a", "etcd-b"].map((address) => realmsOf({ name: "etcd", address })[0]);
   const node = { namespace: "shop", realm };
   for (const allowed of [undefined, "shop", realm, `shop,${realm}`, `eu,shop,${realm}`]) {
     assert.equal(wrongNamespace(allowed, node), undefined, allowed);
@@ -26,9 +26,13 @@ test("a call runs only in the realm that it names", () => {
   assert.match(wrongNamespace(`shop-test,${realm}`, node).detail, /in the namespace "shop"/);
 });
 
-test("a realm follows a registry's identity, or else its address", () => {
-  const ring = (address, identity) => realmOf({ name: "gossip", address, identity });
-  assert.equal(ring("a:1", "x"), ring("b:2", "x"));
-  assert.notEqual(ring("a:1", "x"), ring("a:1", "y"));
-  assert.equal(realmOf({ name: "memory" }), undefined);
+test("a node has a realm for each identity of its registry, or else for its address or kind", () => {
+  const ring = (address, ...identities) => realmsOf({ name: "gossip", address, identities });
+  const [wanted] = ring("a:1", "old key");
+  for (const keys of [["old key"], ["old key", "new key"], ["new key", "old key"]]) {
+    assert.equal(wrongNamespace(`-,${wanted}`, { realm: ring("b:2", ...keys).join() }), undefined);
+  }
+  for (const realms of [ring("a:1", "new key", "third key"), realmsOf({ name: "memory" })]) {
+    assert.match(wrongNamespace(`-,${wanted}`, { realm: realms.join() }).detail, /another registry/);
+  }
 });

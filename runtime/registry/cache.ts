@@ -82,8 +82,8 @@ class Cache implements CachedRegistry {
     return this.#options.registry.address;
   }
 
-  get identity(): string | undefined {
-    return this.#options.registry.identity;
+  get identities(): readonly string[] | undefined {
+    return this.#options.registry.identities;
   }
 
   get readOnly(): boolean | undefined {

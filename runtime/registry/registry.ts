@@ -49,10 +49,10 @@ export interface Registry extends AsyncDisposable {
   /** Its directory or URL, for messages. @default {none} */
   readonly address?: string | undefined;
   /**
-   * Tells it from other registries of its kind, and is no secret. A node refuses a call that was meant for a crashed
-   * node at its address, if that node's registry had another identity. @default {`address`}
+   * Texts that tell it from other registries of its kind, and are no secrets: the current one, and then others that
+   * are still accepted. A node refuses a call that was meant for a crashed node with another one. @default {`address`}
    */
-  readonly identity?: string | undefined;
+  readonly identities?: readonly string[] | undefined;
   /**
    * Whether something else lists the nodes, as in DNS. `register` and `deregister` then reject with `unimplemented`. A
    * service starts without registering, and the `http` broker is refused. @default {false}

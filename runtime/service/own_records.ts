@@ -22,7 +22,7 @@ import { currentAddress, isLoopback } from "../system/host_port.ts";
 import { localStoreMetadata } from "./local_store.ts";
 import { queueSchemas } from "./other_versions.ts";
 import { ownQueueMetadata } from "./queue_owners.ts";
-import { REALM_KEY } from "../model/peer_namespace.ts";
+import { REALM_KEY, realmsOf } from "../model/peer_namespace.ts";
 import type { Ports } from "./ports.ts";
 import { Registration, timesOf } from "./registration.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
@@ -86,14 +86,13 @@ export class OwnRecords {
     const { recordAddress: address, publicUrl } = ports;
     // Leave out a realm that comes from the registry's address if the node advertises an address. That may be a load
     // balancer, whose nodes each reach the registry at another address.
-    const realm = options.advertise === undefined || registry.identity !== undefined
-      ? server.accept.realm
-      : undefined;
+    const hasRealm = registry.identities !== undefined ||
+      registry.address !== undefined && options.advertise === undefined;
     const metadata = {
       ...options.metadata,
       ...environmentMetadata(components.resources),
       ...broker.name !== NO_BROKER && { broker: broker.name },
-      ...realm !== undefined && { [REALM_KEY]: realm },
+      ...hasRealm && { [REALM_KEY]: realmsOf(registry)[0]! },
       registry: registry.name,
       server: "muon",
       transport: transports[0]?.name ?? "",

@@ -6,7 +6,7 @@
  */
 
 import { routesOf } from "../broker/routes.ts";
-import { namedNamespace, realmOf } from "../model/peer_namespace.ts";
+import { namedNamespace, realmsOf } from "../model/peer_namespace.ts";
 import { uuid } from "../system/entropy.ts";
 import type { ModuleLoading } from "../system/platform.ts";
 import { MuonError } from "../model/errors.ts";
@@ -143,7 +143,7 @@ export class ServiceRuntime implements ServiceParts {
       maxConcurrentCalls: options.maxConcurrentCalls,
       queue: this.queue,
       namespace: namedNamespace(components.registry, options.registry),
-      realm: realmOf(components.registry),
+      realm: realmsOf(components.registry).join(),
       stopping: this.#stopping.signal,
       streams: this.streams,
       entropy: system.entropy,

@@ -237,7 +237,7 @@ export interface CallHandler {
   honoursKeys?(service: string, endpoint: string): boolean;
   /** The namespace of this process; `-` if it is in none. @default {it names none, and runs the calls of all} */
   readonly namespace?: string | undefined;
-  /** A hash that identifies the registry of this process, after a `~`. @default {it runs the calls of all} */
+  /** The hashes that identify the registry of this process, each after a `~`, with commas between them. @default {it runs the calls of all} */
   readonly realm?: string | undefined;
   /** Counts and logs a call that the transport refused. */
   refused?(call: RefusedCall): void;

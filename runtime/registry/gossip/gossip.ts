@@ -157,8 +157,10 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   });
   await registry.start();
   log.debug("gossip started", { address: registry.address, members: registry.members().length });
-  const identity = toHex(sha256(utf8(`${keys.slice(0, 1).map(toHex)} ${label}`)));
-  return Object.assign(registry, { namespace, identity });
+  const identities = (keys.length > 0 ? keys.map(toHex) : [""]).map((key) =>
+    toHex(sha256(utf8(`${key} ${label}`)))
+  );
+  return Object.assign(registry, { namespace, identities });
 }
 
 function defaultHost(seeds: readonly HostPort[]): string {
