@@ -52,7 +52,6 @@ export async function streamTestCall(
   if (typeof token !== "string" || !/^[ -~]*$/.test(token)) {
     throw new MuonError("invalid_argument", "the token must be printable ASCII");
   }
-  const bearerToken = token.trim().replace(/^Bearer +/i, "");
   const mesh = await line.mesh();
   const nodeOptions = typeof node === "string" && node !== ""
     ? pinToNodeOptions(findNode(await findService(mesh.registry, service, signal), node))
@@ -75,9 +74,9 @@ export async function streamTestCall(
       const call = mesh.call(service as string, endpoint as string, callInput, {
         ...nodeOptions,
         ...asJson === true && { contentType: "application/json" },
-        ...bearerToken === ""
+        ...token === ""
           ? tokenCallOptions(mesh, service as string)
-          : { credentials: () => ({ authorization: `Bearer ${bearerToken}` }) },
+          : { credentials: () => ({ authorization: `Bearer ${token}` }) },
         metadata,
         signal: AbortSignal.any([signal, disconnectController.signal]),
         explain: (decision) => void decisions.push(decision),

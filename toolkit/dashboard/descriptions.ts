@@ -57,9 +57,10 @@ export class ServiceDescriptionCache {
     }
   }
 
-  /** Returns the details of all versions of a service, or an empty list if the service is not registered. */
+  /** Returns the details of all versions of a service, the newest last. An unknown service has none. */
   async of(name: string): Promise<readonly VersionDetails[]> {
-    const records = this.#records.filter((record) => record.name === name);
+    const records = this.#records.filter((record) => record.name === name)
+      .sort((a, b) => a.version.localeCompare(b.version, "en", { numeric: true }));
     return await Promise.all(
       records.map(async (record) =>
         this.#detailsByVersion.get(versionKeyOf(record)) ?? (await this.#fetchDetails(record)).details
@@ -145,6 +146,10 @@ function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefin
   };
 }
 
+/**
+ * The key has the node that is asked, because while two nodes of one version overlap, the old node may respond for the
+ * schemas of the new one.
+ */
 function versionKeyOf({ name, version, endpoints, nodes }: ServiceRecord): string {
-  return `${name} ${version} ${nodes.length > 0} ${endpoints.map(({ metadata }) => metadata.schema).join()}`;
+  return `${name} ${version} ${nodes[0]?.id} ${endpoints.map(({ metadata }) => metadata.schema).join()}`;
 }

@@ -51,3 +51,16 @@ test("a node that did not respond is asked again", async () => {
     await until(async () => await signature() === '"tea" → any');
   }
 });
+
+test("a version is asked again when the node that has responded for it leaves", async () => {
+  let nodes;
+  const call = () =>
+    Promise.resolve({ endpoints: [{ name: "Shop.Get", input: { const: nodes[0].id }, output: null }] });
+  const descriptions = new ServiceDescriptionCache({ mesh: () => Promise.resolve({ call }) });
+  const [old, next] = ["old:1", "new:1"].map((address) => ({ id: address, address, metadata: {} }));
+  for (nodes of [[old, next], [next]]) {
+    descriptions.look([{ ...records[0], nodes }]);
+    await new Promise((resolve) => setTimeout(resolve));
+    assert.equal((await descriptions.of("shop"))[0].methods[0].input.const, nodes[0].id);
+  }
+});

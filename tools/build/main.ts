@@ -130,7 +130,10 @@ async function putTogether(): Promise<void> {
       /^(?!\.chunks).*\.js$/.test(file)
     );
     // A Worker serves no dashboard.
-    await writeFile(join(out, "web", "static", "page_files.js"), await bundlePage(["main.js", "index.html"]));
+    await writeFile(
+      join(out, "web", "static", "page_files.js"),
+      await bundlePage(["main.js", "index.html", "style.css"]),
+    );
     await buildForEdge();
     const browser = await bundle({
       ...SHARED,

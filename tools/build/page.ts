@@ -11,12 +11,18 @@ import { ROOT } from "../runtimes.ts";
 
 const PAGE = join(ROOT, "toolkit", "dashboard", "page");
 
-/** Removes the indentation of the page's scripts. The minifier keeps it in templates, where htm ignores it. */
-const WITHOUT_INDENTATION: Plugin = {
-  name: "without indentation",
+/**
+ * Minifies the templates of the page's scripts, which esbuild leaves as they are. htm ignores indentation and the line
+ * breaks around tags, and reads `<//>` as any closing tag.
+ */
+const MINIFY_TEMPLATES: Plugin = {
+  name: "minify templates",
   setup: ({ onLoad }) =>
     onLoad({ filter: /[\\/]page[\\/]\w+\.js$/ }, async ({ path }) => ({
-      contents: (await readFile(path, "utf8")).replaceAll(/^ +/gm, ""),
+      contents: (await readFile(path, "utf8"))
+        .replaceAll(/^ +/gm, "")
+        .replaceAll(/(?<=[>}`])\n(?=<)|(?<=>)\n(?=\$\{|`)/g, "")
+        .replaceAll(/<\/\w+>/g, "<//>"),
     })),
 };
 
@@ -27,7 +33,7 @@ const WITHOUT_INDENTATION: Plugin = {
  */
 export async function bundlePage(without: readonly string[] = []): Promise<string> {
   const { outputFiles } = await build({
-    entryPoints: ["main.js", "docs.js", "style.css"].map((file) => join(PAGE, file)),
+    entryPoints: ["main.js", "docs.js", "style.css", "docs.css"].map((file) => join(PAGE, file)),
     absWorkingDir: PAGE,
     outdir: PAGE,
     bundle: true,
@@ -39,7 +45,7 @@ export async function bundlePage(without: readonly string[] = []): Promise<strin
     target: "es2023",
     write: false,
     logLevel: "warning",
-    plugins: [WITHOUT_INDENTATION],
+    plugins: [MINIFY_TEMPLATES],
   });
   const files: Record<string, { readonly type: string; readonly text: string }> = {};
   for (const { path, text } of outputFiles) {

@@ -10,9 +10,12 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { until } from "../../testing/conformance/real_time.ts";
+import { inMemory } from "../../testing/in_memory.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { z } from "zod";
 import { connect, createService, Method, MuonError, Service, SILENT, system } from "../../mod.ts";
+import { allowPublic, describeGuard, once as runOnce, Workflow } from "../../os/mod.ts";
+import { openDashboard } from "../../tests/support/dashboard.ts";
 import { without } from "../../tools/programs.ts";
 import { serveGuarded } from "../../toolkit/serving/guarded_server.ts";
 import { docsPage } from "./docs_page.ts";
@@ -185,4 +188,85 @@ test("the page asks for a key if the document needs one", { skip }, async () => 
   } finally {
     await browser.close();
   }
+});
+
+test("the page is a reference, and sends headers, tokens and large integers as typed", { skip }, async () => {
+  const entries = [];
+  const loggedIn = describeGuard((next) => (call) => {
+    if (call.metadata.get("authorization") === "Bearer t0ken") return next(call);
+    throw new MuonError("unauthenticated", "log in");
+  }, { accepts: ["token"] });
+
+  @Service("books")
+  class Books {
+    @Method({
+      input: z.object({ book: z.string(), cents: z.bigint() }),
+      output: z.object({ cents: z.bigint().describe("The amount"), tags: z.array(z.string()).optional() }),
+      errors: { Closed: { status: "failed_precondition", data: z.object({ since: z.date() }) } },
+      interceptors: [loggedIn, runOnce({ by: () => "all" })],
+      http: "POST /books/:book/entries",
+    })
+    enter({ cents }) {
+      entries.push(cents);
+      return { cents };
+    }
+
+    @Workflow({ perAccount: false, interceptors: [allowPublic], http: { start: "PUT /closings/:id" } })
+    async close() {}
+  }
+  await using mesh = createService({ ...inMemory(), log: SILENT }).handle(Books);
+  await mesh.start();
+  await using gateway = await testGateway({ mesh, handlers: [openApiDocument, docsPage] });
+  const requests = [];
+  await using server = await serveGuarded({ system: await system(), options: {} }, {
+    name: "api",
+    address: "127.0.0.1:0",
+    types: ["*"],
+    fetch(request, peer) {
+      if (request.method !== "GET") {
+        requests.push(`${request.method} ${request.url.slice(server.url.length)}`);
+      }
+      return gateway.fetch(request, { peer });
+    },
+  });
+  await using docs = await openDashboard(`${server.url}/docs/`);
+  const { page, shows } = docs;
+  const retype = async (selector, text) => {
+    await page.locator(selector).click({ count: 3 });
+    await page.keyboard.type(text);
+  };
+  const send = () => page.locator("[open] button").click({ count: 2, delay: 60 });
+  const toggle = (path) => page.locator(`xpath///summary/code[text()="${path}"]`).click();
+
+  await toggle("/books/{book}/entries");
+  await shows(/needs a login/, "[open] summary");
+  await shows(/200\s+The output[^]*cents: integer \/\/ The amount\s+tags\?: Array<string>/, "[open] dl");
+  await shows(/Closed[^]*since: string \(date-time\)/, "[open] dl");
+  await shows(/401\s+The credentials are missing/, "[open] dl");
+  await retype('[id="field-books.enter-body-cents"]', "9007199254740993");
+  await retype('[id="field-books.enter-1"]', "key-1");
+  await send();
+  await retype('[id="field-books.enter-0"]', "..");
+  await send();
+  await shows(/book cannot be \.\./, "[role=status]");
+  assert.deepEqual(requests, []);
+  await retype('[id="field-books.enter-0"]', "b1");
+  await send();
+  await shows(/: 401/, "[role=status]");
+  for (const [at, token] of ['"t0ken"', "Bearer t0ken"].entries()) {
+    await retype("[type=password]", token);
+    await send();
+    await until(() => requests.length === at + 2);
+    await shows(/: 200/, "[role=status]");
+    await shows(/"cents": 9007199254740993/, "pre");
+  }
+  assert.deepEqual(entries, [9007199254740993n]);
+
+  await toggle("/books/{book}/entries");
+  await toggle("/closings/{id}");
+  await shows(/Login: none/, "[open]");
+  await retype("[open] input", "c1");
+  await send();
+  await shows(/: 20\d/, "[open] [role=status]");
+  assert.deepEqual(requests, [...Array(3).fill("POST /books/b1/entries"), "PUT /closings/c1"]);
 });

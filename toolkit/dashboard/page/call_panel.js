@@ -6,20 +6,25 @@
  */
 
 import { requestLines } from "./asked.js";
-import { ConfirmPrompt } from "./buttons.js";
-import { Field, Fields, initialValueOf, JsonField, simplifySchema } from "./form.js";
+import { ActionButton, ConfirmPrompt } from "./buttons.js";
+import { bareToken, parseJsonExactly, simplifySchema, useFields } from "./form.js";
 import { formatDuration } from "./format.js";
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { parseJsonExactly, RecordedInput } from "./recorded_input.js";
+import { RecordedInput } from "./recorded_input.js";
 import { nodesOf } from "./state.js";
 import { NodeChoiceExplanation } from "./why.js";
 
 /** @import { Decision } from "../../../plugin.ts" */
-/** @import { MethodDetails, PayloadView } from "../model.ts" */
+/** @import { MethodDetails, NodeView, PayloadView, VersionDetails } from "../model.ts" */
 /** @import { State } from "./state.js" */
 
 /** The most values of a stream that the page shows. */
 const MAX_SHOWN_VALUES = 200;
+
+const STREAM_SCHEMA = {
+  type: "array",
+  description: "A JSON list: each item is sent as one value of the stream.",
+};
 
 /** The methods that may change something, and whose call the user has already confirmed. */
 const confirmedMethods = new Set();
@@ -31,17 +36,30 @@ const confirmedMethods = new Set();
  * }} Result
  */
 
-/** @param {{ state: State, service: string, method: MethodDetails, recorded?: PayloadView["input"] }} props */
-export function CallPanel({ state, service, method, recorded }) {
-  const { endpoint, member, input, kind } = method;
+/**
+ * @param {{
+ *   state: State, service: string, method: MethodDetails, versions: readonly VersionDetails[],
+ *   recorded?: PayloadView["input"],
+ * }} props `method` is used unless the version of the chosen node has its own description.
+ */
+export function CallPanel({ state, service, method, versions, recorded }) {
+  const { endpoint, member } = method;
+  const [node, setNode] = useState(/** @type {NodeView | undefined} */ (undefined));
+  const { input, kind, reads } = versions.find(({ version }) => version === node?.version)?.methods
+    .find((each) => each.endpoint === endpoint) ?? method;
   const takesStream = kind === "client" || kind === "bidi";
-  const [value, setValue] = useState(() =>
-    takesStream ? [] : input === null ? undefined : initialValueOf(input, input)
-  );
+  const root = input ?? {};
+  const { value, view } = useFields()({
+    name: takesStream ? "inputs" : "input",
+    label: takesStream ? "Values" : "input",
+    schema: takesStream ? STREAM_SCHEMA : root,
+    root,
+    isRequired: takesStream || "properties" in simplifySchema(root, root),
+  });
+  const formRef = useRef(/** @type {HTMLFormElement | null} */ (null));
   const recordedItemsText = recorded?.values.join(",\n") ?? "";
   const originalInput = takesStream ? `[${recordedItemsText}]` : recordedItemsText;
   const [text, setText] = useState(originalInput);
-  const [node, setNode] = useState("");
   const [token, setToken] = useState("");
   const [result, setResult] = useState(/** @type {Result | undefined} */ (undefined));
   const [runningCall, setRunningCall] = useState(/** @type {AbortController | undefined} */ (undefined));
@@ -49,6 +67,7 @@ export function CallPanel({ state, service, method, recorded }) {
   useEffect(() => () => runningCall?.abort(), [runningCall]);
 
   const makeCall = async () => {
+    if (!formRef.current?.reportValidity()) return;
     confirmedMethods.add(`${service} ${endpoint}`);
     setConfirming(false);
     const stop = new AbortController();
@@ -58,11 +77,13 @@ export function CallPanel({ state, service, method, recorded }) {
     setResult(currentResult);
     try {
       const inputValue = recorded === undefined ? value : parseJsonExactly(text);
-      const inputFields = { [takesStream ? "inputs" : "input"]: inputValue, asJson: recorded !== undefined };
+      // The node restores dates, bytes and bigints, which a schema marks with `x-type`, only from JSON.
+      const asJson = recorded !== undefined || JSON.stringify(root).includes('"x-type"');
+      const inputFields = { [takesStream ? "inputs" : "input"]: inputValue, asJson };
       for await (
         const event of requestLines(
           "-/call",
-          { service, endpoint, node, token, ...inputFields },
+          { service, endpoint, node: node?.id, token: bareToken(token), ...inputFields },
           stop.signal,
         )
       ) {
@@ -85,45 +106,32 @@ export function CallPanel({ state, service, method, recorded }) {
   };
   const submit = (/** @type {Event} */ event) => {
     event.preventDefault();
-    if (method.reads || confirmedMethods.has(`${service} ${endpoint}`)) void makeCall();
+    if (reads || confirmedMethods.has(`${service} ${endpoint}`)) void makeCall();
     else setConfirming(true);
   };
   const nodes = nodesOf(state, service);
-  const schema = input === null ? undefined : simplifySchema(input, input);
-  const hasFields = schema?.type === "object" && schema.properties !== undefined;
+  // Keep a chosen node that has left in the list, because a call must not go elsewhere unasked.
+  const goneNodes = node === undefined || nodes.some(({ id }) => id === node.id) ? [] : [node];
+  const nodeChoices = [...nodes, ...goneNodes];
   return html`
     <section class="panel call" aria-label=${`Call ${member}`}>
       <header><h2>Call ${member}</h2></header>
-      <form onSubmit=${submit}>
+      <form ref=${formRef} onSubmit=${submit}>
         ${recorded !== undefined
           ? html`<${RecordedInput} text=${text} isCut=${
             recorded.isCut && text === originalInput
           } onChange=${setText} />`
-          : takesStream
-          ? html`
-            <div class="field">
-              <label for="field-inputs">Values</label>
-              <${JsonField} control=${{
-                id: "field-inputs",
-                "aria-describedby": "field-inputs-hint",
-              }} value=${value} onChange=${setValue} />
-              <small id="field-inputs-hint">A JSON list: each item is sent as one value of the stream.</small>
-            </div>
-          `
-          : hasFields
-          ? html`<${Fields} name="input" schema=${schema} root=${input} value=${value} onChange=${setValue} />`
-          : html`
-            <${Field} name="input" label="input" schema=${schema ?? {}} root=${input ?? {}} value=${value}
-              isRequired=${false} onChange=${setValue} />
-          `}
-        ${nodes.length > 1 && html`
+          : view}
+        ${(nodes.length > 1 || node) && html`
           <div class="field">
             <label for="field-node">node</label>
-            <select id="field-node" value=${node} onChange=${(/** @type {any} */ { target }) =>
-              setNode(target.value)}>
+            <select id="field-node" value=${node?.id ?? ""} onChange=${(/** @type {any} */ { target }) =>
+              setNode(nodeChoices.find(({ id }) => id === target.value))}>
               <option value="">any</option>
-              ${nodes.map(({ short, version }) =>
-                html`<option key=${short} value=${short}>${short}, ${version}</option>`
+              ${nodeChoices.map(({ id, short, version }, at) =>
+                html`<option key=${id} value=${id}>${short}, ${version}${
+                  at >= nodes.length && ", gone"
+                }</option>`
               )}
             </select>
           </div>
@@ -142,12 +150,12 @@ export function CallPanel({ state, service, method, recorded }) {
           `
           : html`
             <div class="actions">
-              ${runningCall === undefined
-                ? html`<button class="main">Call</button>`
-                : html`<button type="button" onClick=${() => runningCall.abort()}>Stop</button>`}
+              <${ActionButton} class="main" disabled=${runningCall !== undefined}>Call<//>
+              <${ActionButton} disabled=${runningCall === undefined} action=${() =>
+                runningCall?.abort()}>Stop<//>
               ${recorded === undefined && html`<${CopyButton} text=${
                 shellCommandOf(
-                  { service, member, node },
+                  { service, member, node: node?.short },
                   takesStream ? undefined : value,
                 )
               }>Copy as command<//>`}

@@ -1,198 +1,224 @@
 /**
- * Form fields made from JSON Schema.
+ * Form fields made from JSON Schema. A form's state is only the texts that the user has typed. Values are derived from
+ * the texts and never written back, so neither a key nor a new schema changes a field.
  *
  * @module
  */
 
-import { html } from "./preact.js";
+import { html, useState } from "./preact.js";
 
 /** @typedef {Readonly<Record<string, any>>} Schema */
 
+/**
+ * @typedef {object} Place A value's place in a form.
+ * @property {string} name Unique in the page.
+ * @property {unknown} label
+ * @property {Schema | undefined} schema
+ * @property {Schema} root The schema or document in which references are resolved.
+ * @property {boolean} isRequired
+ * @property {number} [depth]
+ * @property {boolean} [isInOptional] Whether an object around the value may be left out.
+ * @property {boolean} [isUnused] Whether such an object is empty, so that its fields need no text.
+ */
+
+/** @typedef {{ value: any, view: unknown }} Field `value` is for `JSON.stringify`, and `undefined` if it is left out. */
+
 /** The deepest level of nested objects that gets form fields. Deeper objects are edited as JSON. */
 const MAX_FIELD_DEPTH = 4;
+const INTEGER_PATTERN = /^ *-?(0|[1-9]\d*) *$/;
+const NUMBER_PATTERN = /^ *-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)? *$/i;
+/** What an empty field can stand for, by its label. */
+const EMPTY_VALUES = /** @type {Schema} */ ({ "left out": undefined, null: null, "empty text": "" });
+const FORMAT_HINTS = /** @type {Schema} */ ({
+  Date: "such as 2030-01-31 or 2030-01-31T12:00:00Z",
+  Uint8Array: "base64, or a file",
+});
 
 /**
- * Simplifies a schema for a form: resolves `$ref`, and reduces a union of one type and `null` to that type.
+ * Parses JSON so that `JSON.stringify` later writes large integers with all their digits. Returns `undefined` for an
+ * empty text.
+ *
+ * @param {string} text
+ */
+export function parseJsonExactly(text) {
+  const { parse, rawJSON } = /** @type {any} */ (JSON);
+  /** @type {(key: string, value: unknown, context: { source: string }) => unknown} */
+  const preserveLargeIntegers = (_, value, context) =>
+    Number.isInteger(value) && !Number.isSafeInteger(value) ? rawJSON(context.source) : value;
+  return text.trim() === "" ? undefined : parse(text, preserveLargeIntegers);
+}
+
+/** Returns a token without the quotes and the word `Bearer` with which people copy it. */
+export function bareToken(/** @type {string} */ text) {
+  return text.replace(/^[\s"']*(Bearer\s[\s"']*)?|[\s"',]*$/gi, "");
+}
+
+/**
+ * Returns the target of a schema's `$ref`.
+ *
+ * @param {Schema} schema
+ * @param {Schema} root
+ * @returns {Schema}
+ */
+export function targetOf({ $ref }, root) {
+  return $ref.split("/").slice(1).reduce(
+    (/** @type {any} */ at, /** @type {string} */ key) => at?.[key],
+    root,
+  );
+}
+
+/**
+ * Simplifies a schema for a form: resolves `$ref`, and reduces a union of one type and `null` to that type, with
+ * `nullable`.
  *
  * @param {Schema | undefined} schema
  * @param {Schema} root
  * @returns {Schema}
  */
 export function simplifySchema(schema = {}, root) {
-  if (typeof schema.$ref === "string") {
-    const path = schema.$ref.replace(/^#\/?/, "").split("/").filter(Boolean);
-    return simplifySchema(path.reduce((at, key) => at?.[key], /** @type {any} */ (root)), root);
-  }
-  const unionMembers = schema.anyOf ?? schema.oneOf;
-  if (!Array.isArray(unionMembers)) return schema;
-  // Drop the choice `null`. For a form, `null` is the same as omitting an optional value.
-  const nonNullChoices = unionMembers.filter((/** @type {Schema} */ each) => each.type !== "null");
-  return nonNullChoices.length === 1
-    ? { ...simplifySchema(nonNullChoices[0], root), ...omitKeys(schema, ["anyOf", "oneOf"]) }
+  const { $ref, anyOf, oneOf, type, ...rest } = schema;
+  if ($ref) return { ...simplifySchema(targetOf(schema, root), root), ...rest };
+  /** @type {Schema[]} */
+  const members = anyOf ?? oneOf ?? (Array.isArray(type) ? type.map((type) => ({ type })) : []);
+  const others = members.filter(({ type }) => type !== "null");
+  return others.length === 1
+    ? { nullable: members.length > 1, ...simplifySchema(others[0], root), ...rest }
     : schema;
 }
 
-/** @param {Schema} schema @param {readonly string[]} keys */
-function omitKeys(schema, keys) {
-  return Object.fromEntries(Object.entries(schema).filter(([key]) => !keys.includes(key)));
+/**
+ * A hook that keeps the texts of a form.
+ *
+ * @returns {(place: Place) => Field}
+ */
+export function useFields() {
+  const [texts, setTexts] = useState({});
+  return (place) =>
+    fieldAt(place, texts, (name, text) => setTexts((before) => ({ ...before, [name]: text })));
 }
 
 /**
- * Returns a field's initial value: the schema's default, an example, or the simplest value that fits the schema.
+ * Returns the value and the controls for a place. While a text is not valid, the browser refuses to submit the form.
  *
- * @param {Schema | undefined} rawSchema
- * @param {Schema} root
- * @param {number} [depth]
- * @returns {unknown} `undefined` if the value is omitted.
+ * @param {Place} place
+ * @param {Readonly<Record<string, string>>} texts What the user has typed, by the name of the place.
+ * @param {(name: string, text: string) => void} setText
+ * @returns {Field}
  */
-export function initialValueOf(rawSchema, root, depth = 0) {
-  const schema = simplifySchema(rawSchema, root);
-  const suggestedValue = schema.default ?? schema.examples?.[0] ?? schema.const ?? schema.enum?.[0];
-  if (suggestedValue !== undefined) return suggestedValue;
-  if (schema.type === "object" && schema.properties !== undefined && depth < MAX_FIELD_DEPTH) {
-    const requiredNames = new Set(schema.required ?? []);
-    const fields = Object.entries(schema.properties).map(([name, field]) => {
-      const { default: value } = simplifySchema(field, root);
-      return [name, requiredNames.has(name) ? initialValueOf(field, root, depth + 1) : value];
+export function fieldAt(place, texts, setText) {
+  const { name, label, root, depth = 0, isInOptional, isUnused } = place;
+  const schema = simplifySchema(place.schema, root);
+  const isRequired = place.isRequired && schema.default === undefined;
+  const emptyChoices = [
+    ...isRequired ? [] : ["left out"],
+    ...schema.nullable ? ["null"] : [],
+    ...schema.type === "string" && !(schema.minLength || schema.enum || schema.format) ? ["empty text"] : [],
+  ];
+  const emptyName = `${name} if empty`;
+  const emptyChoice = emptyChoices.includes(texts[emptyName]) ? texts[emptyName] : emptyChoices[0];
+  const emptySelect = schema.nullable && emptyChoices.length > 1 && html`
+    <select aria-label="If empty" value=${emptyChoice}
+      onInput=${(/** @type {any} */ { target }) => setText(emptyName, target.value)}>
+      ${emptyChoices.map((each) => html`<option value=${each}>if empty: ${each}</option>`)}
+    </select>
+  `;
+  const title = html`${label}${!isRequired && html`<small>${" "}optional</small>`}`;
+
+  if (schema.properties && depth < MAX_FIELD_DEPTH) {
+    const isEmpty = emptyChoice !== undefined &&
+      !Object.keys(texts).some((key) => key.startsWith(`${name}-`) && texts[key]);
+    const fields = Object.keys(schema.properties).map((key) => {
+      const inner = {
+        // Escape the separator, so that no name begins with that of a sibling.
+        name: `${name}-${key.replaceAll("-", "%")}`,
+        label: key,
+        schema: schema.properties[key],
+        root,
+        isRequired: schema.required?.includes(key),
+        depth: depth + 1,
+        isInOptional: isInOptional || emptyChoice !== undefined,
+        isUnused: isUnused || isEmpty,
+      };
+      return { key, ...fieldAt(inner, texts, setText) };
     });
-    return Object.fromEntries(fields.filter(([, value]) => value !== undefined));
-  }
-  if (schema.type === "integer" || schema.type === "number") {
-    return Math.max(schema.minimum ?? 1, Math.min(1, schema.maximum ?? 1));
-  }
-  if (schema.type === "boolean") return false;
-  if (schema.type === "array") return [];
-  return schema.type === "string" ? "" : schema.type === "object" ? {} : undefined;
-}
-
-/**
- * A field for a value, with its label.
- *
- * @param {{
- *   name: string, label: string, schema: Schema, root: Schema, value: any, isRequired: boolean, depth?: number,
- *   onChange: (value: any) => void,
- * }} props
- */
-export function Field({ name, label, schema: rawSchema, root, value, isRequired, depth = 0, onChange }) {
-  const schema = simplifySchema(rawSchema, root);
-  const { type, description } = schema;
-  if (type === "object" && schema.properties !== undefined && depth < MAX_FIELD_DEPTH) {
-    return html`
-      <fieldset>
-        ${label !== "" && html`<legend>${label}</legend>`}
-        <${Fields} name=${name} schema=${schema} root=${root} value=${value} depth=${depth +
-          1} onChange=${onChange} />
-      </fieldset>
-    `;
-  }
-  const hint = [description, rangeHintOf(schema)].filter(Boolean).join("; ");
-  const id = `field-${name}`;
-  const controlAttributes = {
-    id,
-    required: isRequired,
-    "aria-describedby": hint === "" ? undefined : `${id}-hint`,
-  };
-  const handleChange = (/** @type {any} */ next) => onChange(next === "" && !isRequired ? undefined : next);
-  let inputElement;
-  if (schema.enum !== undefined) {
-    inputElement = html`
-      <select ...${controlAttributes} value=${JSON.stringify(value)}
-        onChange=${(/** @type {any} */ event) =>
-          onChange(event.target.value === "" ? undefined : JSON.parse(event.target.value))}>
-        ${!isRequired && html`<option value=""></option>`}
-        ${schema.enum.map((/** @type {unknown} */ each) =>
-          html`
-            <option key=${each} value=${JSON.stringify(each)} selected=${each === value}>${String(
-              each,
-            )}</option>
-          `
-        )}
-      </select>
-    `;
-  } else if (type === "boolean") {
-    inputElement = html`
-      <input ...${controlAttributes} required=${false} type="checkbox" checked=${value === true}
-        onChange=${(/** @type {any} */ event) => onChange(event.target.checked)} />
-    `;
-  } else if (type === "integer" || type === "number") {
-    const limits = {
-      min: meaningfulLimit(schema.minimum),
-      max: meaningfulLimit(schema.maximum),
-      step: type === "integer" ? 1 : "any",
+    const views = [...fields.map(({ view }) => view), emptySelect];
+    const entries = fields.filter(({ value }) => value !== undefined).map(({ key, value }) => [key, value]);
+    return {
+      value: isEmpty ? EMPTY_VALUES[emptyChoice] : Object.fromEntries(entries),
+      view: depth === 0 ? views : html`<fieldset key=${name}><legend>${title}</legend>${views}</fieldset>`,
     };
-    inputElement = html`
-      <input ...${controlAttributes} ...${limits} type="number" value=${value ?? ""}
-        onInput=${(/** @type {any} */ event) =>
-          onChange(event.target.value === "" ? undefined : event.target.valueAsNumber)} />
-    `;
-  } else if (schema.contentEncoding === "base64") {
-    inputElement = html`
-      <input ...${controlAttributes} type="file"
-        onChange=${async (/** @type {any} */ { target: { files: [file] } }) =>
-          onChange(file && await base64Of(file))} />
-    `;
-  } else if (type === "string") {
-    const inputType = schema.format === "email" ? "email" : schema.format === "uri" ? "url" : "text";
-    inputElement = html`
-      <input ...${controlAttributes} type=${inputType} value=${value ?? ""} maxlength=${meaningfulLimit(
-        schema.maxLength,
-      )} autocomplete="off"
-        spellcheck=${false} required=${isRequired && schema.minLength > 0}
-        onInput=${(/** @type {any} */ event) => handleChange(event.target.value)} />
-    `;
-  } else {
-    inputElement = html`<${JsonField} control=${controlAttributes} value=${value} onChange=${onChange} />`;
   }
-  return html`
-    <div class="field">
-      <label for=${id}>${label}${!isRequired && html`<small> optional</small>`}</label>
-      ${inputElement}
-      ${hint !== "" && html`<small id=${`${id}-hint`}>${hint}</small>`}
+
+  const type = schema.contentEncoding === "base64" ? "Uint8Array" : schema["x-type"] ?? schema.type;
+  const isText = type === "string" || type in FORMAT_HINTS;
+  const pattern = type === "number" ? NUMBER_PATTERN : /^(integer|bigint)$/.test(type) && INTEGER_PATTERN;
+  /** @type {unknown[] | undefined} */
+  const choices = schema.enum ?? (type === "boolean" ? [false, true] : undefined);
+  const textOf = (/** @type {unknown} */ value) => isText && !choices ? value : JSON.stringify(value);
+  const suggestion = isRequired && !isInOptional && (choices || !schema.nullable)
+    ? suggestionOf(schema, choices)
+    : undefined;
+  let text = texts[name] ?? textOf(suggestion) ?? "";
+  if (choices && !choices.map(textOf).includes(text)) text = "";
+  let value, problem = "";
+  try {
+    if (text === "") value = EMPTY_VALUES[emptyChoice];
+    else if (pattern && !pattern.test(text)) {
+      problem = `Enter a number such as ${type === "number" ? 19.99 : 42}.`;
+    } else value = isText && !choices ? text : parseJsonExactly(text);
+  } catch (error) {
+    problem = `This is not JSON: ${error.message}`;
+  }
+  const id = `field-${name}`;
+  const hint = [schema.description, FORMAT_HINTS[type] ?? rangeHintOf(schema)].filter(Boolean).join("; ");
+  const control = {
+    id,
+    value: text,
+    required: emptyChoice === undefined && !isUnused,
+    placeholder: textOf(schema.default) ?? (emptyChoice === "null" ? "null" : undefined),
+    autocomplete: "off",
+    spellcheck: false,
+    "aria-describedby": hint ? `${id}-hint` : undefined,
+    ref: (/** @type {HTMLInputElement | null} */ element) => element?.setCustomValidity(problem),
+    onInput: (/** @type {any} */ { target }) => setText(name, target.value),
+  };
+  // A number gets a text field, because a number field drops keys: it would turn 19,99 into 1999.
+  const view = html`
+    <div class="field" key=${name}>
+      <label for=${id}>${title}</label>
+      ${choices
+        ? html`
+          <select ...${control}>
+            ${["", ...choices].map((each, at) =>
+              html`<option value=${at > 0 ? textOf(each) : ""}>${String(each)}</option>`
+            )}
+          </select>
+        `
+        : isText || pattern
+        ? html`<input type="text" ...${control} />`
+        : html`<textarea rows=${Math.min(12, text.split("\n").length + 1)} ...${control} />`}
+      ${type === "Uint8Array" && html`
+        <input type="file" aria-label="File"
+          onChange=${async (/** @type {any} */ { target: { files: [file] } }) =>
+            setText(name, file ? await base64Of(file) : "")} />
+      `}
+      ${emptySelect}
+      ${hint && html`<small id=${`${id}-hint`}>${hint}</small>`}
     </div>
   `;
+  return { value, view };
 }
 
 /**
- * Fields for the properties of an object.
+ * Returns what a required field shows at first: an example, or the simplest value that fits the schema.
  *
- * @param {{ name: string, schema: Schema, root: Schema, value: any, depth?: number, onChange: (value: any) => void }} props
+ * @param {Schema} schema
+ * @param {unknown[] | undefined} choices
  */
-export function Fields({ name, schema, root, value, depth = 0, onChange }) {
-  const requiredNames = new Set(schema.required ?? []);
-  return Object.entries(schema.properties ?? {}).map(([key, field]) =>
-    html`
-      <${Field} key=${key} name=${`${name}-${key}`} label=${key} schema=${field} root=${root}
-        value=${value?.[key]} depth=${depth}
-        isRequired=${requiredNames.has(key) && simplifySchema(field, root).default === undefined}
-        onChange=${(/** @type {any} */ next) => {
-          const { [key]: _, ...others } = value ?? {};
-          onChange(next === undefined ? others : { ...value, [key]: next });
-        }} />
-    `
-  );
-}
-
-/**
- * A field whose value the user edits as JSON text.
- *
- * @param {{ control: object, value: unknown, onChange: (value: unknown) => void }} props
- */
-export function JsonField({ control: controlAttributes, value, onChange }) {
-  const text = value === undefined ? "" : JSON.stringify(value, null, 2);
-  return html`
-    <textarea ...${controlAttributes} rows=${Math.min(
-      12,
-      Math.max(2, text.split("\n").length),
-    )} spellcheck=${false}
-      onInput=${(/** @type {any} */ { target }) => {
-        try {
-          onChange(target.value.trim() === "" ? undefined : JSON.parse(target.value));
-          target.setCustomValidity("");
-        } catch (error) {
-          target.setCustomValidity(`This is not JSON: ${error.message}`);
-        }
-      }}>${text}</textarea>
-  `;
+function suggestionOf({ type, examples, const: only, minimum = 1, maximum = 1 }, choices) {
+  const number = Math.max(minimum, Math.min(1, maximum));
+  return examples?.[0] ?? only ?? choices?.[0] ??
+    /** @type {Schema} */ ({ integer: number, number, array: [], object: {} })[type];
 }
 
 /** @param {Blob} file @returns {Promise<string>} */
@@ -205,27 +231,11 @@ function base64Of(file) {
   });
 }
 
-/**
- * Returns a limit, unless it is just the range of safe integers. Zod adds that range to schemas, and showing it helps
- * nobody.
- *
- * @param {number | undefined} limit
- */
-function meaningfulLimit(limit) {
-  return limit !== undefined && Math.abs(limit) < Number.MAX_SAFE_INTEGER ? limit : undefined;
-}
-
 /** @param {Schema} schema */
-function rangeHintOf({ minimum, maximum, minLength, maxLength, format }) {
-  const formatRange = (
-    /** @type {number | undefined} */ from,
-    /** @type {number | undefined} */ to,
-    unit = "",
-  ) => {
-    const [min, max] = [meaningfulLimit(from), meaningfulLimit(to)];
-    if (min !== undefined && max !== undefined) return `${min} to ${max}${unit}`;
-    return min !== undefined ? `at least ${min}${unit}` : max !== undefined ? `at most ${max}${unit}` : "";
-  };
-  const unit = (meaningfulLimit(maxLength) ?? minLength) === 1 ? " character" : " characters";
-  return formatRange(minimum, maximum) || formatRange(minLength, maxLength, unit) || format || "";
+function rangeHintOf({ minLength, maxLength, minimum = minLength, maximum = maxLength, type, format = "" }) {
+  // Zod adds the range of safe integers to schemas, and showing it helps nobody.
+  const [hasMin, hasMax] = [minimum, maximum].map((limit) => Math.abs(limit) < Number.MAX_SAFE_INTEGER);
+  const unit = type !== "string" ? "" : (maximum ?? minimum) === 1 ? " character" : " characters";
+  if (hasMin && hasMax) return `${minimum} to ${maximum}${unit}`;
+  return hasMin ? `at least ${minimum}${unit}` : hasMax ? `at most ${maximum}${unit}` : format;
 }

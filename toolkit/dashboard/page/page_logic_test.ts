@@ -10,7 +10,7 @@ const { labelsOf } = await load("labels");
 const { wireThrough } = await load("wires");
 const { insightsOf, failureOriginOf } = await load("insights");
 const { waterfallRowsOf, handlerPart } = await load("waterfall");
-const { initialValueOf } = await load("form");
+const { fieldAt } = await load("form");
 const { shellCommandOf } = await load("call_panel");
 const { commonPrefix } = await load("format");
 const { applyUpdate, withoutPrefix } = await load("state");
@@ -113,7 +113,7 @@ describe("a request", () => {
   });
 });
 
-test("a form begins with defaults, examples and the least that fits", () => {
+test("a form begins with examples and the least that fits", () => {
   const schema = {
     type: "object",
     properties: {
@@ -126,7 +126,7 @@ test("a form begins with defaults, examples and the least that fits", () => {
     required: ["id", "count", "plan", "inner"],
     $defs: { Inner: { type: "object", properties: { on: { type: "boolean" } }, required: ["on"] } },
   };
-  assert.deepEqual(initialValueOf(schema, schema), {
+  assert.deepEqual(fieldAt({ name: "input", schema, root: schema, isRequired: true }, {}).value, {
     id: "u1",
     count: 3,
     plan: "free",

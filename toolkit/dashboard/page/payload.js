@@ -52,5 +52,8 @@ function ResendForm({ state, span: { service, endpoint }, input }) {
   if (versions === undefined) return null;
   const method = versions.flatMap(({ methods }) => methods).findLast((each) => each.endpoint === endpoint);
   if (method === undefined) return html`<p>No running node of ${service} has this method.</p>`;
-  return html`<${CallPanel} state=${state} service=${service} method=${method} recorded=${input} />`;
+  return html`
+    <${CallPanel} state=${state} service=${service} method=${method} versions=${versions}
+      recorded=${input} />
+  `;
 }

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { parseJsonExactly } from "./form.js";
 import { html } from "./preact.js";
 
 /** What the recorder writes in place of a credential or of bytes. */
@@ -26,20 +27,6 @@ function problemOf(text, isCut) {
   } catch (error) {
     return `This is not JSON: ${error.message}`;
   }
-}
-
-/**
- * Parses JSON so that `JSON.stringify` later writes large integers with all their digits. Returns `undefined` for an
- * empty text.
- *
- * @param {string} text
- */
-export function parseJsonExactly(text) {
-  const { parse, rawJSON } = /** @type {any} */ (JSON);
-  /** @type {(key: string, value: unknown, context: { source: string }) => unknown} */
-  const preserveLargeIntegers = (_, value, context) =>
-    Number.isInteger(value) && !Number.isSafeInteger(value) ? rawJSON(context.source) : value;
-  return text.trim() === "" ? undefined : parse(text, preserveLargeIntegers);
 }
 
 /** @param {{ text: string, isCut: boolean, onChange: (text: string) => void }} props */

@@ -16,7 +16,7 @@ import {
   formatNumber,
   formatPercent,
 } from "./format.js";
-import { html } from "./preact.js";
+import { html, useRef } from "./preact.js";
 import { Resources } from "./resources.js";
 import { Routes } from "./routes.js";
 import { callsAndDeliveriesOf, nodesOf, pointsOf, summarizePoints, withoutPrefix } from "./state.js";
@@ -30,11 +30,15 @@ import { Table } from "./table.js";
  */
 export function Service({ state, name, member }) {
   const service = state.services.find((each) => each.name === name);
-  const key = service === undefined
-    ? ""
-    : `${service.versions} ${service.methods.map((each) => each.endpoint)}`;
+  // A new schema comes with a new node.
+  const key = nodesOf(state, name).map(({ id }) => id).join();
   /** @type {{ value?: readonly VersionDetails[] }} */
-  const { value: versions = [] } = useRequest(`-/service${queryOf({ name })}`, { interval: Infinity, key });
+  const { value: versions = [] } = useRequest(`-/service${queryOf({ name })}`, { key });
+  const methods = methodsOf(versions);
+  // Keep the shown method while no node has it, so that a restart does not erase the form.
+  const shown = useRef(/** @type {MethodDetails | undefined} */ (undefined));
+  const wanted = member || (shown.current ?? methods[0])?.member;
+  const selectedMethod = shown.current = [...methods, shown.current].find((each) => each?.member === wanted);
   if (service === undefined) {
     return html`
       <section class="panel welcome">
@@ -43,8 +47,6 @@ export function Service({ state, name, member }) {
       </section>
     `;
   }
-  const methods = methodsOf(versions);
-  const selectedMethod = member ? methods.find((each) => each.member === member) : methods[0];
   return html`
     <div class="columns service">
       <div class="stack">
@@ -75,7 +77,8 @@ export function Service({ state, name, member }) {
             </section>
           `}
         ${selectedMethod !== undefined && html`
-          <${CallPanel} key=${`${name} ${selectedMethod.endpoint}`} state=${state} service=${name} method=${selectedMethod} />
+          <${CallPanel} key=${`${name} ${selectedMethod.endpoint}`} state=${state} service=${name} method=${selectedMethod}
+            versions=${versions} />
         `}
       </div>
     </div>
