@@ -126,10 +126,19 @@ describe("many lines and calls on the page", { skip: without("chromium") }, () =
     await shows(/100% is not running/);
   });
 
+  test("runs one command at a double click", async () => {
+    const { page, open, shows, click } = dashboard;
+    await open("/console");
+    await page.waitForSelector(".console input:focus");
+    await page.keyboard.type("list");
+    await click("Run", 2);
+    await shows(/^muon list\s+ok$/, ".response header");
+  });
+
   test("follows 10,000 lines in the console without blocking the tab, until Ctrl-C", async () => {
     const { page, open, shows } = dashboard;
     await open("/console");
-    await page.waitForSelector(".console input:focus");
+    await page.locator(".console input").click();
     await page.keyboard.type("logs --follow\n");
     await shows(/noise 9999/);
     const [{ LayoutCount: layoutsBefore }, startedAt] = [await page.metrics(), performance.now()];
