@@ -231,6 +231,9 @@ test("the dashboard signs a browser in below the path that only the browser know
     headers: { "x-forwarded-proto": "https" },
   };
   assert.match((await send(server, behindTls)).headers["set-cookie"]![0]!, /; Secure$/);
+  const signOut = (path) => send(server, { method: "POST", path, headers: JSON_TYPE });
+  assert.match((await signOut("/?sign_out")).headers["set-cookie"]![0]!, /^muon_\w+=; .*Max-Age=0$/);
+  assert.deepEqual([(await signOut("/")).status, (await signOut("/-/call?sign_out")).status], [401, 401]);
 });
 
 test("a server that other machines can reach needs a token, and TLS", async () => {
