@@ -21,11 +21,12 @@ await start();
 rmSync(".env");
 await start();`;
 
-async function printed(t, flags, env, text = "PLAN=old\nOWN=old\nGONE=old") {
+async function printed(t, flags, env, text = "PLAN=old\nOWN=old\nGONE=old", files = {}) {
   const cwd = await mkdtemp(join(tmpdir(), "muon-env-"));
   t.after(() => rm(cwd, { recursive: true, force: true }));
   await writeFile(join(cwd, ".env"), text);
   await writeFile(join(cwd, "main.mjs"), PROGRAM);
+  for (const [name, text] of Object.entries(files)) await writeFile(join(cwd, name), text);
   const { file, args, env: own } = runCommand(currentRuntime(), join(cwd, "main.mjs"));
   await using program = spawnProgram(file, {
     args: args.toSpliced(-1, 0, ...flags),
@@ -42,6 +43,19 @@ test("a new process gets the new values of a loaded .env, and the shell wins", a
     "new,shell,,new",
     ",shell,,",
   ]);
+});
+
+test("the command takes the namespace that Bun will load for the services of its project", async (t) => {
+  const main = `import { adoptRegistryVariables } from ${
+    JSON.stringify(new URL("./env_files.ts", import.meta.url).href)
+  };
+    adoptRegistryVariables([]);
+    console.log([process.env.MUON_NAMESPACE, process.env.PLAN].join());`;
+  // Under bunx --bun, Bun does not load the file for the command itself.
+  const flags = currentRuntime() === "bun" ? ["--no-env-file"] : [];
+  const printedWith = (manifest) =>
+    printed(t, flags, {}, "MUON_NAMESPACE=own\nPLAN=old", { "main.mjs": main, [manifest]: "{}" });
+  assert.deepEqual([await printedWith("bun.lock"), await printedWith("package.json")], [["own,"], [","]]);
 });
 
 // Bun always loads the file.

@@ -7,13 +7,12 @@ import { once } from "node:events";
 import { access, mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { delimiter, dirname, join } from "node:path";
-import process from "node:process";
+import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
-import { binaryOf, currentRuntime, ROOT } from "../../../tools/runtimes.ts";
+import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 import { freePorts } from "../../../tools/servers/server.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import { rawRequest } from "../../../tests/support/raw_http.ts";
@@ -137,16 +136,6 @@ test("the namespace of a file after --env-file is the command's, too", async (t)
     runtimeArgs: ["--env-file", "own.env"],
     runtime: "deno",
   });
-  await ready(1);
-  assert.match(muon.stdout + muon.stderr, /namespace\W+own/);
-});
-
-test("on Node, the command reads the namespace that Bun loads from .env", async (t) => {
-  const files = { "main.ts": service(), "bun.lock": "{}", ".env": "MUON_NAMESPACE=own" };
-  // Only Bun can load this file.
-  files["main.ts"] += `import "bun:sqlite";`;
-  const env = { PATH: dirname(binaryOf("bun")) + delimiter + process.env.PATH };
-  const { muon, ready } = await dev(t, files, { runtime: "node", env });
   await ready(1);
   assert.match(muon.stdout + muon.stderr, /namespace\W+own/);
 });
