@@ -6,6 +6,7 @@ test("a call runs only in a namespace that it names in full", () => {
   for (const own of ["shop-test", "eu", NO_NAMESPACE]) {
     assert.equal(wrongNamespace(`shop-test,eu,${NO_NAMESPACE}`, { namespace: own }), undefined, own);
   }
+  assert.equal(wrongNamespace("us,my-eu", { namespace: "eu" })?.notProcessed, true);
   for (const wanted of ["shop-test", "shop-test,eu"]) {
     for (const own of ["shop", "test", "e", "shop-test-2", "my-shop-test", NO_NAMESPACE]) {
       assert.equal(wrongNamespace(wanted, { namespace: own })?.notProcessed, true, `${wanted} in ${own}`);

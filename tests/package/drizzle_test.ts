@@ -118,7 +118,7 @@ for (const runtime of RUNTIMES) {
       };
       await shop.sh("cp -r migrations original");
       try {
-        journal.entries.pop();
+        await shop.sh(`rm migrations/${journal.entries.pop().tag}.sql`);
         await add("enum", "CREATE TYPE plan AS ENUM ('free')");
         await migrate();
         await add("value", "ALTER TYPE plan ADD VALUE 'paid'");
