@@ -11,9 +11,10 @@ import type { GuardDescription } from "../../runtime/model/guard_description.ts"
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { ACCOUNT, CARRIED_ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
-import { recheck } from "../../runtime/server/rechecks.ts";
+import { onRechecks, recheck } from "../../runtime/server/rechecks.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
+import { accountStreams } from "./account_streams.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";
 import { authenticator, authenticatorForOs, authenticatorWithRules } from "./authenticator.ts";
 import { OWNER, OWNER_PROOF } from "./owner.ts";
@@ -41,7 +42,7 @@ export function authorOf(context: Pick<Context, "values">): { readonly author: s
 /**
  * Admits callers whose token has all of these scopes; `"*"` admits any valid token. Without scopes, the rules decide.
  * Other callers get `unauthenticated` if they have no valid token, else `permission_denied`. An open stream ends with
- * `unauthenticated` within 10 s after its token is revoked, or a rule denies it.
+ * `unauthenticated` at once if this node revokes its token, and within 10 s if another node does, or a rule denies it.
  *
  * @throws {TypeError} If a scope is not valid.
  *
@@ -156,11 +157,13 @@ function createGuard(
 function addRecheck(admittedAccount: Account | undefined, call: Invocation, authorize: Authorize): void {
   // Save the metadata now, because a later interceptor may replace it.
   const { metadata } = call;
-  recheck(call, async () => {
-    const account = admittedAccount &&
-      await call.use(authenticator).recheck(metadata.get("authorization")!, admittedAccount);
-    await authorize(account, call, () => {});
-  });
+  const checkToken = () =>
+    admittedAccount && call.use(authenticator).recheck(metadata.get("authorization")!, admittedAccount);
+  recheck(call, async () => void await authorize(await checkToken(), call, () => {}));
+  if (admittedAccount === undefined) return;
+  const streams = call.use(accountStreams);
+  // A logout waits for this check, so it leaves out the other guards, which may be slow.
+  onRechecks(call, ({ checkNow }) => streams.add(admittedAccount.id, () => checkNow(checkToken)));
 }
 
 function authenticateByToken(call: Invocation): Account | Promise<Account> | undefined {

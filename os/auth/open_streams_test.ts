@@ -11,7 +11,7 @@ import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { authorizeBy, identifyAndRemember, identifyBy } from "../../web/access/authorize.ts";
-import { allow, auth } from "../mod.ts";
+import { allow, auth, sessions, tokenOf } from "../mod.ts";
 import { authenticator } from "./authenticator.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
@@ -49,6 +49,71 @@ for (const kind of ["server", "client", "bidi", undefined]) {
     await w.mesh.use(auth).revoke(w.token);
     await elapse(w.clock, 10_000);
     assert.deepEqual([await w.result, w.signal.aborted], ["unauthenticated", true]);
+  });
+}
+
+for (const kind of ["server", "client", "bidi", undefined]) {
+  test(`a stream of the kind ${kind} ends at once when its own node revokes its token`, async () => {
+    await using w = await open(kind);
+    await elapse(w.clock, 1);
+    await w.tokens.revoke(w.token);
+    assert.equal(w.signal.aborted, true);
+    assert.equal(await w.result, "unauthenticated");
+  });
+}
+
+test("a method with a guard can end its caller's session, and still responds", async () => {
+  const logOut = (_, ctx) => ctx.use(sessions).end(tokenOf(ctx));
+  await using w = await twoNodes({ interceptors: [allow("*")] }, logOut, { nodes: 1 });
+  const token = await w.services[0].use(sessions).start({ id: "ada" });
+  const call = () => statusOf(w.mesh.call("shop", "Shop.Run", undefined, bearer(token)));
+  assert.deepEqual([await call(), await call()], ["ok", "unauthenticated"]);
+});
+
+for (
+  const [how, logIn, logOut] of [
+    ["end", (node, id) => node.use(sessions).start({ id }), (node, token) => node.use(sessions).end(token)],
+    ["endAll", (node, id) => node.use(sessions).start({ id }), (node) => node.use(sessions).endAll("ada")],
+    [
+      "endAll, without a session,",
+      (node, id) => node.use(auth).issue({ id }),
+      (node) => node.use(sessions).endAll("ada"),
+    ],
+    ["revoke", (node, id) => node.use(auth).issue({ id }), (node, token) => node.use(auth).revoke(token)],
+  ]
+) {
+  test(`when ${how} returns, the node has ended the streams of that login, and no others`, async () => {
+    const signals = [];
+    await using w = await twoNodes(
+      { kind: "server", interceptors: [allow("*")] },
+      (_, { signal }) => (signals.push(signal), silentAfterOne(signal)),
+      { nodes: 1 },
+    );
+    const [node] = w.services;
+    const [token, secondToken, tokenOfBob] = [
+      await logIn(node, "ada"),
+      await logIn(node, "ada"),
+      await logIn(node, "bob"),
+    ];
+    const streams = [];
+    for (const one of [token, token, token, secondToken, tokenOfBob]) {
+      const call = w.mesh.call("shop", "Shop.Run", undefined, { ...bearer(one), timeout: Infinity });
+      const items = call[Symbol.asyncIterator]();
+      await items.next();
+      streams.push({ call, result: statusOf(items.next()) });
+    }
+    streams[0].call.cancel();
+    await until(() => signals[0].aborted);
+    await logOut(node, token);
+    assert.deepEqual(signals.map(({ aborted }) => aborted), [
+      true,
+      true,
+      true,
+      how.includes("endAll"),
+      false,
+    ]);
+    assert.equal(await streams[1].result, "unauthenticated");
+    for (const { call } of streams) call.cancel();
   });
 }
 

@@ -10,6 +10,7 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { takeOptions } from "../../runtime/model/passed_value.ts";
 import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import type { AuthorOptions } from "../changes.ts";
+import { accountStreams } from "./account_streams.ts";
 import { type Account, invalidToken, type IssueOptions, type NewAccount } from "./auth.ts";
 import { authenticator } from "./authenticator.ts";
 import { unverifiedClaims } from "./jwt.ts";
@@ -113,6 +114,7 @@ class StoreSessions implements Sessions {
     // Spare only a token that is still valid, so that a token which an earlier logout has ended stays ended.
     const sparedToken = except === undefined ? undefined : await signer.inspect(except);
     await signer.logouts.add(id, sparedToken?.account.claims.jti);
+    await this.#context.use(accountStreams).recheck(id);
     const exceptedSid = (await signer.signedAccount(except))?.claims.sid;
     for await (const session of signer.sessions.of(id)) {
       if (session.sid !== exceptedSid) await signer.endSession(session, { author });

@@ -14,6 +14,7 @@ import { JsonDocuments } from "../kv/documents.ts";
 import type { KvStep } from "../store/kv.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
+import { accountStreams } from "./account_streams.ts";
 import {
   type Account,
   audience,
@@ -268,6 +269,7 @@ export class StoreAuth implements AuthProvider {
     const step = this.#revocationStep(String(jti), Math.max(0, expires - this.#context.system.clock.wall()));
     await this.#changeRecorder.commit(step, { action: "token.revoked", id, author, before: { jti } });
     this.#revocationMirror.written(String(jti), true);
+    await this.#context.caller.use(accountStreams).recheck(id);
   }
 
   /** Returns the account of a token that this provider has signed, even if the token is expired or revoked. */
@@ -302,6 +304,7 @@ export class StoreAuth implements AuthProvider {
       before: { sid },
     });
     this.#revocationMirror.written(sid, true);
+    await this.#context.caller.use(accountStreams).recheck(id);
   }
 
   /**

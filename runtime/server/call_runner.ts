@@ -10,7 +10,7 @@ import { declaredOf } from "../model/declared_detail.ts";
 import { isEndless } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import { ENDED_BY_STOP } from "../model/http_response.ts";
-import type { Clock, Timer } from "../system/clock.ts";
+import type { Clock } from "../system/clock.ts";
 import { unwrapAbort } from "../system/causes.ts";
 import { uuid } from "../system/entropy.ts";
 import type { IncomingCall } from "../transport/transport.ts";
@@ -26,7 +26,7 @@ import {
 import { joinSpan, spanOf } from "./call_span.ts";
 import type { FoundEndpoint } from "./endpoint_lookup.ts";
 import { reportHandlerStart } from "./handler_start.ts";
-import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
+import { RECHECKS, repeatGuards, stopCall, withEndedPermission } from "./rechecks.ts";
 import { withoutForeignText } from "./foreign_error.ts";
 import { asReply, attachDetailTypes, isOfInnerCall } from "./reply_error.ts";
 import type { RunningStream, RunningStreams } from "./running_streams.ts";
@@ -139,7 +139,7 @@ export class CallRunner {
       // Start repeating the guards' checks now, because a handler may read a stream for a long time before it returns.
       // Start even if no check is registered, because the guards may not have run yet.
       if (body === undefined || context.kind === "server") {
-        const { cancel } = this.#repeatGuards(call, context);
+        const { cancel } = repeatGuards(this.#options.clock, call, context);
         output.then(cancel, cancel);
       }
       output.then(
@@ -187,7 +187,9 @@ export class CallRunner {
 
   async #respondWithStream(call: IncomingCall, entry: TableEntry, result: HandlerResult): Promise<void> {
     const { marshal, started, context, output } = result;
-    const checks = context.values.get(RECHECKS).length > 0 ? this.#repeatGuards(call, context) : undefined;
+    const checks = context.values.get(RECHECKS).length > 0
+      ? repeatGuards(this.#options.clock, call, context)
+      : undefined;
     if (!entry.internal) this.#streams?.add(call, runningStreamOf(entry));
     try {
       const sentItems = await sendStream(call, {
@@ -212,16 +214,6 @@ export class CallRunner {
   /** muon's own endpoints have no limit, so that tools can inspect a service with a low one. */
   #outputLimitOf({ internal }: TableEntry): number {
     return internal ? Infinity : this.#options.maxMessage ?? Infinity;
-  }
-
-  /** Repeats the checks of a call's guards, and ends the call when a guard no longer admits the caller. */
-  #repeatGuards(call: IncomingCall, { values }: ServerCall): Pick<Timer, "cancel"> {
-    const checks = repeatCheck(this.#options.clock, async () => {
-      // Stop checking once the call is over, because a handler that ignores its signal may never end.
-      if (call.over) return checks.cancel();
-      for (const check of values.get(RECHECKS)) await check();
-    }, (error) => stopCall(call, error));
-    return checks;
   }
 
   #finishSuccessfully(

@@ -32,6 +32,25 @@ export type Recheck = () => unknown;
 /** The key of the context value that holds the checks of all guards that a call has passed. */
 export const RECHECKS: ValueKey<readonly Recheck[]> = valueKey("rechecks", Object.freeze([]));
 
+/** The repeated checks of one call. */
+export interface RepeatedCheck extends Pick<Timer, "cancel"> {
+  /** Runs a further check now, whose refusal also ends the call. It never rejects. */
+  checkNow(check: Recheck): Promise<void>;
+}
+
+/** Is called when the repeated checks of a call begin. The function that it returns is called when they end. */
+type RecheckListener = (checks: RepeatedCheck) => () => void;
+
+const LISTENER = valueKey<RecheckListener | undefined>("recheck listener", undefined);
+/** Connects a listener that comes after the checks have begun, as that of a guard which waits for a token's verification. */
+const CONNECT_LISTENER = valueKey<(() => void) | undefined>("connect recheck listener", undefined);
+
+/** Lets a guard check its caller between two intervals. A call has one listener: the last. */
+export function onRechecks({ values }: Pick<Context, "values">, listener: RecheckListener): void {
+  values.set(LISTENER, listener);
+  values.get(CONNECT_LISTENER)?.();
+}
+
 /**
  * Lets a guard check its caller again, every 4 s while a stream of the call is open. If `check` throws
  * `unauthenticated` or `permission_denied`, or returns `false` or `null`, the call ends with `unauthenticated`. If
@@ -72,7 +91,7 @@ export function repeatCheck(
   clock: Clock,
   check: Recheck,
   end: (error: MuonError) => void,
-): Pick<Timer, "cancel"> {
+): RepeatedCheck {
   let undecidedChecks = 0;
   let isOver = false;
   const stopChecking = (): void => {
@@ -84,6 +103,12 @@ export function repeatCheck(
     stopChecking();
     end(new MuonError(status, detail, { id: ERROR_ID }));
   };
+  const endIfRefused = (error: unknown): void => {
+    const { status, detail } = MuonError.from(error);
+    if (status === "unauthenticated" || status === "permission_denied") {
+      failCall("unauthenticated", `${PERMISSION_ENDED_MESSAGE}: ${detail}`);
+    }
+  };
   const run = async (): Promise<void> => {
     if (++undecidedChecks * RECHECK_INTERVAL >= MAX_UNCHECKED_TIME) {
       return failCall("unavailable", "The caller's permission can no longer be checked");
@@ -94,14 +119,43 @@ export function repeatCheck(
       await check();
       undecidedChecks = 0;
     } catch (error) {
-      const { status, detail } = MuonError.from(error);
-      if (status === "unauthenticated" || status === "permission_denied") {
-        failCall("unauthenticated", `${PERMISSION_ENDED_MESSAGE}: ${detail}`);
-      }
+      endIfRefused(error);
     }
   };
   let timer = clock.after(RECHECK_INTERVAL, run, { background: true, routine: true });
-  return { cancel: stopChecking };
+  return {
+    cancel: stopChecking,
+    checkNow: (furtherCheck) => Promise.resolve().then(furtherCheck).then(() => {}, endIfRefused),
+  };
+}
+
+/** Repeats the checks of a call's guards, and ends the call when a guard no longer admits the caller. */
+export function repeatGuards(
+  clock: Clock,
+  call: IncomingCall,
+  { values }: Pick<Context, "values">,
+): Pick<Timer, "cancel"> {
+  let disconnect: (() => void) | undefined;
+  const connect = (): void => {
+    disconnect?.();
+    disconnect = values.get(LISTENER)?.(checks);
+  };
+  const cancel = (): void => {
+    checks.cancel();
+    disconnect?.();
+    values.set(CONNECT_LISTENER, undefined);
+  };
+  const checks = repeatCheck(clock, async () => {
+    // Stop checking once the call is over, because a handler that ignores its signal may never end.
+    if (call.over) return cancel();
+    for (const check of values.get(RECHECKS)) await check();
+  }, (error) => {
+    cancel();
+    stopCall(call, error);
+  });
+  values.set(CONNECT_LISTENER, connect);
+  connect();
+  return { cancel };
 }
 
 /**
