@@ -1,43 +1,45 @@
-import { type Context, Method, Service } from "@muon/muon";
-import { allow, type Flow, Workflow, workflows } from "@muon/muon/os";
+import { type Context, Method, type MuonError, Service } from "@muon/muon";
+import { accountOf, allow, type Flow, Workflow, workflows } from "@muon/muon/os";
 import { isToolUIPart, type UIMessage } from "ai";
 import * as z from "zod";
-import { chunks, follow, generate } from "./generate.ts";
-import { messages, Post, post, Room } from "./messages.ts";
+import { generate } from "./generate.ts";
+import { Post, Room } from "./inputs.ts";
+import { messageIds, messages, post } from "./messages.ts";
 
 const Id = z.object({ id: z.string().max(100) });
 const Decision = Id.extend({ approval: z.string().max(100), approved: z.boolean() });
-const signals = { decision: Decision };
-const events = { output: z.unknown(), serverSentEvents: true, endless: true };
+const signals = { decision: Decision.extend({ user: z.string() }) };
 const runOf = (ctx: Context, id: string) => workflows<Answers>(ctx, "answers").answer(id);
 const requestsOf = ({ parts }: UIMessage) =>
   parts.filter(isToolUIPart).filter((part) => part.state === "approval-requested");
 
+/** An answer may have ended while a user's call was on its way. */
+function ignoreIfEnded(error: MuonError) {
+  if (error.status !== "failed_precondition") throw error;
+}
+
 @Service("answers", {
-  uses: [messages, chunks],
+  uses: [messages, messageIds],
   interceptors: [allow("*")],
   forward: ["authorization"], // The guard also covers the workflow.
-  passOn: ["not_found", "failed_precondition"],
+  passOn: ["not_found"],
 })
 export class Answers {
   @Method({ input: Post, http: "POST /rooms/:room/questions" })
   async ask(question: z.infer<typeof Post>, ctx: Context): Promise<void> {
-    await runOf(ctx, `${await post(ctx, question)}-answer`).start({ room: question.room });
-  }
-
-  @Method({ ...events, input: Id, http: "GET /api/chat/:id/stream" })
-  async *replay({ id }: z.infer<typeof Id>, ctx: Context) {
-    yield* follow(ctx, id);
+    const id = await post(ctx, question);
+    await runOf(ctx, `${id}-answer`).start({ room: question.room }).catch(ignoreIfEnded);
   }
 
   @Method({ input: Id, http: "POST /answers/:id/stop" })
   async stop({ id }: z.infer<typeof Id>, ctx: Context): Promise<void> {
-    await runOf(ctx, id).cancel();
+    await runOf(ctx, id).cancel().catch(ignoreIfEnded);
   }
 
   @Method({ input: Decision, http: "POST /answers/:id/decisions" })
   async decide(decision: z.infer<typeof Decision>, ctx: Context): Promise<void> {
-    await runOf(ctx, decision.id).send("decision", decision);
+    const user = accountOf(ctx)!.id;
+    await runOf(ctx, decision.id).send("decision", { ...decision, user }).catch(ignoreIfEnded);
   }
 
   @Workflow({ input: Room, signals })
@@ -52,9 +54,10 @@ export class Answers {
       content = await flow.step(`model ${turn++}`, write, options) as UIMessage;
       if (requestsOf(content).length === 0) return;
       while (requestsOf(content).length > 0) {
-        const { approval: id, approved } = (await flow.wait(`decision ${turn++}`, "decision")).data;
+        const { approval: id, approved, user } = (await flow.wait(`decision ${turn++}`, "decision")).data;
+        const reason = `${approved ? "Approved" : "Denied"} by ${user}`;
         const part = requestsOf(content).find(({ approval }) => approval.id === id);
-        if (part) Object.assign(part, { state: "approval-responded", approval: { id, approved } });
+        if (part) Object.assign(part, { state: "approval-responded", approval: { id, approved, reason } });
       }
     }
   }

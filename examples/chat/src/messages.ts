@@ -2,21 +2,24 @@ import type { Context } from "@muon/muon";
 import { accountOf, kv } from "@muon/muon/os";
 import type { UIMessage } from "ai";
 import * as z from "zod";
+import type { Post } from "./inputs.ts";
 
-// A room's name has no slash, so that the prefix of a room covers no other room.
-export const Room = z.object({ room: z.string().regex(/^[\w-]{1,40}$/) });
-export const Post = Room.extend({ text: z.string().min(1).max(4000) });
-export const Message = z.object({
+const Message = z.object({
   author: z.string(),
   content: z.custom<UIMessage>(),
   state: z.enum(["writing", "complete", "incomplete"]),
-  stream: z.string().optional(),
+  attempt: z.string().optional(),
 });
+export type Message = z.infer<typeof Message>;
 export const messages = kv("chat.messages", Message);
+export const messageIds = kv("chat.message-ids", z.string());
 
-export async function post(ctx: Context, { room, text }: z.infer<typeof Post>) {
-  const id = `${Date.now()}-${crypto.randomUUID()}`;
+/** Stores a user's message, and returns its id. A draft that is sent again keeps its first id. */
+export async function post(ctx: Context, { room, draft, text }: z.infer<typeof Post>) {
+  const author = accountOf(ctx)!.id;
+  const idOf = (first?: string) => first ?? `${Date.now()}-${crypto.randomUUID()}`;
+  const id = (await ctx.use(messageIds).update(`${draft}/${author}`, idOf, { ttl: 7 * 86_400_000 }))!;
   const content: UIMessage = { id, role: "user", parts: [{ type: "text", text }] };
-  await ctx.use(messages).set(`${room}/${id}`, { author: accountOf(ctx)!.id, content, state: "complete" });
+  await ctx.use(messages).set(`${room}/${id}`, { author, content, state: "complete" });
   return id;
 }

@@ -2,12 +2,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Context, Method, Service } from "@muon/muon";
 import { accountOf, allow, kv } from "@muon/muon/os";
 import * as z from "zod";
-import { messages, Post, post, Room } from "./messages.ts";
+import { Post, Room } from "./inputs.ts";
+import { messageIds, messages, post } from "./messages.ts";
 
 const present = kv("chat.present", z.string());
 const socket = { kind: "bidi", input: Room, output: z.unknown(), endless: true } as const;
 
-@Service("rooms", { uses: [messages, present], interceptors: [allow("*")] })
+@Service("rooms", { uses: [messages, messageIds, present], interceptors: [allow("*")] })
 export class Rooms {
   @Method({ input: Post, http: "POST /rooms/:room/messages" })
   async say(input: z.infer<typeof Post>, ctx: Context) {

@@ -1,25 +1,26 @@
-import { createSocketClient } from "@muon/muon/browser/sockets";
 import type { Change } from "@muon/muon/os";
 import { useEffect, useState } from "react";
-import type { Rooms } from "./rooms.ts";
+import { sockets } from "./clients.ts";
+import { keepTrying } from "./keep_trying.ts";
+import { checkLoginAfter } from "./use_user.ts";
 
-const sockets = createSocketClient<Rooms>("rooms", { url: "/", routes: true, reconnect: true });
-
-/** Returns the values of a watch, in the order of their keys. */
-export function useRoom<T>(method: "messages" | "people", room: string, onError: (error: Error) => void) {
-  const [values, setValues] = useState<T[]>([]);
+/** Returns the values of a watch, in the order of their keys, and whether they are current. */
+export function useRoom<T>(method: "messages" | "people", room: string) {
+  const [state, setState] = useState({ values: [] as T[], isLive: false });
   useEffect(() => {
-    const socket = sockets[method]({ room });
-    (async () => {
+    async function watch(signal: AbortSignal) {
       let copy = new Map<string, T>();
-      for await (const change of socket as AsyncIterable<Change<T>>) {
+      for await (const change of sockets[method]({ room }, { signal }) as AsyncIterable<Change<T>>) {
         if (change.type === "sync") copy = new Map(change.entries.map(({ key, value }) => [key, value]));
         else if (change.type === "set") copy.set(change.entry.key, change.entry.value);
         else copy.delete(change.key);
-        setValues([...copy.keys()].sort().map((key) => copy.get(key)!));
+        setState({ values: [...copy.keys()].sort().map((key) => copy.get(key)!), isLive: true });
       }
-    })().catch((error) => error.status === "canceled" || onError(error));
-    return socket.cancel;
+    }
+    return keepTrying(watch, (error) => {
+      setState(({ values }) => ({ values, isLive: false }));
+      checkLoginAfter(error);
+    });
   }, [method, room]);
-  return values;
+  return state;
 }

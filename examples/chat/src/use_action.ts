@@ -1,0 +1,23 @@
+import type { CallError } from "@muon/muon/browser";
+import { useState } from "react";
+import { checkLoginAfter } from "./use_user.ts";
+
+/** Says in a user's words why a call has failed. */
+export function problemOf({ status, issues, detail }: CallError) {
+  if (status === "unavailable" || status === "deadline_exceeded") return "The server cannot be reached";
+  if (status === "unauthenticated") return "You are not logged in";
+  return issues?.[0]?.message ?? detail;
+}
+
+/** Runs the call of a button. After a success, the button stays busy until the call's effect removes it. */
+export function useAction() {
+  const [state, setState] = useState({ isBusy: false, problem: "" });
+  function run(call: Promise<unknown>) {
+    setState({ isBusy: true, problem: "" });
+    call.catch((error) => {
+      setState({ isBusy: false, problem: problemOf(error) });
+      checkLoginAfter(error);
+    });
+  }
+  return { ...state, run };
+}

@@ -1,0 +1,62 @@
+import { useEffect, useState } from "react";
+import { answers, rooms } from "./clients.ts";
+import { Text } from "./inputs.ts";
+import { problemOf } from "./use_action.ts";
+import { checkLoginAfter } from "./use_user.ts";
+
+/** A message that the server has not confirmed. However often its `id` is sent, the server stores it once. */
+interface Draft {
+  id: string;
+  text: string;
+  problem?: string;
+}
+
+const newDraft = (text = ""): Draft => ({ id: crypto.randomUUID(), text });
+
+function send(room: string, { id, text }: Draft) {
+  const method = /@assistant\b/i.test(text) ? answers.ask : rooms.say;
+  return method({ room, draft: id, text }, { timeout: 10_000 });
+}
+
+/** Keeps the draft in the field, and those that wait to be sent. They outlast a reload and a new login. */
+export function useDrafts(user: string, room: string) {
+  const key = `drafts/${room}/${user}`;
+  const [drafts, setDrafts] = useState<{ typed: Draft; unsent: Draft[] }>(() =>
+    JSON.parse(sessionStorage.getItem(key) ?? "null") ?? { typed: newDraft(), unsent: [] }
+  );
+  useEffect(() => sessionStorage.setItem(key, JSON.stringify(drafts)), [key, drafts]);
+
+  const replace = (draft: Draft, ...others: Draft[]) =>
+    setDrafts((old) => ({ ...old, unsent: old.unsent.flatMap((one) => one === draft ? others : one) }));
+  // A draft that has failed returns to the field, unless the user has typed on.
+  const fail = (draft: Draft, problem: string) =>
+    setDrafts(({ typed, unsent }) =>
+      typed.text === "" && unsent.length === 1
+        ? { typed: { ...draft, problem }, unsent: [] }
+        : { typed, unsent: unsent.map((one) => one === draft ? { ...draft, problem } : one) }
+    );
+
+  // Send one draft at a time, so that the messages keep their order.
+  const next = drafts.unsent.find(({ problem }) => problem === undefined);
+  useEffect(() => {
+    if (next === undefined) return;
+    send(room, next).then(() => replace(next), (error) => {
+      fail(next, problemOf(error));
+      checkLoginAfter(error);
+    });
+  }, [room, next]);
+
+  return {
+    ...drafts,
+    type: (text: string) => setDrafts(({ unsent }) => ({ typed: newDraft(text), unsent })),
+    submit: () =>
+      setDrafts(({ typed, unsent }) => {
+        if (typed.text.trim() === "") return { typed, unsent };
+        const problem = Text.safeParse(typed.text).error?.issues[0].message;
+        const draft = { ...typed, problem };
+        return problem ? { typed: draft, unsent } : { typed: newDraft(), unsent: [...unsent, draft] };
+      }),
+    retry: (draft: Draft) => replace(draft, { ...draft, problem: undefined }),
+    discard: (draft: Draft) => replace(draft),
+  };
+}
