@@ -278,9 +278,14 @@ export class Guard {
     const location = isRelative ? "./" : pathname.replace(/^\/+/, "/");
     const isSecure = protocol === "https:" || headers.get("x-forwarded-proto")?.startsWith("https") === true;
     const cookieHeader = (value: string, maxAge: number) => ({
-      "set-cookie":
-        `${cookieName}=${value}; ${isRelative ? "" : "Path=/; "}HttpOnly; SameSite=Lax; Max-Age=${maxAge}` +
-        (isSecure ? "; Secure" : ""),
+      "set-cookie": [
+        `${cookieName}=${value}`,
+        ...isRelative ? [] : ["Path=/"],
+        "HttpOnly",
+        "SameSite=Lax",
+        `Max-Age=${maxAge}`,
+        ...isSecure ? ["Secure"] : [],
+      ].join("; "),
     });
     if (isRelative && method === "POST" && searchParams.has("sign_out")) {
       return Response.json(null, { headers: cookieHeader("", 0) });
