@@ -274,12 +274,13 @@ describe("examples/chat", { skip: without("chromium") }, () => {
     await using ada = await enter("ada", "offline", 0);
     await ada.page.setOfflineMode(true);
     await ada.say("Hello");
-    await ada.sees(`${ALERTS}, [name=text]`, "The server cannot be reached|Hello");
+    await ada.sees(`li .text, ${ALERTS}, [name=text]`, "Hello|The server cannot be reached|");
     await ada.page.setOfflineMode(false);
-    await ada.type("\n\n");
+    await ada.press("Send again");
     await ada.sees(`article .text, li, ${ALERTS}, [name=text]`, "Hello|");
 
     const long = "x".repeat(4000);
+    await ada.page.focus("[name=text]");
     await ada.page.keyboard.sendCharacter(long); // as a paste does
     await ada.say("!");
     await ada.sees(`${ALERTS}, [name=text]`, `A message can have at most 4,000 characters|${long}!`);
@@ -312,6 +313,18 @@ describe("examples/chat", { skip: without("chromium") }, () => {
       assert.equal(calls, 2);
     },
   );
+
+  test("a message whose response is lost does not join the next one", LONG, async () => {
+    await using ada = await enter("ada", "joined", 0);
+    let calls = 0;
+    await ada.intercept("*/messages", "Response", (call) => calls++ === 0 ? call.fail() : call.pass());
+    await ada.say("first");
+    await ada.sees(ALERTS, "The server cannot be reached");
+    await ada.say("second");
+    await ada.sees("article .text", "first|second");
+    await ada.press("Send again");
+    await ada.sees(`article .text, li, ${ALERTS}`, "first|second");
+  });
 
   test("all see who has decided, and a late decision gets a notice", LONG, async () => {
     await using ada = await enter("ada", "decisions", 0);

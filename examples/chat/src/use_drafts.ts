@@ -28,20 +28,14 @@ export function useDrafts(user: string, room: string) {
 
   const replace = (draft: Draft, ...others: Draft[]) =>
     setDrafts((old) => ({ ...old, unsent: old.unsent.flatMap((one) => one === draft ? others : one) }));
-  // A draft that has failed returns to the field, unless the user has typed on.
-  const fail = (draft: Draft, problem: string) =>
-    setDrafts(({ typed, unsent }) =>
-      typed.text === "" && unsent.length === 1
-        ? { typed: { ...draft, problem }, unsent: [] }
-        : { typed, unsent: unsent.map((one) => one === draft ? { ...draft, problem } : one) }
-    );
 
   // Send one draft at a time, so that the messages keep their order.
   const next = drafts.unsent.find(({ problem }) => problem === undefined);
   useEffect(() => {
     if (next === undefined) return;
     send(room, next).then(() => replace(next), (error) => {
-      fail(next, problemOf(error));
+      // Keep the draft in the list with its id, because the server may have stored it.
+      replace(next, { ...next, problem: problemOf(error) });
       checkLoginAfter(error);
     });
   }, [room, next]);
