@@ -76,6 +76,19 @@ describe("the page behind a proxy", { skip: without("chromium", "nginx") }, () =
     assert.deepEqual(await messages(), ["entry 2", "entry 1"]);
   });
 
+  test("shows the beginning of a slow stream, in the form and in the console", async () => {
+    const { open, shows, click, page } = dashboard;
+    await open("/services/diary/follow");
+    await shows(/Call follow/);
+    await click("Call");
+    await shows(/so far[^]*first page/, ".response");
+    await open("/console");
+    await page.waitForSelector(".console input:focus");
+    await page.keyboard.type("list --watch\n");
+    await shows(/^running[^]*diary/, ".response b, .values");
+    await open("/logs");
+  });
+
   test("says that it is stale while muon web stands still", async () => {
     process.kill(web.pid, "SIGSTOP");
     await dashboard.shows(/Stale since/, ".notice").finally(() => process.kill(web.pid, "SIGCONT"));

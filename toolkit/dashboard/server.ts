@@ -133,7 +133,12 @@ export function createDashboardHandler(
     const method = request.method === "HEAD" ? "GET" : request.method;
     try {
       const routeHandler = handlersByRoute[`${method} ${pathname}`];
-      if (routeHandler !== undefined) return await routeHandler(request, url);
+      if (routeHandler !== undefined) {
+        const response = await routeHandler(request, url);
+        // Without this header, nginx holds a stream back until its buffer is full.
+        response.headers.set("x-accel-buffering", "no");
+        return response;
+      }
       const file = method === "GET"
         ? await pageFile(pathname === "/" ? "index.html" : pathname.slice(1))
         : undefined;
@@ -176,8 +181,7 @@ function streamUpdates(monitor: MeshMonitor, disconnectSignal: AbortSignal): Res
     cancel: endSubscription,
   });
   return new Response(body, {
-    // Without the last header, nginx holds the updates back until its buffer is full.
-    headers: { "content-type": "text/event-stream", "cache-control": "no-store", "x-accel-buffering": "no" },
+    headers: { "content-type": "text/event-stream", "cache-control": "no-store" },
   });
 }
 
