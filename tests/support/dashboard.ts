@@ -20,6 +20,8 @@ export interface Dashboard extends AsyncDisposable {
   shows(wanted: RegExp, selector?: string): Promise<void>;
   /** Clicks the first button or link that has this text, `count` times in a row. */
   click(text: string, count?: number): Promise<void>;
+  /** Presses Enter twice, 150 ms apart by the events' own times, and waits for `between` after the first press. */
+  enterTwice(between: () => Promise<unknown>): Promise<void>;
 }
 
 /** Opens a link of `muon web`. */
@@ -51,6 +53,18 @@ export async function openDashboard(link: string): Promise<Dashboard> {
     },
     click: (text, count = 1) =>
       page.locator(`xpath/(//button | //a)[normalize-space(.)="${text}"]`).click({ count, delay: 60 }),
+    async enterTwice(between) {
+      const session = await page.createCDPSession();
+      const now = Date.now() / 1_000;
+      const press = async (timestamp: number) => {
+        const enter = { key: "Enter", windowsVirtualKeyCode: 13, timestamp };
+        await session.send("Input.dispatchKeyEvent", { ...enter, type: "keyDown", text: "\r" });
+        await session.send("Input.dispatchKeyEvent", { ...enter, type: "keyUp" });
+      };
+      await press(now);
+      await between();
+      await press(now + 0.15);
+    },
     async [Symbol.asyncDispose]() {
       await browser.close();
       assert.deepEqual(errors, []);

@@ -178,4 +178,81 @@ describe("the form of a call", { skip: without("chromium") }, () => {
     assert.deepEqual(received.slice(count), [{ user: "ada" }, { user: "ada", reason: "late" }]);
     await click("Stop");
   });
+
+  test("takes a double or held Enter neither as a confirmation nor as a second call", async () => {
+    const { open, shows, page, enterTwice } = dashboard;
+    await deploy("keyed", "1", { user: z.string() });
+    await open("/services/keyed/charge");
+    await shows(/Call charge/);
+    const count = received.length;
+    await retype("user", "ada");
+    await enterTwice(() => shows(/may change something/));
+    await page.keyboard.down("Enter");
+    await page.keyboard.press("Tab");
+    await page.keyboard.down("Enter"); // The key is still held, so it repeats.
+    await page.keyboard.up("Enter");
+    assert.equal(await page.$(".response"), null);
+    await page.keyboard.press("Space");
+    await shows(/^ok/, ".response");
+    await retype("user", "bob");
+    await enterTwice(() => shows(new RegExp(`^ok[^]*call ${count + 2} on`), ".response"));
+    await retype("user", "eve");
+    await call();
+    assert.deepEqual(received.slice(count).map(({ user }) => user), ["ada", "bob", "eve"]);
+  });
+
+  test("shows a choice that a deployment has removed, and refuses to send it", async () => {
+    const { open, shows, page, click } = dashboard;
+    await deploy("moded", "1", { mode: z.enum(["dry", "real"]).default("real") });
+    await open("/services/moded/charge");
+    await (await page.waitForSelector("#field-input-mode")).type("d");
+    await click("Call");
+    assert.deepEqual(await call("Yes, call it"), { mode: "dry" });
+    await deploy("moded", "2", { mode: z.enum(["dryRun", "real"]).default("real") });
+    await shows(/dryRun/, "#field-input-mode");
+    assert.equal(await valueOf("mode"), '"dry"');
+    assert.equal(await page.$eval(".call form", (form) => form.checkValidity()), false);
+    await chooseNode("2");
+    await page.select("#field-input-mode", '"dryRun"');
+    assert.deepEqual(await call(), { mode: "dryRun" });
+  });
+
+  test("keeps the lines of a pasted text", async () => {
+    const { open, page, click } = dashboard;
+    await deploy("pasted", "1", { letter: z.string() });
+    await open("/services/pasted/charge");
+    await retype("letter", "<>");
+    await page.keyboard.press("ArrowLeft");
+    await page.browserContext().overridePermissions(new URL(page.url()).origin, [
+      "clipboard-sanitized-write",
+    ]);
+    await page.evaluate(() => navigator.clipboard.writeText("one\r\ntwo"));
+    await page.keyboard.press("v", { commands: ["Paste"] });
+    await page.waitForSelector("textarea:focus");
+    await page.keyboard.type("\nthree");
+    await click("Call");
+    assert.deepEqual(await call("Yes, call it"), { letter: "<one\ntwo\nthree>" });
+  });
+
+  test("knows whether the whole input is optional, and shows the form on a phone", async () => {
+    @Service("whole")
+    class Whole {
+      @Method({ input: z.object({ a: z.int() }).optional(), readOnly: true })
+      maybe(input) {
+        return `call ${received.push(input)} on 1`;
+      }
+
+      @Method({ input: z.union([z.string(), z.number()]) })
+      needed() {}
+    }
+    await opened.use(createService(OPTIONS).handle(Whole)).start();
+    const { open, shows, page } = dashboard;
+    await open("/services/whole/maybe");
+    await shows(/Call maybe/);
+    assert.equal(await call(), undefined);
+    await page.setViewport({ width: 375, height: 600 });
+    await page.locator("a[href$='/needed']").click();
+    await shows(/^input\s+JSON/, ".call .field");
+    await until(() => page.$eval(".call", (panel) => panel.getBoundingClientRect().top < 300));
+  });
 });

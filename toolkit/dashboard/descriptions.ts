@@ -132,13 +132,15 @@ function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefin
   const inputSchema = endpointDescription === undefined
     ? schemaOfValueRecord(request)
     : objectOrEmpty(endpointDescription.input);
+  const isInputKnown = Object.keys(inputSchema).length > 0;
   return {
     endpoint,
     member: methodNameOf(method),
     kind: kind ?? (stream === "true" ? "server" : "unary"),
     description: typeof endpointDescription?.description === "string" ? endpointDescription.description : "",
     reads: isReadOnlyMethod(method),
-    input: Object.keys(inputSchema).length === 0 ? null : inputSchema,
+    input: isInputKnown ? inputSchema : null,
+    needsInput: isInputKnown && endpointDescription?.inputOptional !== true,
     takes: typeText(inputSchema),
     returns: typeText(
       endpointDescription === undefined ? schemaOfValueRecord(response) : endpointDescription.output,

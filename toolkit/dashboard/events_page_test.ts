@@ -55,7 +55,7 @@ for (const [name, broker, skip] of BROKERS) {
     await click("Back");
     await shows(/101 to 150 of/);
 
-    await dashboard.open("/events");
+    await dashboard.open("/events?skip=-5");
     await shows(/\b1 to 50 of/);
     await page.setViewport({ width: 760, height: 900 });
     await page.click(".dead summary");
@@ -74,6 +74,9 @@ for (const [name, broker, skip] of BROKERS) {
     await until(() => handled.length > 0);
     assert.equal(handled.length, 1);
 
+    await page.focus(".dead header button");
+    await dashboard.enterTwice(() => shows(/This will deliver/));
+    await click("No");
     await click("Deliver all again…", 2);
     await shows(/This will deliver 150 dead letters again/);
     assert.equal(handled.length, 1);

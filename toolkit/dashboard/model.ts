@@ -218,6 +218,8 @@ export interface MethodDetails {
   readonly reads: boolean;
   /** The JSON Schema of the method's input, or `null` if it is unknown. */
   readonly input: Schema | null;
+  /** Whether the method is known to refuse a call without an input. */
+  readonly needsInput: boolean;
   /** The method's input (`takes`) and output (`returns`), written as TypeScript types. */
   readonly takes: string;
   readonly returns: string;

@@ -112,8 +112,11 @@ describe("the page of muon web", { skip }, () => {
     await page.keyboard.type("u1");
     await tabTo("field-input-sku");
     await page.keyboard.type("sku-2");
+    await tabTo("field-input-quantity");
+    await page.keyboard.type("1");
     await page.keyboard.press("Enter");
     await shows("place may change something");
+    await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
     await shows(`"total": 50`);
     await shows("Why this node");
@@ -150,6 +153,7 @@ describe("the page of muon web", { skip }, () => {
     await shows("exit code 1");
     await page.keyboard.type("orders place user=u1 sku=sku-2 quantity=1\n");
     await shows("shop.orders place may change something");
+    await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
     await shows(`"total": 50`);
     await page.keyboard.type("list --watch\n");

@@ -190,6 +190,9 @@ function testPage(kv) {
   });
 
   test("cancels by a filter, and forgets the count when the filter changes", async () => {
+    await open("/orders/fulfil?state=nope");
+    await shows("state: must be one of");
+    assert.doesNotMatch(await page.$eval(".runs", ({ innerText }) => innerText), /all…/);
     await page.select(".runs select", "");
     await page.waitForFunction(() => !document.querySelector(".runs").innerText.includes("all…"));
     await page.select(".runs select", "waiting");

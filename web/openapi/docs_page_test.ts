@@ -96,6 +96,8 @@ test("people read the API on its page, and call it by forms", { skip }, async ()
     assert.deepEqual(await responseOf(get!), { id: "u1", age: 7 });
     await (await put!.$("summary"))!.click();
     await (await put!.$('input[type="text"]'))!.type("u2");
+    await page.keyboard.press("Tab");
+    await page.keyboard.type("1");
     await (await put!.$("button"))!.click();
     assert.deepEqual(await responseOf(put!), { id: "u2", age: 1 });
     assert.deepEqual(wrong, []);
@@ -269,4 +271,47 @@ test("the page is a reference, and sends headers, tokens and large integers as t
   await send();
   await shows(/: 20\d/, "[open] [role=status]");
   assert.deepEqual(requests, [...Array(3).fill("POST /books/b1/entries"), "PUT /closings/c1"]);
+});
+
+test("the page links to a route, sends once for a double Enter, and shows a stream", { skip }, async () => {
+  const ids = [];
+
+  @Service("meters")
+  class Meters {
+    @Method({ input: z.object({ id: z.bigint() }), http: "GET /meters/:id" })
+    read({ id }) {
+      return `read ${ids.push(id)}`;
+    }
+
+    @Method({ http: "GET /ticks" })
+    async *ticks(_, { signal }) {
+      yield "first tick";
+      await once(signal, "abort");
+    }
+  }
+  await using mesh = createService({ ...inMemory(), log: SILENT }).handle(Meters);
+  await mesh.start();
+  await using gateway = await testGateway({ mesh, handlers: [openApiDocument, docsPage] });
+  await using server = await serveGuarded({ system: await system(), options: {} }, {
+    name: "api",
+    address: "127.0.0.1:0",
+    fetch: (request, peer) => gateway.fetch(request, { peer }),
+  });
+  await using docs = await openDashboard(`${server.url}/docs#meters.read`);
+  const { page, shows, texts, enterTwice } = docs;
+  await (await page.waitForSelector("[open] input")).type("0");
+  assert.doesNotMatch((await texts("[open] .field")).join(), /at least/);
+  await enterTwice(() => shows(/: 200$/, "[role=status]"));
+  await page.type("[type=password]", "ключ");
+  await page.locator("[open] button").click();
+  await shows(/header authorization can have only Latin/, "[role=status]");
+  assert.deepEqual(ids, [0n]);
+
+  await page.locator('xpath///summary/code[text()="/ticks"]').click();
+  await until(() => page.url().endsWith("#meters.ticks"));
+  await page.reload();
+  await page.locator("[open] button").click();
+  await shows(/200, receiving[^]*first tick/, "[open]");
+  await page.locator("[open] button + button").click();
+  await shows(/200, stopped[^]*first tick/, "[open]");
 });

@@ -1,11 +1,31 @@
 /**
- * The buttons that do something. One click has one effect.
+ * The buttons that do something. One click or key has one effect.
  *
  * @module
  */
 
 import { requestJson } from "./asked.js";
 import { html, useLayoutEffect, useRef, useState } from "./preact.js";
+
+/** Two presses of a key within this time, in ms, count as one, like a double click. */
+const DOUBLE_PRESS_TIME = 500;
+
+/** Makes the page ignore the repeats of a held or twice pressed key that submits a form or presses a button. */
+export function ignoreRepeatedPresses() {
+  /** @type {KeyboardEvent | undefined} */
+  let previous;
+  addEventListener("keydown", (event) => {
+    const { key, repeat, timeStamp } = event;
+    const target = /** @type {Element} */ (event.target);
+    const isDouble = previous?.key === key && previous.target === target &&
+      timeStamp - previous.timeStamp < DOUBLE_PRESS_TIME;
+    previous = event;
+    const isPress = key === "Enter"
+      ? target.matches("input, select, button")
+      : key === " " && target.matches("button");
+    if (isPress && (repeat || isDouble)) event.preventDefault();
+  });
+}
 
 /**
  * A button that is disabled until the promise of its action has settled. It ignores the second click of a double click,
@@ -58,10 +78,10 @@ export function RowAction({ path, body, children }) {
  */
 export function ConfirmPrompt({ yes, no = "No", children, onYes, onNo }) {
   const promptRef = useRef(/** @type {HTMLElement | null} */ (null));
-  // Focus the button before the question is painted, so that a quick second Enter reaches the button.
-  useLayoutEffect(() => promptRef.current?.querySelector("button")?.focus(), []);
+  // Focus the question and none of its answers, so that a second Enter answers nothing. Tab leads to the answers.
+  useLayoutEffect(() => promptRef.current?.focus(), []);
   return html`
-    <div class="question" role="group" aria-label="Please confirm" ref=${promptRef}>
+    <div class="question" role="group" aria-label="Please confirm" tabindex="-1" ref=${promptRef}>
       <p>${children}</p>
       <div class="actions">
         <${ActionButton} class="main" action=${onYes}>${yes}<//>

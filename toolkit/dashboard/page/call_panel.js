@@ -7,7 +7,7 @@
 
 import { requestLines } from "./asked.js";
 import { ActionButton, ConfirmPrompt } from "./buttons.js";
-import { bareToken, parseJsonExactly, simplifySchema, useFields } from "./form.js";
+import { bareToken, parseJsonExactly, useFields } from "./form.js";
 import { formatDuration } from "./format.js";
 import { html, useEffect, useRef, useState } from "./preact.js";
 import { RecordedInput } from "./recorded_input.js";
@@ -23,7 +23,7 @@ const MAX_SHOWN_VALUES = 200;
 
 const STREAM_SCHEMA = {
   type: "array",
-  description: "A JSON list: each item is sent as one value of the stream.",
+  description: "A list, whose items are sent as the values of the stream",
 };
 
 /** The methods that may change something, and whose call the user has already confirmed. */
@@ -45,8 +45,9 @@ const confirmedMethods = new Set();
 export function CallPanel({ state, service, method, versions, recorded }) {
   const { endpoint, member } = method;
   const [node, setNode] = useState(/** @type {NodeView | undefined} */ (undefined));
-  const { input, kind, reads } = versions.find(({ version }) => version === node?.version)?.methods
-    .find((each) => each.endpoint === endpoint) ?? method;
+  const { input, needsInput, kind, reads } =
+    versions.find(({ version }) => version === node?.version)?.methods
+      .find((each) => each.endpoint === endpoint) ?? method;
   const takesStream = kind === "client" || kind === "bidi";
   const root = input ?? {};
   const { value, view } = useFields()({
@@ -54,7 +55,7 @@ export function CallPanel({ state, service, method, versions, recorded }) {
     label: takesStream ? "Values" : "input",
     schema: takesStream ? STREAM_SCHEMA : root,
     root,
-    isRequired: takesStream || "properties" in simplifySchema(root, root),
+    isRequired: takesStream || needsInput,
   });
   const formRef = useRef(/** @type {HTMLFormElement | null} */ (null));
   const recordedItemsText = recorded?.values.join(",\n") ?? "";

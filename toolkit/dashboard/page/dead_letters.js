@@ -15,7 +15,8 @@ import { FoldedText, Table, withWrapPoints } from "./table.js";
 /** @import { LetterPage } from "../model.ts" */
 
 export function DeadLetters() {
-  const [{ skip }] = useFilters();
+  const [filters] = useFilters();
+  const skip = /^\d+$/.exec(filters.skip ?? "")?.[0];
   /** @type {{ value?: LetterPage, error?: string, refresh: () => void }} */
   const { value: page, error, refresh } = useRequest(`-/letters${queryOf({ skip })}`);
   const { letters = [], count = 0, isPartial = false } = page ?? {};

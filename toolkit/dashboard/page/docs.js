@@ -5,13 +5,13 @@
  * @module
  */
 
-import { ActionButton } from "./buttons.js";
+import { ActionButton, ignoreRepeatedPresses } from "./buttons.js";
 import { bareToken, parseJsonExactly, targetOf, useFields } from "./form.js";
 import { html, render, useState } from "./preact.js";
 
 /** @typedef {Readonly<Record<string, any>>} Json */
 /** @typedef {{ verb: string, path: string, operation: Json, root: Json }} Endpoint */
-/** @typedef {{ status: string, text?: string, isError?: boolean, isPending?: boolean, file?: Json }} Result */
+/** @typedef {{ status: string, text?: string, isError?: boolean, file?: Json }} Result */
 
 /** The most characters of a response that are shown. */
 const MAX_SHOWN_LENGTH = 100_000;
@@ -80,13 +80,13 @@ function Operation({ verb, path, operation, root, token }) {
         label: html`${name}<small>${" "}${place}</small>`,
         // A parameter is a text, in which `null` could not be told from the word.
         schema: {
-          ...place === "path" && { minLength: 1 },
           ...schema,
           ...description && { description },
           nullable: false,
         },
         root,
         isRequired: required,
+        needsText: place === "path",
         depth: 1,
       }),
     };
@@ -101,12 +101,22 @@ function Operation({ verb, path, operation, root, token }) {
   });
   const [file, setFile] = useState(/** @type {File | undefined} */ (undefined));
   const [result, setResult] = useState(/** @type {Result | undefined} */ (undefined));
+  const [running, setRunning] = useState(/** @type {AbortController | undefined} */ (undefined));
   const send = async (/** @type {Event} */ event) => {
     event.preventDefault();
-    setResult({ status: "waiting for the response", isPending: true });
+    const stop = new AbortController();
+    setRunning(stop);
+    setResult({ status: "waiting for the response" });
     // The server's URL is relative, because a proxy may serve the gateway under a path prefix.
     const server = servers?.[0].url ?? ".";
-    setResult(await sendRequest({ verb, server, path, parameters, body: file ?? body?.value, token }));
+    const request = { verb, server, path, parameters, body: file ?? body?.value, token };
+    await sendRequest(request, stop.signal, setResult);
+    stop.abort(); // A response that was cut is still open.
+    setRunning(undefined);
+  };
+  const onToggle = (/** @type {any} */ { target }) => {
+    if (target.open) history.replaceState(null, "", anchorOf(operationId));
+    else if (location.hash === anchorOf(operationId)) history.replaceState(null, "", "#");
   };
   const loginText = (/** @type {Json} */ set) =>
     Object.entries(set).map(([name, scopes]) => {
@@ -116,7 +126,7 @@ function Operation({ verb, path, operation, root, token }) {
       }`;
     }).join(" and ") || "none";
   return html`
-    <details class="operation">
+    <details class="operation" id=${operationId} onToggle=${onToggle}>
       <summary>
         <b>${verb}</b> <code>${path}</code> <small>${summary}</small>
         ${logins.length > 0 &&
@@ -135,7 +145,10 @@ function Operation({ verb, path, operation, root, token }) {
               onChange=${(/** @type {any} */ event) => setFile(event.target.files[0])} />
           </div>
         `}
-        <div class="actions"><${ActionButton} class="main" disabled=${result?.isPending}>Send<//></div>
+        <div class="actions">
+          <${ActionButton} class="main" disabled=${running !== undefined}>Send<//>
+          <${ActionButton} disabled=${running === undefined} action=${() => running?.abort()}>Stop<//>
+        </div>
         ${result && html`
           <p role="status" class=${result.isError ? "broken" : ""}>${result.status}</p>
           ${result.text && html`<pre class="values" tabindex="0">${result.text}</pre>`}
@@ -166,6 +179,20 @@ function Operation({ verb, path, operation, root, token }) {
       </form>
     </details>
   `;
+}
+
+/** @param {string} operationId */
+function anchorOf(operationId) {
+  return `#${encodeURIComponent(operationId)}`;
+}
+
+/** Opens the operation that the address names. */
+function openLinkedOperation() {
+  for (const operation of document.querySelectorAll("details")) {
+    if (anchorOf(operation.id) !== location.hash) continue;
+    operation.open = true;
+    operation.scrollIntoView();
+  }
 }
 
 /**
@@ -204,11 +231,18 @@ function typeTextOf(schema, root, named = []) {
 }
 
 /**
+ * Sends a request, and reports its result whenever more of it has arrived. Never rejects.
+ *
  * @param {{ verb: string, server: string, path: string, parameters: readonly Json[], body: unknown, token: string }} request
- * @returns {Promise<Result>}
+ * @param {AbortSignal} signal
+ * @param {(result: Result) => void} report
  */
-async function sendRequest({ verb, server, path, parameters, body, token }) {
+async function sendRequest({ verb, server, path, parameters, body, token }, signal, report) {
   let url = path;
+  /** @type {Response | undefined} */
+  let response;
+  let text = "";
+  const statusWith = (note = "") => `${verb} ${url}: ${[response?.status, note].filter(Boolean).join(", ")}`;
   try {
     const query = new URLSearchParams();
     const headers = headersWith(token);
@@ -217,7 +251,7 @@ async function sendRequest({ verb, server, path, parameters, body, token }) {
     for (const { name, in: place, style, value } of parameters) {
       if (value === undefined) continue;
       const text = textOf(value);
-      if (place === "header") headers.set(name, text);
+      if (place === "header") setHeader(headers, name, text);
       else if (place === "path") {
         // A browser would resolve the dots, and call another route.
         if (/^\.\.?$/.test(text)) throw new Error(`${name} cannot be ${text}`);
@@ -230,23 +264,47 @@ async function sendRequest({ verb, server, path, parameters, body, token }) {
     if (body !== undefined) {
       headers.set("content-type", isFile ? body.type || "application/octet-stream" : "application/json");
     }
-    const response = await fetch(server + url, {
+    response = await fetch(server + url, {
       method: verb,
       headers,
       body: isFile ? body : JSON.stringify(body),
-      signal: AbortSignal.timeout(30_000),
+      signal,
     });
+    const isError = !response.ok;
     const file = await downloadLinkOf(response);
-    const text = file ? "" : await readResponseText(response);
-    return { status: `${verb} ${url}: ${response.status}`, text, isError: !response.ok, file };
+    if (file !== undefined) return report({ status: statusWith(), isError, file });
+    for await (const part of textPartsOf(response)) {
+      text += part;
+      if (text.length > MAX_SHOWN_LENGTH) {
+        const status = statusWith(`cut after ${MAX_SHOWN_LENGTH} characters`);
+        return report({ status, text: text.slice(0, MAX_SHOWN_LENGTH), isError });
+      }
+      report({ status: statusWith("receiving"), text, isError });
+    }
+    report({ status: statusWith(), text, isError });
   } catch (error) {
-    return { status: `${verb} ${url}: ${/** @type {Error} */ (error).message}`, isError: true };
+    const note = signal.aborted ? "stopped" : /** @type {Error} */ (error).message;
+    report({ status: statusWith(note), text, isError: !signal.aborted });
   }
 }
 
 /** @param {string} token */
 function headersWith(token) {
-  return new Headers(bareToken(token) ? { authorization: `Bearer ${bareToken(token)}` } : {});
+  const headers = new Headers();
+  if (bareToken(token)) setHeader(headers, "authorization", `Bearer ${bareToken(token)}`);
+  return headers;
+}
+
+/**
+ * @param {Headers} headers
+ * @param {string} name
+ * @param {string} text
+ */
+function setHeader(headers, name, text) {
+  if (/[^\t -ÿ]/.test(text)) {
+    throw new Error(`the header ${name} can have only Latin characters, on one line`);
+  }
+  headers.set(name, text);
 }
 
 /**
@@ -270,28 +328,17 @@ async function downloadLinkOf(response) {
 }
 
 /**
- * Reads the text of a response. A stream that does not end is read only for the first few seconds.
+ * Yields the text of a response as it arrives. JSON comes whole, and indented.
  *
  * @param {Response} response
+ * @returns {AsyncGenerator<string, void, void>}
  */
-async function readResponseText(response) {
-  if (response.headers.get("content-type")?.startsWith("application/json")) {
-    return (JSON.stringify(parseJsonExactly(await response.text()), null, 2) ?? "").slice(
-      0,
-      MAX_SHOWN_LENGTH,
-    );
+async function* textPartsOf(response) {
+  if (/^application\/json(;|$)/.test(response.headers.get("content-type") ?? "")) {
+    return yield JSON.stringify(parseJsonExactly(await response.text()), null, 2) ?? "";
   }
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
-  const timer = setTimeout(() => reader?.cancel(), 5_000);
-  let text = "";
-  for (;;) {
-    const { done = true, value = "" } = await reader?.read() ?? {};
-    text += value;
-    if (!done && text.length < MAX_SHOWN_LENGTH) continue;
-    clearTimeout(timer);
-    void reader?.cancel();
-    return text;
-  }
+  for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) yield part.value;
 }
 
 /**
@@ -302,7 +349,9 @@ async function readResponseText(response) {
 function Login({ problem }) {
   const submit = (/** @type {any} */ event) => {
     event.preventDefault();
-    void show(event.target.elements.token.value);
+    show(event.target.elements.token.value).catch(({ message }) =>
+      render(html`<${Login} problem=${message} />`, document.body)
+    );
   };
   return html`
     <main>
@@ -331,6 +380,9 @@ async function show(token) {
     return render(html`<${Login} problem=${detail} />`, document.body);
   }
   render(html`<${Docs} document=${await response.json()} initialToken=${token} />`, document.body);
+  openLinkedOperation();
 }
 
+ignoreRepeatedPresses();
+addEventListener("hashchange", openLinkedOperation);
 await show("");

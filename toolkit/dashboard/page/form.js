@@ -16,19 +16,26 @@ import { html, useState } from "./preact.js";
  * @property {Schema | undefined} schema
  * @property {Schema} root The schema or document in which references are resolved.
  * @property {boolean} isRequired
+ * @property {boolean} [needsText] Whether the empty text is no value here, as in a path.
  * @property {number} [depth]
  * @property {boolean} [isInOptional] Whether an object around the value may be left out.
  * @property {boolean} [isUnused] Whether such an object is empty, so that its fields need no text.
  */
 
-/** @typedef {{ value: any, view: unknown }} Field `value` is for `JSON.stringify`, and `undefined` if it is left out. */
+/**
+ * @typedef {object} Field
+ * @property {any} value For `JSON.stringify`. It is `undefined` if it is left out.
+ * @property {boolean} isFilled Whether a control has a text, or another choice than its first one.
+ * @property {unknown} view
+ */
 
 /** The deepest level of nested objects that gets form fields. Deeper objects are edited as JSON. */
 const MAX_FIELD_DEPTH = 4;
 const INTEGER_PATTERN = /^ *-?(0|[1-9]\d*) *$/;
-const NUMBER_PATTERN = /^ *-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)? *$/i;
+const NUMBER_PATTERN = /^ *-?((0|[1-9]\d*)(\.\d+)?|\.\d+)(e[+-]?\d+)? *$/i;
 /** What an empty field can stand for, by its label. */
 const EMPTY_VALUES = /** @type {Schema} */ ({ "left out": undefined, null: null, "empty text": "" });
+const JSON_HINT = 'JSON, with texts in "quotes"';
 const FORMAT_HINTS = /** @type {Schema} */ ({
   Date: "such as 2030-01-31 or 2030-01-31T12:00:00Z",
   Uint8Array: "base64, or a file",
@@ -36,15 +43,17 @@ const FORMAT_HINTS = /** @type {Schema} */ ({
 
 /**
  * Parses JSON so that `JSON.stringify` later writes large integers with all their digits. Returns `undefined` for an
- * empty text.
+ * empty text. Throws for a number such as `1e999`, which would be written as `null`.
  *
  * @param {string} text
  */
 export function parseJsonExactly(text) {
   const { parse, rawJSON } = /** @type {any} */ (JSON);
   /** @type {(key: string, value: unknown, context: { source: string }) => unknown} */
-  const preserveLargeIntegers = (_, value, context) =>
-    Number.isInteger(value) && !Number.isSafeInteger(value) ? rawJSON(context.source) : value;
+  const preserveLargeIntegers = (_, value, context) => {
+    if (value === Infinity || value === -Infinity) throw new RangeError(`${context.source} is too large.`);
+    return Number.isInteger(value) && !Number.isSafeInteger(value) ? rawJSON(context.source) : value;
+  };
   return text.trim() === "" ? undefined : parse(text, preserveLargeIntegers);
 }
 
@@ -75,7 +84,7 @@ export function targetOf({ $ref }, root) {
  * @param {Schema} root
  * @returns {Schema}
  */
-export function simplifySchema(schema = {}, root) {
+function simplifySchema(schema = {}, root) {
   const { $ref, anyOf, oneOf, type, ...rest } = schema;
   if ($ref) return { ...simplifySchema(targetOf(schema, root), root), ...rest };
   /** @type {Schema[]} */
@@ -106,16 +115,19 @@ export function useFields() {
  * @returns {Field}
  */
 export function fieldAt(place, texts, setText) {
-  const { name, label, root, depth = 0, isInOptional, isUnused } = place;
+  const { name, label, root, depth = 0, needsText, isInOptional, isUnused } = place;
   const schema = simplifySchema(place.schema, root);
   const isRequired = place.isRequired && schema.default === undefined;
   const emptyChoices = [
     ...isRequired ? [] : ["left out"],
     ...schema.nullable ? ["null"] : [],
-    ...schema.type === "string" && !(schema.minLength || schema.enum || schema.format) ? ["empty text"] : [],
+    ...schema.type === "string" && !(needsText || schema.minLength || schema.enum || schema.format)
+      ? ["empty text"]
+      : [],
   ];
   const emptyName = `${name} if empty`;
   const emptyChoice = emptyChoices.includes(texts[emptyName]) ? texts[emptyName] : emptyChoices[0];
+  const isEmptyChosen = emptyChoice !== emptyChoices[0];
   const emptySelect = schema.nullable && emptyChoices.length > 1 && html`
     <select aria-label="If empty" value=${emptyChoice}
       onInput=${(/** @type {any} */ { target }) => setText(emptyName, target.value)}>
@@ -125,26 +137,30 @@ export function fieldAt(place, texts, setText) {
   const title = html`${label}${!isRequired && html`<small>${" "}optional</small>`}`;
 
   if (schema.properties && depth < MAX_FIELD_DEPTH) {
-    const isEmpty = emptyChoice !== undefined &&
-      !Object.keys(texts).some((key) => key.startsWith(`${name}-`) && texts[key]);
-    const fields = Object.keys(schema.properties).map((key) => {
-      const inner = {
-        // Escape the separator, so that no name begins with that of a sibling.
-        name: `${name}-${key.replaceAll("-", "%")}`,
-        label: key,
-        schema: schema.properties[key],
-        root,
-        isRequired: schema.required?.includes(key),
-        depth: depth + 1,
-        isInOptional: isInOptional || emptyChoice !== undefined,
-        isUnused: isUnused || isEmpty,
-      };
-      return { key, ...fieldAt(inner, texts, setText) };
-    });
+    const fieldsWith = (/** @type {boolean | undefined} */ isUnused) =>
+      Object.keys(schema.properties).map((key) => {
+        const inner = {
+          // Escape the separator, so that each place has a name of its own.
+          name: `${name}-${key.replaceAll("-", "%")}`,
+          label: key,
+          schema: schema.properties[key],
+          root,
+          isRequired: schema.required?.includes(key),
+          depth: depth + 1,
+          isInOptional: isInOptional || emptyChoice !== undefined,
+          isUnused,
+        };
+        return { key, ...fieldAt(inner, texts, setText) };
+      });
+    let fields = fieldsWith(isUnused);
+    const isFilled = fields.some((field) => field.isFilled);
+    const isEmpty = emptyChoice !== undefined && !isFilled;
+    if (isEmpty && !isUnused) fields = fieldsWith(true);
     const views = [...fields.map(({ view }) => view), emptySelect];
     const entries = fields.filter(({ value }) => value !== undefined).map(({ key, value }) => [key, value]);
     return {
       value: isEmpty ? EMPTY_VALUES[emptyChoice] : Object.fromEntries(entries),
+      isFilled: isFilled || isEmptyChosen,
       view: depth === 0 ? views : html`<fieldset key=${name}><legend>${title}</legend>${views}</fieldset>`,
     };
   }
@@ -158,19 +174,39 @@ export function fieldAt(place, texts, setText) {
   const suggestion = isRequired && !isInOptional && (choices || !schema.nullable)
     ? suggestionOf(schema, choices)
     : undefined;
-  let text = texts[name] ?? textOf(suggestion) ?? "";
-  if (choices && !choices.map(textOf).includes(text)) text = "";
+  const text = texts[name] ?? textOf(suggestion) ?? "";
+  const options = choices && [["", ""], ...choices.map((each) => [textOf(each), String(each)])];
   let value, problem = "";
   try {
     if (text === "") value = EMPTY_VALUES[emptyChoice];
-    else if (pattern && !pattern.test(text)) {
-      problem = `Enter a number such as ${type === "number" ? 19.99 : 42}.`;
-    } else value = isText && !choices ? text : parseJsonExactly(text);
+    else if (options?.every(([each]) => each !== text)) {
+      // Keep a choice that a new schema lacks, because the default must not take its place unasked.
+      options.push([text, `${text}, gone`]);
+      problem = "This choice does not exist any more.";
+    } else if (pattern) value = parseNumber(text, pattern);
+    else value = isText && !choices ? text : parseJsonExactly(text);
   } catch (error) {
-    problem = `This is not JSON: ${error.message}`;
+    problem = error instanceof SyntaxError ? `This is not JSON: ${error.message}` : error.message;
   }
   const id = `field-${name}`;
-  const hint = [schema.description, FORMAT_HINTS[type] ?? rangeHintOf(schema)].filter(Boolean).join("; ");
+  const isJson = !(choices || isText || pattern);
+  const hasLines = isText && (`${name} has lines` in texts || text.includes("\n"));
+  // Turn the field into a text area when several lines are pasted, because an `input` would join them.
+  const keepLines = (/** @type {any} */ event) => {
+    const { data, target: { selectionStart, selectionEnd } } = event;
+    if (type !== "string" || !/[\r\n]/.test(data)) return;
+    event.preventDefault();
+    const beforeCaret = text.slice(0, selectionStart) + data.replace(/\r\n?/g, "\n");
+    setText(name, beforeCaret + text.slice(selectionEnd));
+    setText(`${name} has lines`, "");
+    requestAnimationFrame(() => {
+      const area = /** @type {HTMLTextAreaElement} */ (document.getElementById(id));
+      area.focus();
+      area.setSelectionRange(beforeCaret.length, beforeCaret.length);
+    });
+  };
+  const formatHint = isJson ? JSON_HINT : FORMAT_HINTS[type] ?? rangeHintOf(schema);
+  const hint = [schema.description, formatHint].filter(Boolean).join("; ");
   const control = {
     id,
     value: text,
@@ -186,16 +222,14 @@ export function fieldAt(place, texts, setText) {
   const view = html`
     <div class="field" key=${name}>
       <label for=${id}>${title}</label>
-      ${choices
+      ${options
         ? html`
           <select ...${control}>
-            ${["", ...choices].map((each, at) =>
-              html`<option value=${at > 0 ? textOf(each) : ""}>${String(each)}</option>`
-            )}
+            ${options.map(([each, label]) => html`<option value=${each}>${label}</option>`)}
           </select>
         `
-        : isText || pattern
-        ? html`<input type="text" ...${control} />`
+        : !isJson && !hasLines
+        ? html`<input type="text" onbeforeinput=${keepLines} ...${control} />`
         : html`<textarea rows=${Math.min(12, text.split("\n").length + 1)} ...${control} />`}
       ${type === "Uint8Array" && html`
         <input type="file" aria-label="File"
@@ -206,19 +240,33 @@ export function fieldAt(place, texts, setText) {
       ${hint && html`<small id=${`${id}-hint`}>${hint}</small>`}
     </div>
   `;
-  return { value, view };
+  return { value, isFilled: text !== "" || isEmptyChosen, view };
 }
 
 /**
- * Returns what a required field shows at first: an example, or the simplest value that fits the schema.
+ * Returns the number that a text stands for, or throws an error that says what to type.
+ *
+ * @param {string} text
+ * @param {RegExp} pattern
+ */
+function parseNumber(text, pattern) {
+  const isDecimal = pattern === NUMBER_PATTERN;
+  if (!pattern.test(text)) throw new Error(`Enter a number such as ${isDecimal ? 19.99 : 42}.`);
+  // The node would read these digits as a bigint.
+  if (isDecimal && INTEGER_PATTERN.test(text) && !Number.isSafeInteger(Number(text))) {
+    throw new Error("A number cannot hold so many digits. Enter a large one as 1.5e20.");
+  }
+  return parseJsonExactly(text.replace(/(?<!\d)\./, "0."));
+}
+
+/**
+ * Returns what a required field shows at first: an example, the first choice, or an empty list or object.
  *
  * @param {Schema} schema
  * @param {unknown[] | undefined} choices
  */
-function suggestionOf({ type, examples, const: only, minimum = 1, maximum = 1 }, choices) {
-  const number = Math.max(minimum, Math.min(1, maximum));
-  return examples?.[0] ?? only ?? choices?.[0] ??
-    /** @type {Schema} */ ({ integer: number, number, array: [], object: {} })[type];
+function suggestionOf({ type, examples, const: only }, choices) {
+  return examples?.[0] ?? only ?? choices?.[0] ?? /** @type {Schema} */ ({ array: [], object: {} })[type];
 }
 
 /** @param {Blob} file @returns {Promise<string>} */

@@ -6,7 +6,7 @@
 
 import { readAddress } from "./address.js";
 import { requestJson, useRequest } from "./asked.js";
-import { ActionButton } from "./buttons.js";
+import { ActionButton, ignoreRepeatedPresses } from "./buttons.js";
 import { Calls } from "./calls.js";
 import { Console } from "./console.js";
 import { Events } from "./events.js";
@@ -16,7 +16,7 @@ import { useLiveState } from "./live.js";
 import { Logs } from "./logs.js";
 import { Overview } from "./overview.js";
 import { isPaused, useUnlessPaused } from "./pause.js";
-import { html, render, useEffect, useState } from "./preact.js";
+import { html, render, useEffect, useLayoutEffect, useState } from "./preact.js";
 import { Requests } from "./requests.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
@@ -48,7 +48,8 @@ function App() {
   const [, renderAgain] = useState({});
   useEffect(() => addEventListener("hashchange", () => renderAgain({})), []);
   const route = readAddress().segments;
-  useEffect(() => void scrollTo(0, 0), [route.join("/")]);
+  // A layout effect runs before the effects with which a page scrolls to one of its parts.
+  useLayoutEffect(() => void scrollTo(0, 0), [route.join("/")]);
   const [page = "", name, detail] = route;
   const title = page === "services" && name ? name : PAGES.find(([path]) => path === page)?.[1] ?? "Map";
   useEffect(() => {
@@ -148,5 +149,6 @@ function Title({ state, page, title }) {
 addEventListener("click", (event) => {
   if (event.detail > 1 && /** @type {Element} */ (event.target).closest("a")) event.preventDefault();
 });
+ignoreRepeatedPresses();
 document.querySelector(".unloaded")?.remove();
 render(html`<${App} />`, document.body);

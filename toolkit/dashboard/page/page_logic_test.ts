@@ -113,7 +113,7 @@ describe("a request", () => {
   });
 });
 
-test("a form begins with examples and the least that fits", () => {
+test("a form begins with examples and first choices, and invents no number", () => {
   const schema = {
     type: "object",
     properties: {
@@ -128,10 +128,43 @@ test("a form begins with examples and the least that fits", () => {
   };
   assert.deepEqual(fieldAt({ name: "input", schema, root: schema, isRequired: true }, {}).value, {
     id: "u1",
-    count: 3,
     plan: "free",
     inner: { on: false },
   });
+});
+
+/** Returns the value of a form with these texts, and the attributes of its controls. */
+function formOf(schema: object, texts: Record<string, string>) {
+  const { value, view } = fieldAt({ name: "input", schema, root: schema, isRequired: true }, texts);
+  const controls: { required: boolean; problem: string }[] = [];
+  const visit = (node) => {
+    if (Array.isArray(node)) return node.forEach(visit);
+    node?.ref?.({
+      setCustomValidity: (problem) => controls.push({ required: node.props.required, problem }),
+    });
+    if (node?.props) visit(node.props.children);
+  };
+  visit(view);
+  return { value, controls };
+}
+
+test("a number is sent as it was typed, or refused", () => {
+  const schema = { type: ["number", "null"] };
+  for (const input of [".5", "-.5", "1e20", "9007199254740991"]) {
+    assert.equal(JSON.parse(JSON.stringify(formOf(schema, { input }).value)), Number(input));
+  }
+  for (const input of ["1e999", "9007199254740993", "."]) {
+    assert.notEqual(formOf(schema, { input }).controls[0].problem, "", input);
+  }
+  assert.match(formOf({ type: "array" }, { input: "[-1e999]" }).controls[0].problem, /too large/);
+});
+
+test("an optional object is left out again once its controls are as they began", () => {
+  const properties = { s: { type: ["string", "null"] }, q: { type: "integer" } };
+  const schema = { properties: { o: { properties, required: ["s", "q"] } } };
+  assert.equal(formOf(schema, { "input-o-s if empty": "empty text" }).controls[1].required, true);
+  const { value, controls } = formOf(schema, { "input-o-s if empty": "null", "input-o-removed": "x" });
+  assert.deepEqual([value, controls[1].required], [{}, false]);
 });
 
 test("a call can be copied as a command, quoted for a shell", () => {

@@ -16,7 +16,7 @@ import {
   formatNumber,
   formatPercent,
 } from "./format.js";
-import { html, useRef } from "./preact.js";
+import { html, useEffect, useRef } from "./preact.js";
 import { Resources } from "./resources.js";
 import { Routes } from "./routes.js";
 import { callsAndDeliveriesOf, nodesOf, pointsOf, summarizePoints, withoutPrefix } from "./state.js";
@@ -39,6 +39,7 @@ export function Service({ state, name, member }) {
   const shown = useRef(/** @type {MethodDetails | undefined} */ (undefined));
   const wanted = member || (shown.current ?? methods[0])?.member;
   const selectedMethod = shown.current = [...methods, shown.current].find((each) => each?.member === wanted);
+  useEffect(() => void (member && revealCallPanel()), [member, selectedMethod?.member]);
   if (service === undefined) {
     return html`
       <section class="panel welcome">
@@ -85,6 +86,12 @@ export function Service({ state, name, member }) {
   `;
 }
 
+/** Scrolls to the form in a narrow window, where it is below all other panels. */
+function revealCallPanel() {
+  const panel = document.querySelector(".call");
+  if (panel !== null && panel.getBoundingClientRect().top > innerHeight / 2) panel.scrollIntoView();
+}
+
 /**
  * Returns the methods of all versions. If several versions have a method, the description of the last one is used.
  *
@@ -127,6 +134,7 @@ function Methods({ state, name, methods, chosen }) {
               <tr key=${method.endpoint} class=${method === chosen ? "chosen" : ""}>
                 <td>
                   <a class="row signature" href=${`#/services/${name}/${method.member}`}
+                    onClick=${method === chosen ? revealCallPanel : undefined}
                     aria-current=${method === chosen ? "true" : undefined}>
                     <b>${method.member}</b>(${method.takes === "any" ? "" : method.takes})
                   </a>

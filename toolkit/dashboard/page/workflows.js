@@ -161,7 +161,7 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
 function actionsFor({ state, prefix }) {
   if (state === "failed") return ["retry"];
   if (state === "blocked") return ["resume", "cancel"];
-  return state === "done" || state === "canceled" || !(state || prefix) ? [] : ["cancel"];
+  return (state ? ["running", "waiting", "undoing"].includes(state) : prefix) ? ["cancel"] : [];
 }
 
 /** @param {{ overview: WorkflowOverview, recount: () => void }} props */
