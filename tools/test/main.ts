@@ -48,7 +48,14 @@ try {
 const shared = await mkdtemp(join(tmpdir(), "muon-tests-"));
 process.on("exit", () => {
   killAll();
-  rmSync(shared, { recursive: true, force: true, maxRetries: 3 });
+  // Repeat the removal, because a process that was just killed may still create a file. Deno ignores `maxRetries`.
+  for (let attempt = 1;; attempt++) {
+    try {
+      return rmSync(shared, { recursive: true, force: true });
+    } catch (error) {
+      if (attempt === 20) throw error;
+    }
+  }
 });
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => process.exit(130));
 
