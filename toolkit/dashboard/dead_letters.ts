@@ -29,7 +29,7 @@ export async function readLetterPage(
 ): Promise<LetterPage> {
   const records = await recordsOf(await line.registry());
   const list = await readDeadLetters(line, { records, signal, most: skip + LETTERS_PER_PAGE });
-  return { ...letterCountOf(list), letters: list.latest.toReversed().slice(skip) };
+  return { ...letterCountOf(list), skip, letters: list.latest.toReversed().slice(skip) };
 }
 
 /**

@@ -61,6 +61,8 @@ export interface LetterCount {
 
 /** A page of the dead letters. */
 export interface LetterPage extends LetterCount {
+  /** How many later dead letters come before this page. */
+  readonly skip: number;
   /** The dead letters of this page, latest first. */
   readonly letters: readonly ListedDeadLetter[];
 }

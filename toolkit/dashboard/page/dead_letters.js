@@ -31,7 +31,7 @@ export function DeadLetters() {
   const problem = error ??
     (isPartial &&
       html`The broker or a node does not show its dead letters. <code>muon events</code> says why.`);
-  const shownUntil = (Number(skip) || 0) + letters.length;
+  const shownUntil = (page?.skip ?? 0) + letters.length;
   return html`
     <section class="panel dead">
       <header>
