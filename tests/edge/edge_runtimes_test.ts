@@ -177,7 +177,7 @@ describe(`the edge on ${place.name}`, () => {
     );
     await phrases.start();
 
-    const [port] = await freePorts();
+    const port = (await freePorts())[0]!;
     url = `http://127.0.0.1:${port}`;
     stack.use(await place.serve(port, { REGISTRY: os.address!, SECRET, ADVERTISE: url }));
     mesh = stack.use(await connect({ registry, broker, transport: http(), log: SILENT }));

@@ -229,7 +229,7 @@ describe("the site", { skip: without("chromium") }, () => {
     };
     await using direct = await open("docs/diagrams.html#wombat");
     const tops = [await topAfterDrawing(direct.page)];
-    await using tab = await open("");
+    await using tab = await open("docs/start.html");
     // The second time, Mermaid is loaded already.
     for (let visit = 0; visit < 2; visit++) {
       await tab.page.locator("#local-search button").click();
