@@ -57,6 +57,8 @@ test("pages get failed deliveries and the causes of errors, callers get no cause
       return isDone();
     });
   await advanceUntil(() => monitor.logs.find({}).count > 0);
+  // The first polls load modules in real time, so they end late, and the next one follows sooner than in a second.
+  await advanceUntil(() => updates.length > 2 && updates.at(-1)!.time - updates.at(-3)!.time === 2_000);
   await assert.rejects(orders.call("orders", "Orders.List"), { detail: "Failed query" });
   await orders.publish("paid", {});
   const spans = () => updates.flatMap(({ traces = [] }) => traces).flatMap(({ spans }) => spans);
