@@ -15,12 +15,13 @@ import { RateLimit } from "../../runtime/util/rate_limit.ts";
 import type { RateAndBurst } from "../limits/time_slots.ts";
 import { type LimitKeyFunction, limitKeyOf } from "../limits/key.ts";
 import { LIMIT_ERROR_ID, sharedLimit } from "../limits/shared_limit.ts";
+import { perSecond } from "../limits/written_rate.ts";
 
 /** Options of {@link limit}. `I` is the type of the method's input or of the event. */
 export interface LimitOptions<I = unknown> {
-  /** The number of calls per second. It may be a fraction: `10 / 60` is 10 per minute. */
-  readonly rate: number;
-  /** The number of calls that may arrive at once after a pause. @default {`rate`, and at least 1} */
+  /** The number of calls per second, which may be a fraction, or a text such as `"50/s"`, `"300/m"` or `"1000/h"`. */
+  readonly rate: number | string;
+  /** The number of calls that may arrive at once after a pause. @default {the number in `rate`, and at least 1} */
   readonly burst?: number;
   /**
    * Returns the key under which a call is counted, such as an account's id. Each key has its own limit, and all calls
@@ -75,7 +76,8 @@ const MAX_CONCURRENCY = 1_000;
  */
 export function limit<I = unknown>(options: LimitOptions<I> | SharedLimitOptions<I>): Interceptor {
   checkNames(options, { names: ["rate", "burst", "by", "shared", "concurrency", "name"], of: "limit" });
-  const { rate, burst, by, shared = false } = options;
+  const { by, shared = false } = options;
+  const { rate, burst } = perSecond(options);
   const { concurrency, name } = options as SharedLimitOptions<I>;
   if (by !== undefined && typeof by !== "function") {
     throw new TypeError(`limit: by must be a function: current value is ${valueText(by)}`);

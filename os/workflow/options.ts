@@ -15,6 +15,7 @@ import { schemaProblem } from "../../runtime/model/schema/schema.ts";
 import type { WorkflowOperation } from "../../runtime/model/workflow.ts";
 import { isName } from "../store/names.ts";
 import type { Signals } from "./flow.ts";
+import { perSecond } from "../limits/written_rate.ts";
 
 /** What callers can do with a run. Each operation is an endpoint. */
 export const WORKFLOW_OPERATIONS = ["start", "send", "cancel", "resume", "status", "result"] as const;
@@ -30,11 +31,14 @@ export interface WorkflowLimit<I> {
   readonly by?: (input: I) => string;
   /** The maximum number of runs that have begun and not ended. Waiting and blocked runs count. @default {no limit} */
   readonly runs?: number;
-  /** How many runs may begin per second. The rate may be a fraction. @default {no limit} */
-  readonly rate?: number;
-  /** How many runs may begin at once after an idle period. @default {`rate`, and at least 1} */
+  /** How many runs may begin per second, which may be a fraction, or a text such as `"300/m"`. @default {no limit} */
+  readonly rate?: number | string;
+  /** How many runs may begin at once after an idle period. @default {the number in `rate`, and at least 1} */
   readonly burst?: number;
 }
+
+/** A {@link WorkflowLimit} with all defaults, and its rate as a number. */
+type CheckedLimit = Required<WorkflowLimit<unknown>> & { readonly rate: number };
 
 /** Options of `@Workflow`. */
 export interface WorkflowOptions<
@@ -124,7 +128,7 @@ export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & Numeric
   readonly routes: { readonly [K in WorkflowOperation]?: string };
   /** All operations that are open to callers outside of the mesh. */
   readonly expose: readonly WorkflowOperation[];
-  readonly limit: Required<WorkflowLimit<unknown>> | undefined;
+  readonly limit: CheckedLimit | undefined;
 };
 
 const NUMERIC_DEFAULTS: NumericOptions = {
@@ -237,9 +241,10 @@ function booleanOptionProblem(options: WorkflowOptions, name: "perAccount" | "re
   return `${name} must be true or false: current value is ${valueText(value)}`;
 }
 
-function limitOf(limit: WorkflowLimit<unknown>): Required<WorkflowLimit<unknown>> {
+function limitOf(limit: WorkflowLimit<unknown>): CheckedLimit {
   checkNames(limit, { names: ["by", "runs", "rate", "burst"], of: "limit" });
-  const { by = (): string => "", ...numbers } = limit;
+  const { by = (): string => "", runs } = limit;
+  const { rate, burst } = perSecond(limit);
   if (typeof by !== "function") {
     throw new TypeError(`limit.by must be a function: current value is ${valueText(by)}`);
   }
@@ -248,8 +253,8 @@ function limitOf(limit: WorkflowLimit<unknown>): Required<WorkflowLimit<unknown>
   }
   return {
     by,
-    ...numbersOf<Record<"runs" | "rate" | "burst", number>>(numbers, {
-      defaults: { runs: Infinity, rate: Infinity, burst: Math.max(1, limit.rate ?? 1) },
+    ...numbersOf<Record<"runs" | "rate" | "burst", number>>({ runs, rate, burst }, {
+      defaults: { runs: Infinity, rate: Infinity, burst: Math.max(1, rate ?? 1) },
       rules: {
         runs: { from: 1, whole: true, endless: true },
         rate: { from: 0, above: true, endless: true },
