@@ -59,6 +59,7 @@ import {
   DEFAULT_BROKER_LEASE,
   type InternalMember,
   type InternalReserved,
+  type Member,
   MESSAGES_AWAITING_FORWARD,
   type Reserved,
 } from "./member.ts";
@@ -106,8 +107,7 @@ const MAX_LATE_SUCCESSES = 4_096;
 
 /** Options of {@link Consumer}. */
 export interface ConsumerOptions
-  extends
-    Pick<InternalMember, "lease" | "renew" | "retire" | "retiresFromQueue" | "pipelined" | "retryShare"> {
+  extends Pick<Member, "lease" | "renew" | "retire" | "retiresFromQueue" | "pipelined"> {
   /** Topic of the subscription, for the log. */
   readonly topic: string;
   /** Handles one delivery. */
@@ -132,6 +132,9 @@ export interface ConsumerOptions
   /** Logs failures of the broker, and each dead letter. */
   readonly log: Logger;
 }
+
+/** {@link ConsumerOptions}, plus what only muon's built-in drivers provide. */
+export type InternalConsumerOptions = ConsumerOptions & Pick<InternalMember, "retryShare">;
 
 /** A message that is reserved for this subscription, and whose result has not been reported yet. */
 interface HeldMessage {
@@ -161,7 +164,7 @@ interface HeldMessage {
  * ```
  */
 export class Consumer implements Subscription {
-  readonly #options: ConsumerOptions;
+  readonly #options: InternalConsumerOptions;
   readonly #logFields: { readonly topic: string; readonly queue: string | undefined };
   readonly #retryPolicy: RetryPolicy;
   readonly #pacer: Pacer;

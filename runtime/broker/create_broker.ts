@@ -25,7 +25,7 @@ import {
   type SubscribeOptions,
   type Subscription,
 } from "./broker.ts";
-import { Consumer, DEFAULT_CONCURRENCY } from "./consumer.ts";
+import { Consumer, DEFAULT_CONCURRENCY, type InternalConsumerOptions } from "./consumer.ts";
 import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } from "./delivery_policy.ts";
 import type { BrokerDriver, InternalJoinOptions, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
@@ -303,7 +303,7 @@ class DriverBroker implements Broker {
         log.warn("subscription not removed, it expires by itself", { topic, queue: join.queue, error });
       }
     };
-    return new Consumer({
+    const consumerOptions: InternalConsumerOptions = {
       topic,
       handle,
       subscribe,
@@ -320,7 +320,8 @@ class DriverBroker implements Broker {
       ...(queueMember.retire && { retire: queueMember.retire.bind(queueMember) }),
       buried: () => void (this.deadLetters instanceof StoredDeadLetters && this.deadLetters.total++),
       ended: leaveQueue,
-    });
+    };
+    return new Consumer(consumerOptions);
   }
 
   async #joinFirstQueue(driver: QueueDriver, topic: string, join: JoinOptions): Promise<InternalMember> {
