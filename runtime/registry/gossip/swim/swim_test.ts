@@ -118,6 +118,15 @@ test("a member refutes a report of its death before anybody believes it, and ign
   });
 });
 
+test("a member that responds only over TCP outlives a report of its death", async () => {
+  await inRing(2, async ({ sim, members: [accused, caller] }) => {
+    accused!.receive = () => {};
+    caller!.receive({ ...accused!.self, type: "dead", from: "x" }, accused!.self);
+    await sim.sleep(1_000);
+    assert.deepEqual([caller!.size, caller!.counts.death], [2, 0]);
+  });
+});
+
 test("a second member with the same name does not take over the first one's address", async () => {
   await inRing(2, ({ members: [a, b] }) => {
     a!.receive({ type: "alive", info: { ...b!.self, port: 1, incarnation: 9 } }, b!.self);
