@@ -55,7 +55,7 @@ export interface GuardedHandlers extends Pick<SiteProtocol, "hasApp" | "native">
    * any host name. If it returns `undefined`, the request stays refused.
    */
   readonly isReady?: () => boolean | undefined;
-  /** Is told of each request that the guard has responded to, and that therefore reaches no handler. */
+  /** Called for each request that the guard has responded to, and that therefore reaches no handler. */
   readonly onRefusal?: (request: BareRequest, response: Response) => void;
 }
 
