@@ -6,12 +6,13 @@ import { join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { createService, SILENT } from "../../mod.ts";
+import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { sessions } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { inMemory } from "../../testing/in_memory.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { defineWeb } from "../../web/site/mod.ts";
+import { createSocketClient } from "../../web/client/sockets.ts";
+import { defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { snippetsOf } from "../support/snippets.ts";
 
 // Inside the tree, so that the files find the package as their readers' files do.
@@ -28,8 +29,16 @@ describe("the application for several organisations", () => {
     // The erasure begins at once.
     for (const { file, code } of files) await writeFile(join(folder, file), code.replace("60_000", "1"));
     for (const { file } of files) Object.assign(app, await import(pathToFileURL(join(folder, file)).href));
-    service = createService({ ...inMemory(), log: SILENT, web: defineWeb({}), publicAddress: "127.0.0.1:0" })
-      .handle(app.Teams).handle(app.Notes).handle(app.Erasure);
+    @Service("echo", { interceptors: app.role("member") })
+    class Echo {
+      @Method({ kind: "bidi", input: app.Org, output: app.Org, http: "GET /orgs/:org/echo" })
+      async *echo(items) {
+        yield* items;
+      }
+    }
+    const web = defineWeb({ handlers: [typedCalls] });
+    service = createService({ ...inMemory(), log: SILENT, web, publicAddress: "127.0.0.1:0" })
+      .handle(Echo).handle(app.Teams).handle(app.Notes).handle(app.Erasure);
     await service.start();
   });
   after(async () => {
@@ -195,6 +204,41 @@ describe("the application for several organisations", () => {
     await until(() => ofBeta.text.includes("beta 3"));
     assert.doesNotMatch(ofMember.text + ofKey.text, /beta/);
     assert.doesNotMatch(ofBeta.text, /acme/);
+  });
+
+  test("a key opens a stream through the query, and only in its organisation", async () => {
+    const [acme, beta] = [await found("acme"), await found("beta")];
+    const statusAt = ({ path }) =>
+      statusOf(
+        { accept: "text/event-stream" },
+        `GET ${path}/live?access_token=${acme.memberKey["x-api-key"]}`,
+      );
+    assert.deepEqual([await statusAt(acme), await statusAt(beta)], [200, 403]);
+  });
+
+  test("a key opens a socket only in its organisation, until the key is removed", async () => {
+    const [acme, beta] = [await found("acme"), await found("beta")];
+    const token = acme.memberKey["x-api-key"];
+    const client = createSocketClient("echo", {
+      url: `http://${service.publicAddress}`,
+      routes: true,
+      token,
+    });
+    await assert.rejects(Array.fromAsync(client.echo({ org: beta.org })), { status: "permission_denied" });
+
+    const items = client.echo({ org: acme.org })[Symbol.asyncIterator]();
+    assert.deepEqual((await items.next()).value, { org: acme.org });
+    await service.use(app.apiKeys).delete(app.keyOf(acme.org, token));
+    await assert.rejects(items.next(), { status: "unauthenticated" });
+  });
+
+  test("a later item of a stream cannot name another organisation", async () => {
+    const [acme, beta] = [await found("acme"), await found("beta")];
+    const inputs = (async function* () {
+      yield* [{ org: acme.org }, { org: beta.org }];
+    })();
+    const outputs = service.client("echo").echo(inputs, { metadata: acme.memberKey });
+    await assert.rejects(Array.fromAsync(outputs), { status: "permission_denied" });
   });
 
   test("an erasure removes all entries of one organisation, and none of another", async () => {
