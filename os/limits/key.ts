@@ -60,18 +60,26 @@ function textOfKey(key: unknown): string {
 }
 
 /**
- * Handles an error of `by`, which gets the input before the schema validates it. If the input is invalid, returns an
- * empty key, so that the call continues and fails with the schema's own error. The call is still counted, because an
- * inner interceptor may repair the input. Any other error is rethrown.
+ * Handles an error of `by`. If the input is invalid, returns an empty key, so that the call continues and fails with the
+ * schema's own error. The call is still counted, because an inner interceptor may repair the input. Any other error is
+ * rethrown.
  */
 async function keyAfterFailure(call: Invocation, error: unknown): Promise<string> {
-  const { definition, subscription } = call.context as ServerCall;
-  const schema = (definition ?? subscription)?.input;
-  if (schema === undefined || error instanceof MuonError || isStream(call.input)) throw error;
   try {
-    await (definition === undefined ? validateDelivered : validate)(schema, call.input, "input");
+    await checkInputAfterFailure(call, error);
   } catch {
     return "";
   }
   throw error;
+}
+
+/**
+ * Throws the schema's error if an invalid input may be why a function of a limit has failed. These functions get the
+ * input before the schema has validated it.
+ */
+export async function checkInputAfterFailure(call: Invocation, error: unknown): Promise<void> {
+  const { definition, subscription } = call.context as ServerCall;
+  const schema = (definition ?? subscription)?.input;
+  if (schema === undefined || error instanceof MuonError || isStream(call.input)) return;
+  await (definition === undefined ? validateDelivered : validate)(schema, call.input, "input");
 }

@@ -15,6 +15,7 @@ import { freeUnusedTimeSlot, type LimitsPerKey, tryAdmit } from "./admission.ts"
 import { limiterStoreResource } from "./limiter_store.ts";
 import { type LimitKeyFunction, limitKeyOf } from "./key.ts";
 import { runWithLease } from "./lease.ts";
+import { type LimitNumbers, limitsOf } from "./numbers.ts";
 import { checkQueuesAreUnshared, limitPositionOf } from "./placement.ts";
 import { rateText } from "./rate_text.ts";
 import { RecheckScheduler } from "./rechecks.ts";
@@ -25,10 +26,13 @@ import {
   type LimitedCall,
   type LimitInService,
   tryAdmitEvent,
+  type WaitEntry,
 } from "./event_slots.ts";
 
 /** The validated options of a shared limit. */
-export interface SharedLimitOptions extends LimitsPerKey {
+export interface SharedLimitOptions {
+  /** The rate and the concurrency. */
+  readonly numbers: LimitNumbers;
   /** Returns the key to count under. If `undefined`, all calls and events have the same key. */
   readonly by: LimitKeyFunction | undefined;
   /** The name of the limit. If `undefined`, the name is derived from the limit's position among the interceptors. */
@@ -50,25 +54,29 @@ const OUTAGE_RETRY_DELAY = { least: 1_000, most: 30_000 } as const;
 const dueTimesOfPostponements = new WeakMap<object, number>();
 
 /** Creates the interceptor that enforces a limit across all nodes that share a store. */
-export function sharedLimit({ by, name, ...limits }: SharedLimitOptions): Interceptor {
+export function sharedLimit({ by, name, numbers }: SharedLimitOptions): Interceptor {
   /** The limit's position among the interceptors, by service name. */
   const positionsByService = new Map<string, string>();
-  const recheckScheduler = new RecheckScheduler(limits.pace);
-  const limitInService = (service: string): LimitInService => {
+  const fixedLimits = typeof numbers === "function" ? undefined : numbers;
+  const recheckScheduler = new RecheckScheduler(fixedLimits?.pace);
+  const limitInService = (service: string, limits: LimitsPerKey): LimitInService => {
     // Include the position in the id, because two limits may have the same name. A limit that another interceptor wraps
     // has no known position, so its rate and concurrency identify it.
     return {
-      limit: hashedNameOf(name, positionsByService.get(service) ?? limits),
+      limit: hashedNameOf(name, positionsByService.get(service) ?? fixedLimits),
       limits,
       rechecks: recheckScheduler,
     };
   };
   const interceptor: Interceptor = (next) => async (call) => {
     const key = await limitKeyOf(call, by);
+    const limits = await limitsOf(call, numbers);
+    if (limits.pace === undefined && limits.concurrency === undefined) return await next(call);
     const limiterStore = call.use(limiterStoreResource);
     // Fall back to the endpoint and the limit's values if the position is unknown. The service's startup does not see a
     // limit that another interceptor wraps.
-    const scope = name ?? [call.service, positionsByService.get(call.service) ?? [call.endpoint, limits]];
+    const scope = name ??
+      [call.service, positionsByService.get(call.service) ?? [call.endpoint, fixedLimits]];
     const limitedCall = {
       call,
       limits,
@@ -77,7 +85,14 @@ export function sharedLimit({ by, name, ...limits }: SharedLimitOptions): Interc
       id: uuid(limiterStore.system.entropy),
     };
     if (call.kind !== "event") return await handleCall(limitedCall, next, by && "limit_of_key");
-    return await handleEvent({ ...limitedCall, ...limitInService(call.service) }, next);
+    const serviceLimit = limitInService(call.service, limits);
+    // Register the limit with its subscription here too, because startup does not see a limit that another interceptor
+    // wraps. If the numbers are functions, each recheck passes the interceptors instead, and so finds a changed plan.
+    const { subscription } = call.context as ServerCall;
+    const entry = subscription === undefined || fixedLimits === undefined
+      ? { name: undefined, stored: undefined }
+      : SubscriptionLimits.join(subscription, serviceLimit).entryOf(call);
+    return await handleEvent({ ...limitedCall, ...serviceLimit }, entry, next);
   };
   const needs: InterceptorNeeds = {
     postponesEvents: true,
@@ -86,8 +101,11 @@ export function sharedLimit({ by, name, ...limits }: SharedLimitOptions): Interc
       positionsByService.set(definition.name, limitPositionOf(interceptor, { definition, process }));
       return [limiterStoreResource];
     },
-    joinSubscription: (subscription, service) =>
-      void SubscriptionLimits.join(subscription, limitInService(service)),
+    joinSubscription(subscription, service) {
+      if (fixedLimits !== undefined) {
+        SubscriptionLimits.join(subscription, limitInService(service, fixedLimits));
+      }
+    },
   };
   return Object.assign(interceptor, needs);
 }
@@ -117,15 +135,9 @@ async function handleCall(
   throw withReason(error, reason);
 }
 
-async function handleEvent(limitedCall: LimitedCall, next: Handler): Promise<unknown> {
-  const { call, gates: limiterStore, name, limit, limits, rechecks: recheckScheduler } = limitedCall;
+async function handleEvent(limitedCall: LimitedCall, entry: WaitEntry, next: Handler): Promise<unknown> {
+  const { gates: limiterStore, name, limits, rechecks: recheckScheduler } = limitedCall;
   const { clock } = limiterStore.system;
-  // Register the limit with its subscription here too, because startup does not see a limit that another interceptor
-  // wraps.
-  const { subscription } = call.context as ServerCall;
-  const entry = subscription === undefined
-    ? { name: undefined, stored: undefined }
-    : SubscriptionLimits.join(subscription, { limit, limits, rechecks: recheckScheduler }).entryOf(call);
   const [dueAt, redeliverAt] = await tryAdmitEvent(limitedCall, { entry }).then(
     (dueAt) => [dueAt, dueAt && recheckScheduler.returnOf(dueAt, clock)],
     (error) => {

@@ -11,18 +11,22 @@ import { checkNames } from "../../runtime/model/policy.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { type InterceptorNeeds, interceptorsOf } from "../../runtime/server/interceptor_needs.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { RateLimit } from "../../runtime/util/rate_limit.ts";
+import { type Rate, RateLimit } from "../../runtime/util/rate_limit.ts";
+import type { LimitsPerKey } from "../limits/admission.ts";
 import type { RateAndBurst } from "../limits/time_slots.ts";
 import { type LimitKeyFunction, limitKeyOf } from "../limits/key.ts";
 import { LIMIT_ERROR_ID, sharedLimit } from "../limits/shared_limit.ts";
-import { perSecond } from "../limits/written_rate.ts";
+import { type LimitNumbers, limitNumbersOf, limitsOf, type PerKey } from "../limits/numbers.ts";
 
-/** Options of {@link limit}. `I` is the type of the method's input or of the event. */
+/**
+ * Options of {@link limit}. `I` is the type of the method's input or of the event. Each number may be a function with the
+ * parameters of `by`, so that it can differ by key. `Infinity` as `rate` or `concurrency` limits nothing.
+ */
 export interface LimitOptions<I = unknown> {
   /** The number of calls per second, which may be a fraction, or a text such as `"50/s"`, `"300/m"` or `"1000/h"`. */
-  readonly rate: number | string;
+  readonly rate: PerKey<number | string, I>;
   /** The number of calls that may arrive at once after a pause. @default {the number in `rate`, and at least 1} */
-  readonly burst?: number;
+  readonly burst?: PerKey<number, I>;
   /**
    * Returns the key under which a call is counted, such as an account's id. Each key has its own limit, and all calls
    * with the key `undefined` share one. Without `shared`, a key has up to 256 characters. The input or event is passed
@@ -44,7 +48,7 @@ export interface SharedLimitOptions<I = unknown> extends Partial<LimitOptions<I>
   /** All nodes share the limit. */
   readonly shared: true;
   /** How many handlers of one key may run at a time, up to 1,000. @default {any number} */
-  readonly concurrency?: number;
+  readonly concurrency?: PerKey<number, I>;
   /**
    * Limits with the same name share one count, even in different services. Give them the same numbers.
    *
@@ -55,8 +59,6 @@ export interface SharedLimitOptions<I = unknown> extends Partial<LimitOptions<I>
 
 /** The maximum length of a key. Callers often choose the key, and up to 100,000 keys are held in memory. */
 const MAX_KEY_LENGTH = 256;
-/** The largest allowed `concurrency`. It is bounded because all leases of a key are in one entry of the store. */
-const MAX_CONCURRENCY = 1_000;
 
 /**
  * Limits the rate of calls on each node. With `shared`, limits calls and events on all nodes together. Calls over the
@@ -77,7 +79,6 @@ const MAX_CONCURRENCY = 1_000;
 export function limit<I = unknown>(options: LimitOptions<I> | SharedLimitOptions<I>): Interceptor {
   checkNames(options, { names: ["rate", "burst", "by", "shared", "concurrency", "name"], of: "limit" });
   const { by, shared = false } = options;
-  const { rate, burst } = perSecond(options);
   const { concurrency, name } = options as SharedLimitOptions<I>;
   if (by !== undefined && typeof by !== "function") {
     throw new TypeError(`limit: by must be a function: current value is ${valueText(by)}`);
@@ -86,59 +87,33 @@ export function limit<I = unknown>(options: LimitOptions<I> | SharedLimitOptions
     throw new TypeError(`limit: shared must be true or false: current value is ${valueText(shared)}`);
   }
   if (!shared) {
-    if (concurrency === undefined && name === undefined) return localLimit(checkedRate(rate, burst), by);
+    if (concurrency === undefined && name === undefined) return localLimit(limitNumbersOf(options), by);
     throw new TypeError("limit: concurrency and name need shared: true");
   }
   if (name !== undefined && (typeof name !== "string" || name === "")) {
     throw new TypeError(`limit: name must be a text that is not empty: current value is ${valueText(name)}`);
   }
-  if (
-    concurrency !== undefined &&
-    !(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= MAX_CONCURRENCY)
-  ) {
-    throw new RangeError(
-      `limit: concurrency must be a whole number from 1 to ${MAX_CONCURRENCY}: current value is ${
-        valueText(concurrency)
-      }`,
-    );
-  }
-  const isOnlyConcurrency = concurrency !== undefined && rate === undefined && burst === undefined;
-  return sharedLimit({
-    pace: isOnlyConcurrency ? undefined : checkedRate(rate, burst),
-    concurrency,
-    by,
-    name,
-  });
+  return sharedLimit({ numbers: limitNumbersOf(options), by, name });
 }
 
-function checkedRate(rate: number | undefined, burst: number = Math.max(1, rate ?? 1)): RateAndBurst {
-  if (rate === undefined || !(Number.isFinite(rate) && rate > 0)) {
-    throw new RangeError(`limit: rate must be above 0 calls a second: current value is ${valueText(rate)}`);
-  }
-  if (!(Number.isFinite(burst) && burst >= 1)) {
-    throw new RangeError(`limit: burst must be at least 1: current value is ${valueText(burst)}`);
-  }
-  return { rate, burst };
-}
-
-function localLimit({ rate, burst }: RateAndBurst, by: LimitKeyFunction | undefined): Interceptor {
-  const ratePerPeriod = rate >= 1 ? { requests: rate, period: 1_000 } : { requests: 1, period: 1_000 / rate };
+function localLimit(numbers: LimitNumbers, by: LimitKeyFunction | undefined): Interceptor {
   const buckets: Resource<RateLimit> = {
     name: "rate limit",
     lasting: true,
     open: ({ system: { clock } }) =>
-      new RateLimit({ ...ratePerPeriod, burst }, { clock, id: LIMIT_ERROR_ID, reason: by && "limit_of_key" }),
+      new RateLimit({ clock, id: LIMIT_ERROR_ID, reason: by && "limit_of_key" }),
   };
   const interceptor: Interceptor = (next) => (call) => {
     // Let events pass: a refused event would use up its retries, and become a dead letter.
     if (call.kind === "event" && call.side === "server") return next(call);
-    const admitCall = (key: string) => {
+    const admitCall = (key: string, { pace }: LimitsPerKey) => {
       checkKeyLength(key);
-      call.use(buckets).take(key);
+      if (pace !== undefined) call.use(buckets).take(key, ratePerPeriod(pace));
       return next(call);
     };
     const key = limitKeyOf(call, by);
-    return isPromise(key) ? key.then(admitCall) : admitCall(key);
+    if (typeof numbers !== "function" && !isPromise(key)) return admitCall(key, numbers);
+    return Promise.resolve(key).then(async (key) => admitCall(key, await limitsOf(call, numbers)));
   };
   const needs: InterceptorNeeds = {
     prepareFor({ name: service, subscriptions }) {
@@ -154,6 +129,10 @@ function localLimit({ rate, burst }: RateAndBurst, by: LimitKeyFunction | undefi
     },
   };
   return Object.assign(interceptor, needs);
+}
+
+function ratePerPeriod({ rate, burst }: RateAndBurst): Rate {
+  return rate >= 1 ? { requests: rate, period: 1_000, burst } : { requests: 1, period: 1_000 / rate, burst };
 }
 
 function checkKeyLength(key: string): void {

@@ -37,7 +37,6 @@ export function retryInfo(wait: number): ErrorDetail {
 
 /** Limits the request rate of each client. */
 export class RateLimit {
-  readonly #rate: Rate;
   readonly #clock: Clock;
   readonly #id: string;
   readonly #reason: ErrorReason | undefined;
@@ -46,7 +45,6 @@ export class RateLimit {
 
   /** @param options `id` and `reason` are set on the errors that the limiter throws. */
   constructor(
-    rate: Rate,
     { clock, id, reason }: {
       readonly clock: Clock;
       readonly id: string;
@@ -55,19 +53,20 @@ export class RateLimit {
   ) {
     this.#id = id;
     this.#reason = reason;
-    this.#rate = rate;
     this.#clock = clock;
   }
 
   /**
-   * Counts a request.
+   * Counts a request against the rate that the client has now.
    *
    * @throws {MuonError} `resource_exhausted` if the client has sent too many requests. The error says when to try
    *   again.
    */
-  take(client: string): void {
-    const { requests, period, burst = requests } = this.#rate;
+  take(client: string, { requests, period, burst = requests }: Rate): void {
     const now = this.#clock.now();
+    // Count what a client has used under a lower rate as one full burst at most, so that a raised rate applies at once.
+    const latestFullAt = now + (burst + 1) * period / requests;
+    if (this.#fullAt.get(client)! > latestFullAt) this.#fullAt.set(client, latestFullAt - period / requests);
     const nextFullAt = Math.max(this.#fullAt.get(client) ?? 0, now) + period / requests;
     const waitMs = nextFullAt - now - burst * period / requests;
     // Allow a small tolerance, because rounding errors add up over a burst, and grow with the clock's value.

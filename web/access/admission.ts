@@ -17,7 +17,7 @@ import {
   type UnknownAddress,
 } from "../../runtime/system/peer_address.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { RateLimit } from "../../runtime/util/rate_limit.ts";
+import { type Rate, RateLimit } from "../../runtime/util/rate_limit.ts";
 import { ANONYMOUS, checkSameAccount } from "./accounts.ts";
 import type { Account, Authorize, Called } from "./authorize.ts";
 import { networkOf } from "../../runtime/system/private_network.ts";
@@ -72,7 +72,8 @@ export class Admission {
   /** Whether a request can be refused. */
   readonly checksCallers: boolean;
   readonly #authorize: Authorize | undefined;
-  readonly #rateLimit: RateLimit | undefined;
+  readonly #rate: Rate | undefined;
+  readonly #rateLimit: RateLimit;
   readonly #trustedProxies: number | undefined;
   /** The proxy headers that are dropped from requests. Without a trusted proxy, the client itself could have set them. */
   readonly #untrustedHeaders: readonly string[];
@@ -86,9 +87,8 @@ export class Admission {
     this.checksCallers = (authorize ?? rate) !== undefined;
     this.#log = log;
     this.#authorize = authorize && withPublicMethods(authorize);
-    this.#rateLimit = rate === undefined
-      ? undefined
-      : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
+    this.#rate = rate === undefined ? undefined : parseRate(rate);
+    this.#rateLimit = new RateLimit({ clock, id: "muon.api" });
     checkProxiesForRate(rate, trustedProxies);
     this.#untrustedHeaders = trustedProxies ? [] : PROXY_HEADERS;
   }
@@ -160,8 +160,8 @@ export class Admission {
   }
 
   #countByAddress({ address, unknown }: Client): void {
-    if (this.#rateLimit === undefined) return;
-    if (unknown === undefined) return this.#rateLimit.take(networkOf(address));
+    if (this.#rate === undefined) return;
+    if (unknown === undefined) return this.#rateLimit.take(networkOf(address), this.#rate);
     this.#log?.error("rate cannot count a request", { reason: UNKNOWN_ADDRESS_TEXTS[unknown] });
     throw new MuonError("internal", "the address of the client is not known: see the log", { id: SITE_NAME });
   }
@@ -170,7 +170,9 @@ export class Admission {
     const { address, unknown } = client;
     const account = caller === ANONYMOUS ? undefined : caller;
     if (account === undefined) this.#countByAddress(client);
-    else this.#rateLimit?.take(`account ${account.name}\n${account.metadata?.[ACCOUNT_ISSUER]}`);
+    else if (this.#rate !== undefined) {
+      this.#rateLimit.take(`account ${account.name}\n${account.metadata?.[ACCOUNT_ISSUER]}`, this.#rate);
+    }
     return {
       address,
       without: [...this.#untrustedHeaders, ...account?.secrets ?? []],
