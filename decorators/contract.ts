@@ -36,7 +36,7 @@ export type { WorkflowContract } from "../runtime/model/workflow.ts";
 export type { Calls, Contract, ContractOptions, MethodContract } from "./contract_types.ts";
 
 const RENAME_HINT = `the option name: "…"`;
-const METHOD_OPTIONS: readonly string[] = ["input", "output", "kind", "name", ...CALL_OPTIONS];
+const METHOD_OPTIONS: readonly string[] = ["input", "output", "kind", "name", "upload", ...CALL_OPTIONS];
 
 /**
  * Creates the definition of a service from schemas. Callers are typed with the values as they arrive over the network,

@@ -67,7 +67,9 @@ export function endpointOf(
   options: MethodOptions,
   { name, member, at, problems }: At & Pick<EndpointDefinition, "name" | "member">,
 ): EndpointDefinition {
-  const { input, output, errors, kind, timeout, description, http } = options;
+  const { input, output, errors, kind, description, http } = options;
+  // An upload has no default timeout, because its duration depends on its size and on the sender's network.
+  const { timeout = options.upload && Infinity } = options;
   const takesStream = kind === "client" || kind === "bidi";
   const isGet = http !== undefined && String(http).startsWith("GET ") && !takesStream;
   const { readOnly = isGet } = options;

@@ -1,12 +1,12 @@
 /**
- * Checks and records the options of a method that concern its output stream.
+ * Checks and records the options of a method that concern its streams.
  *
  * @module
  */
 
 import { ENDLESS } from "../runtime/model/endless.ts";
 import { valueText } from "../runtime/model/errors.ts";
-import { HTTP_EVENTS } from "../runtime/model/http_route.ts";
+import { HTTP_EVENTS, UPLOAD_MAX_SIZE } from "../runtime/model/http_route.ts";
 import { RESUME_BY } from "../runtime/model/resume.ts";
 import { Shape } from "../runtime/model/schema/json_shape.ts";
 import { jsonSchema } from "../runtime/model/schema/schema.ts";
@@ -15,8 +15,8 @@ import type { MethodOptions } from "./options.ts";
 const ID_TYPES: readonly string[] = ["string", "number", "integer", "bigint"];
 
 /**
- * Returns the metadata of an endpoint with `endless`, `serverSentEvents` and `resumeBy` added. Clients and gateways
- * read these options from the metadata.
+ * Returns the metadata of an endpoint with `endless`, `serverSentEvents`, `resumeBy` and `upload` added. Clients and
+ * gateways read these options from the metadata.
  *
  * @throws {TypeError} If an option does not fit the method.
  */
@@ -24,8 +24,10 @@ export function withStreamOptions(
   metadata: MethodOptions["metadata"],
   options: MethodOptions,
 ): MethodOptions["metadata"] {
-  const problem = endlessProblem(options) ?? eventsProblem(options) ?? resumeProblem(options);
+  const problem = endlessProblem(options) ?? eventsProblem(options) ?? resumeProblem(options) ??
+    uploadProblem(options);
   if (problem !== undefined) throw new TypeError(problem);
+  if (options.upload) metadata = { ...metadata, [UPLOAD_MAX_SIZE]: String(options.upload.maxSize) };
   if (options.endless) metadata = { ...metadata, [ENDLESS]: "true" };
   if (options.serverSentEvents) metadata = { ...metadata, [HTTP_EVENTS]: "true" };
   return options.resumeBy === undefined ? metadata : { ...metadata, [RESUME_BY]: options.resumeBy };
@@ -55,6 +57,23 @@ function resumeProblem(options: MethodOptions): string | undefined {
   if (isId) return kindProblem("resumeBy", options);
   return "resumeBy must be a field of the output that is a string, a number or a bigint: " +
     `current value is ${valueText(resumeBy)}`;
+}
+
+function uploadProblem({ upload, body, input, kind, endless, resumeBy }: MethodOptions): string | undefined {
+  if (upload === undefined) return undefined;
+  const { maxSize, ...others } = Object(upload);
+  if (typeof maxSize !== "number" || !(maxSize > 0) || Object.keys(others).length > 0) {
+    return `upload must be { maxSize }, with a number of bytes above 0: current value is ${
+      valueText(upload)
+    }`;
+  }
+  if (body === undefined || Shape.of(jsonSchema(input, "input").schema).field(body)?.isAny === false) {
+    return "upload needs the option body, with a field of the input that is z.instanceof(ReadableStream)";
+  }
+  if (kind === "client" || kind === "bidi") return `upload needs a single input, but kind is "${kind}"`;
+  return endless || resumeBy !== undefined
+    ? "upload does not fit endless and resumeBy, because an upload cannot be sent again"
+    : undefined;
 }
 
 function mayBeId(item: Shape, name: string): boolean {

@@ -32,3 +32,18 @@ test("serverSentEvents and resumeBy need a method that only returns a stream", (
   assert.throws(() => define({ serverSentEvents: "yes" }), /serverSentEvents must be true or false/);
   assert.equal(define({ serverSentEvents: false }).endpoints[0].metadata, undefined);
 });
+
+test("an upload needs a limit, a field for its stream, and a call that is made once", () => {
+  const input = z.object({ name: z.string(), data: z.instanceof(ReadableStream) });
+  const upload = (options) =>
+    define({ input, body: "data", upload: { maxSize: 1 }, ...options }).endpoints[0];
+  assert.deepEqual([upload().timeout, upload({ timeout: 9 }).timeout], [Infinity, 9]);
+  for (const value of [true, null, 5, {}, { maxSize: 0 }, { maxSize: "5" }, { maxSize: 5, timeout: 1 }]) {
+    assert.throws(() => upload({ upload: value }), /upload must be \{ maxSize \}/);
+  }
+  for (const body of [undefined, "name"]) assert.throws(() => upload({ body }), /needs the option body/);
+  for (const kind of ["client", "bidi"]) assert.throws(() => upload({ kind }), /needs a single input/);
+  for (const option of [{ endless: true }, { resumeBy: "id" }]) {
+    assert.throws(() => upload(option), /cannot be sent again/);
+  }
+});

@@ -10,6 +10,7 @@ import { valueText } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/model/resource.ts";
+import { uploadOf } from "../../runtime/model/upload.ts";
 import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
 import { withMembers } from "../../runtime/server/served.ts";
 import type { Shortcut, ShortcutTarget } from "../../runtime/server/shortcuts.ts";
@@ -53,7 +54,9 @@ export function createShortcutInterceptor(
     if (interceptors.indexOf(throwIfMisplaced) < interceptors.length - 1) {
       throw unsuitableMethodError(site, `${name}() ${ruleText}`);
     }
-    if (kind !== "unary") throw unsuitableMethodError(site, `${name}() does not work with streams`);
+    if (kind !== "unary" || uploadOf(endpoint.metadata) !== undefined) {
+      throw unsuitableMethodError(site, `${name}() does not work with streams`);
+    }
     const { respond, uses, metadata, events } = install(site);
     const refuseStream = (value: unknown): unknown => {
       if (!isStream(value)) return value;

@@ -34,6 +34,7 @@ import type { Answers } from "./pending_call.ts";
 import { hasUntriedNode } from "./pick_node.ts";
 import { type Route, whereOf } from "./target.ts";
 import { countUnanswered } from "./unanswered_calls.ts";
+import { uploadItems, uploadMarshal } from "./upload.ts";
 
 /** The call that an {@link Attempt} belongs to. */
 export interface AttemptedCall {
@@ -172,7 +173,12 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   get streams(): boolean {
-    return (this.route.kind ?? "unary") !== "unary" || this.#call.passed.isStream;
+    return (this.route.kind ?? "unary") !== "unary" || this.sendsStream;
+  }
+
+  /** Whether the input is a stream, or has an upload. */
+  get sendsStream(): boolean {
+    return this.route.upload !== undefined || this.#call.passed.isStream;
   }
 
   /** Whether the attempt is a stream that its node has accepted, so that the default timeout no longer applies. */
@@ -242,12 +248,7 @@ export class Attempt implements ReplySink, CalledMethod {
     }
     if (call.ended !== undefined) throw call.ended;
     const timeout = call.deadline === undefined ? Infinity : Math.ceil(call.deadline - this.#now());
-    if (call.passed.isStream) {
-      return await this.#sendInputStream(connection, {
-        input: call.passed.current() as AsyncIterable<unknown>,
-        timeout,
-      });
-    }
+    if (this.sendsStream) return await this.#sendInputStream(connection, timeout);
     this.#response = Promise.withResolvers();
     this.send(connection, timeout);
     return await this.#response.promise;
@@ -441,7 +442,7 @@ export class Attempt implements ReplySink, CalledMethod {
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
     // If the connection derives the trace context itself, leave it out of the metadata. Calls of different traces can
     // then share one request header.
-    const omitsTrace = connection.derivesTrace === true && !call.passed.isStream;
+    const omitsTrace = connection.derivesTrace === true && !this.sendsStream;
     const metadata = omitsTrace ? call.metadata.bare : call.metadata;
     return target.head(this.route, {
       contentType,
@@ -452,10 +453,10 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   /** Sends a stream of inputs and returns the response. */
-  async #sendInputStream(
-    connection: Connection,
-    { input, timeout }: { readonly input: AsyncIterable<unknown>; readonly timeout: number },
-  ): Promise<unknown> {
+  async #sendInputStream(connection: Connection, timeout: number): Promise<unknown> {
+    const { upload } = this.route;
+    const value = this.#call.passed.current();
+    const input = upload === undefined ? value as AsyncIterable<unknown> : uploadItems(value, upload.field);
     const requestHeader = this.#createRequestHeader(connection, timeout);
     const exchange = this.#inputStream = connection.open(requestHeader, this.#call.signal);
     if (exchange.started !== undefined) await exchange.started;
@@ -463,7 +464,7 @@ export class Attempt implements ReplySink, CalledMethod {
     let inputError: MuonError | undefined;
     void pump(input, {
       exchange,
-      marshal: this.#encoding!.marshal,
+      marshal: upload === undefined ? this.#encoding!.marshal : uploadMarshal(this.#encoding!.marshal),
       endpoint: this.#plan.target.endpoint,
       failed: (error) => {
         inputError = MuonError.from(error, { status: "canceled", id: "muon.client" });

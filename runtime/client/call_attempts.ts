@@ -162,7 +162,7 @@ export class CallAttempts implements AttemptedCall {
       if (pick !== undefined) {
         const attempt = this.#beginAttempt(pick, now);
         const { connection } = attempt;
-        if (connection !== undefined && attempt.isReady(connection)) {
+        if (connection !== undefined && attempt.isReady(connection) && !attempt.sendsStream) {
           return attempt.send(connection, this.#lifetime.left(now));
         }
       }

@@ -8,6 +8,7 @@
 import { RESERVED_HANDLER } from "../model/definition.ts";
 import { ENDLESS } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
+import { HTTP_BODY, UPLOAD_MAX_SIZE } from "../model/http_route.ts";
 import { IDEMPOTENCY_KEY, KEY_REQUIRED } from "../model/idempotency.ts";
 import { Metadata } from "../model/metadata.ts";
 import { AUTHORITY } from "../model/record/foreign_nodes.ts";
@@ -217,7 +218,8 @@ function parseRecord(body: Uint8Array, name: string): ServiceRecord | undefined 
 }
 
 function endpointRecordOf(method: MethodOptions): EndpointRecord {
-  const { name, member, kind = "", idempotent, once, requiresKey, endless, resumeBy, timeout } = method;
+  const { name, member, kind = "", idempotent, once, requiresKey, endless, resumeBy, upload, timeout } =
+    method;
   const metadata = {
     member,
     kind,
@@ -226,6 +228,7 @@ function endpointRecordOf(method: MethodOptions): EndpointRecord {
     [ENDLESS]: String(endless),
     [RESUME_BY]: String(resumeBy ?? ""),
     [IDEMPOTENCY_KEY]: requiresKey === true ? KEY_REQUIRED : String(once),
+    ...upload && { [HTTP_BODY]: String(upload.field), [UPLOAD_MAX_SIZE]: String(upload.maxSize) },
   };
   return { name, request: null, response: null, metadata };
 }

@@ -25,6 +25,7 @@ import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import { isUnlisted } from "../model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 import { RESUME_BY } from "../model/resume.ts";
+import { type Upload, uploadOf } from "../model/upload.ts";
 import { isAuthority } from "../system/host_port.ts";
 import type { RequestHeader } from "../transport/transport.ts";
 import { unknownName } from "../util/suggest.ts";
@@ -48,6 +49,8 @@ export interface Route {
   readonly endless?: boolean;
   /** The field of an item by which the stream resumes. @default {none} */
   readonly resumeBy?: string | undefined;
+  /** The upload that the method takes. @default {none} */
+  readonly upload?: Upload | undefined;
   /** Timeout of a call in ms, if the definition sets one. */
   readonly timeout: number | undefined;
   /** Whether a record or a definition contains the endpoint. */
@@ -116,6 +119,7 @@ export class Target {
         kind: defined.kind,
         ...isEndless(defined.metadata) && { endless: true },
         ...defined.metadata?.[RESUME_BY] && { resumeBy: defined.metadata[RESUME_BY] },
+        upload: uploadOf(defined.metadata),
         timeout: defined.timeout,
         listed: true,
       };
@@ -265,6 +269,7 @@ export class Target {
       kind: isKind(kind) ? kind : stream === "true" ? "bidi" : undefined,
       ...isEndless(found.metadata) && { endless: true },
       ...found.metadata[RESUME_BY] && { resumeBy: found.metadata[RESUME_BY] },
+      upload: uploadOf(found.metadata),
       timeout: timeout === undefined || !(Number(timeout) > 0) ? undefined : Number(timeout),
       listed: true,
     };

@@ -150,6 +150,7 @@ export class EdgeCore {
         platform,
         codecs,
         maxMessage: limitsOf(options.limits).maxMessage,
+        bodyTimeout: limitsOf(options.limits).bodyTimeout,
         log,
         recorder,
         debug: debugOptions,

@@ -7,7 +7,7 @@
 import type { Declared } from "./declared_errors.ts";
 import type { MuonError } from "./errors.ts";
 import type { Decision, Filter, Strategy, Weight } from "./selection.ts";
-import type { Returned, Sendable, Settled } from "./schema/input.ts";
+import type { Returned, Sendable, Settled, WithBlobs } from "./schema/input.ts";
 import type { Metadata, MetadataInit } from "./metadata.ts";
 
 /** Options of a call, the second argument of a client's methods. */
@@ -170,7 +170,7 @@ export type Remote<F> = F extends (...parameters: infer A) => infer R
   : F extends (input: infer P, ctx: never) => unknown
     ? (MayLack<A, Sendable<P>> extends true
       ? (input?: Sendable<P>, options?: CallOptions) => Result<R> & Declared<F, MuonError>
-      : (input: Sendable<P>, options?: CallOptions) => Result<R> & Declared<F, MuonError>)
+      : (input: WithBlobs<Sendable<P>>, options?: CallOptions) => Result<R> & Declared<F, MuonError>)
   : never
   : never;
 

@@ -39,6 +39,8 @@ export function routesOf(services: readonly ServiceDefinition[]): readonly strin
 
 /** The key in an endpoint's metadata that holds the option {@link HttpOptions.body}. */
 export const HTTP_BODY = "http.body";
+/** The key in an endpoint's metadata that holds `maxSize` of the option {@link HttpOptions.upload}. */
+export const UPLOAD_MAX_SIZE = "upload.maxSize";
 /** The key in an endpoint's metadata whose value is `true` if the option {@link HttpOptions.download} is set. */
 export const HTTP_DOWNLOAD = "http.download";
 /** The key in an endpoint's metadata that holds the option {@link HttpOptions.httpStatus}, such as `200,201`. */
@@ -57,6 +59,14 @@ export interface HttpOptions {
    * @default {the body has fields of the input}
    */
   readonly body?: string;
+  /**
+   * Makes the field that `body` names a `ReadableStream` of the body's bytes. `maxSize` limits them in place of
+   * `maxMessage`, and may be `Infinity`. If the input has the fields `contentType` and `contentLength`, they get those
+   * headers. The method has no default timeout, and `bodyTimeout` limits each pause of the sender.
+   *
+   * @default {the method runs when the whole body has arrived}
+   */
+  readonly upload?: { readonly maxSize: number };
   /**
    * Whether the response is the output itself instead of its JSON. The output, or each item of its stream, is bytes, a
    * text, or a file: `{ data, type, name }`. The response has the content security policy `sandbox`, unless the method sets

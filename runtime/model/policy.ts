@@ -69,7 +69,8 @@ export interface Limits {
   /** Time for the headers of a request to the public port or the gateway to arrive, in ms. @default {60_000} */
   readonly headersTimeout?: number;
   /**
-   * Time for the body of such a request to arrive, in ms. For a route of your own: time in which nothing of it arrives.
+   * Time for the body of such a request to arrive, in ms. For a route of your own, and for a method with `upload`: time
+   * in which nothing of it arrives.
    *
    * @default {300_000}
    */

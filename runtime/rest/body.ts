@@ -59,7 +59,11 @@ export interface SharedBodyRequest extends BareRequest {
    * Reads the body on behalf of all its readers. If this is set, no other code may read or cancel the body.
    * @default {the body has one reader}
    */
-  readonly shared?: { read(how: BodyLimits): Promise<Uint8Array> } | undefined;
+  readonly shared?: {
+    read(how: BodyLimits): Promise<Uint8Array>;
+    /** Returns the body for its last reader, without keeping a copy. */
+    takeStream(): ReadableStream<Uint8Array> | null;
+  } | undefined;
 }
 
 /** Whether a request may have a body. */
@@ -105,12 +109,7 @@ export async function readRequestBody(
     refuseBodyOfGet(request, isChunked ? (await readRawBody(request, { clock, limits })).length : undefined);
     return { bytes: EMPTY, contentType };
   }
-  if (request.bodyUsed) {
-    throw refusal(
-      "internal",
-      "a middleware has read the body before muon: let it read a clone of the request",
-    );
-  }
+  checkBodyUnread(request);
   const encoding = headers.get("content-encoding")?.toLowerCase() ?? "identity";
   if (encoding !== "identity" && encoding !== "gzip") {
     throw unsupportedMediaError(
@@ -120,6 +119,12 @@ export async function readRequestBody(
   const bytes = await readRawBody(request, { clock, limits });
   const readOptions = { limit: limits.maxMessage, what: "input", id: REST_ERROR_ID } as const;
   return { bytes: encoding === "gzip" ? await gunzip(bytes, readOptions) : bytes, contentType };
+}
+
+/** @throws {MuonError} `internal` if other code has consumed the body of a request. */
+export function checkBodyUnread({ bodyUsed }: BareRequest): void {
+  if (!bodyUsed) return;
+  throw refusal("internal", "a middleware has read the body before muon: let it read a clone of the request");
 }
 
 /**

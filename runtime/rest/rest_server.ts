@@ -6,6 +6,7 @@
 
 import { TYPED_CALL_HEADER } from "../model/call.ts";
 import { isEndless } from "../model/endless.ts";
+import type { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
 import { Shape } from "../model/schema/json_shape.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
@@ -38,6 +39,8 @@ import { alwaysReconnects, eventStreamFormatFor, isResumed, type StreamTarget } 
 import { LAST_EVENT_ID, RESUME_BY } from "../model/resume.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_EVENTS } from "../model/http_route.ts";
 import { withTypedItemMarks } from "./typed_mark.ts";
+import { type RequestUpload, uploadOfRequest } from "./upload.ts";
+import { type Upload, uploadOf } from "../model/upload.ts";
 import { matchesTypedCallHeader } from "./written_request.ts";
 import { WORKFLOW } from "../model/workflow.ts";
 
@@ -57,6 +60,8 @@ export interface RestTarget extends InputTarget, OutputTarget, StreamTarget {
   readonly timeout?: number | undefined;
   /** Whether pages of any site may use the route. @default {false} */
   readonly crossSite?: boolean | undefined;
+  /** The upload that the body of a request is. @default {the body is read before the call begins} */
+  readonly upload?: Upload | undefined;
 }
 
 /** Returns the options of a route that an endpoint has in its metadata. */
@@ -64,11 +69,12 @@ export function routeOptions(
   metadata: Readonly<Record<string, string>>,
 ): Pick<
   RestTarget,
-  "body" | "bodyIsValue" | "statuses" | "crossSite" | "endless" | "serverSentEvents" | "resumeBy"
+  "body" | "bodyIsValue" | "upload" | "statuses" | "crossSite" | "endless" | "serverSentEvents" | "resumeBy"
 > {
   return {
     body: metadata[HTTP_BODY],
     bodyIsValue: WORKFLOW in metadata,
+    upload: uploadOf(metadata),
     statuses: declaredStatuses(metadata),
     crossSite: metadata[HTTP_CROSS_SITE] === "true",
     endless: isEndless(metadata),
@@ -244,9 +250,16 @@ export class RestServer<T extends RestTarget> {
         },
         limits,
       );
-    const needsBody = readyInput === undefined && hasBody(request);
+    const upload = readyInput === undefined ? target.upload : undefined;
+    const needsBody = readyInput === undefined && upload === undefined && hasBody(request);
     const input = needsBody ? undefined : inputWith({ bytes: EMPTY, contentType: callHeaders.contentType });
     const format = this.#responseFormatOf(request, callHeaders.accept, target);
+    const requestUpload = upload && uploadOfRequest(request, {
+      maxSize: upload.maxSize,
+      clock,
+      bodyTimeout: limits.bodyTimeout,
+      onFailure: (error) => stopAtFailedUpload(call, error),
+    });
     this.#runningCalls++;
     const options: HttpCallOptions = {
       clock,
@@ -264,14 +277,17 @@ export class RestServer<T extends RestTarget> {
       maxMetadata,
       window,
       headers,
-      finished: this.#onCallFinished,
+      finished: requestUpload === undefined
+        ? this.#onCallFinished
+        : () => this.#onUploadFinished(requestUpload),
       refused: () => {},
       streams: this.#streamingCalls,
     };
     const { download } = target;
-    const call = download === undefined
+    const call: HttpCall = download === undefined
       ? new HttpCall(options)
       : new DownloadCall(options, Shape.of(download));
+    call.upload = requestUpload;
     if (input !== undefined) return this.#startCall(call, input, routed);
     const startWithBody = (body: RequestBody): void => {
       try {
@@ -285,6 +301,11 @@ export class RestServer<T extends RestTarget> {
     else {readRequestBody(request, { clock, limits }).then(startWithBody, (thrown) =>
         refuseCall(call, thrown));}
     return call.answer;
+  }
+
+  #onUploadFinished(upload: RequestUpload): void {
+    upload.close();
+    this.#onCallFinished();
   }
 
   /** Chooses the formats in which the response to a request can be sent. */
@@ -344,6 +365,13 @@ export function refuseRestRequest(
 function refuseCall(call: HttpCall, thrown: unknown): void {
   const error = errorForCaller(thrown);
   call.refuse(error, restStatusOf(error));
+}
+
+/** Ends a call whose upload has failed. The caller gets the error's own HTTP status, such as 413. */
+function stopAtFailedUpload(call: HttpCall, error: MuonError): void {
+  call.watcher?.ended(error.status, error.detail);
+  if (!call.begun) refuseCall(call, error);
+  call.stop(error);
 }
 
 /** Removes the metadata that must not enter or leave the mesh, and the keys in `without`. */

@@ -35,6 +35,7 @@ import type { ServerOptions } from "./server_options.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { checkOutputSize, sendStream, unencodableOutputError } from "./stream_output.ts";
 import type { TableEntry } from "./table.ts";
+import { readUploadInput } from "./upload_input.ts";
 
 /** Runs the handlers of a server, and counts those that have not ended. */
 export class CallRunner {
@@ -76,6 +77,14 @@ export class CallRunner {
     stats.requests++;
     stats.inflight++;
     const startedAt = call.arrived ?? this.#options.clock.now();
+    if (entry.upload !== undefined) {
+      const { clock, bodyTimeout } = this.#options;
+      return void readUploadInput(call, { upload: entry.upload, marshal, clock, bodyTimeout }).then(
+        (uploadInput) =>
+          this.#run(call, entry, { marshal, started: startedAt, body: undefined, uploadInput }),
+        (error) => this.#failCall(call, entry, { error, started: startedAt, context: undefined }),
+      );
+    }
     const { fields } = call as Partial<HttpCall>;
     if (fields !== undefined && isPlainJson(marshal)) {
       // Pass an input from a URL straight to the handler, because it is already a value. Codecs other than plain JSON
@@ -101,10 +110,12 @@ export class CallRunner {
   #run(
     call: IncomingCall,
     entry: TableEntry,
-    { marshal: untappedMarshal, started, body }: {
+    { marshal: untappedMarshal, started, body, uploadInput }: {
       readonly marshal: Marshal;
       readonly started: number;
       readonly body: Uint8Array | undefined;
+      /** The finished input of a method that takes an upload. */
+      readonly uploadInput?: object;
     },
   ): void {
     const { head } = call;
@@ -121,7 +132,7 @@ export class CallRunner {
         endpoint: head.endpoint,
         kind: entry.definition.kind,
         input: body === undefined
-          ? decodedStream(call, marshal)
+          ? uploadInput ?? decodedStream(call, marshal)
           : singleInput(marshal.decode(body), entry.definition.kind),
         metadata: head.metadata,
         carrier: call.over && call.signal.aborted ? carrierWithDelayedAbort(call, clock) : call,

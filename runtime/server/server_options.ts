@@ -23,6 +23,8 @@ export interface ServerOptions extends Pick<ServerCallHost, "clock" | "outgoing"
   readonly codecs: Codecs;
   /** The largest output, or item of an output stream, in bytes. @default {no limit} */
   readonly maxMessage?: number;
+  /** The longest pause of an upload, in ms. @default {LIMITS.bodyTimeout} */
+  readonly bodyTimeout?: number | undefined;
   /** Interceptors that run around every handler, outermost first. @default {[]} */
   readonly interceptors?: readonly Interceptor[];
   /** Runs each call, including the logging of its error, in a new async context. @default {none} */

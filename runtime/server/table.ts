@@ -25,6 +25,7 @@ import { interceptOnServer } from "./copied_calls.ts";
 import { trackingHandlerStart } from "./handler_start.ts";
 import type { ServerCall } from "./server_call.ts";
 import { streamInput } from "./stream_input.ts";
+import { type ServedUpload, servedUploadOf } from "./upload_input.ts";
 
 /** Counts the calls of an endpoint. */
 export class EndpointStats extends CallStats {
@@ -57,6 +58,8 @@ export interface TableEntry {
   readonly service: ServiceDefinition;
   /** Interceptors, validation and the handler itself, as one function. */
   readonly handle: Handler;
+  /** The upload that it takes. @default {none} */
+  readonly upload?: ServedUpload | undefined;
   /** Counts of its calls. */
   readonly stats: EndpointStats;
   /** Whether it is one of muon's own: its calls are not recorded, and `maxConcurrentCalls` does not limit them. */
@@ -115,6 +118,7 @@ export function serviceEntry(
         trackingHandlerStart(interceptors),
         checked(endpoint, method, options.platform),
       ),
+      upload: servedUploadOf(endpoint),
       stats: new EndpointStats(endpoint.readOnly),
       internal: false,
     });

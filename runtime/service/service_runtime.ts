@@ -136,6 +136,7 @@ export class ServiceRuntime implements ServiceParts {
       platform: system.platform,
       codecs,
       maxMessage: limitsOf(options.limits).maxMessage,
+      bodyTimeout: limitsOf(options.limits).bodyTimeout,
       outgoing: this.mesh,
       log,
       interceptors: options.interceptors ?? [],

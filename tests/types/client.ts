@@ -12,6 +12,7 @@ import type { Caller, Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
 import type { Receipt } from "../../runtime/model/call.ts";
+import { createClient } from "../../web/client/mod.ts";
 import { type Equal, is } from "./equal.ts";
 import type { Faithful, Kinds, userCreated } from "./use.ts";
 
@@ -147,4 +148,21 @@ export class Pong {
 
 async function* names() {
   yield { name: "John" };
+}
+
+const Upload = z.object({ name: z.string(), data: z.instanceof(ReadableStream<Uint8Array>) });
+
+@Service("uploads")
+export class Uploads {
+  @Method({ input: Upload, http: "PUT /files/:name", body: "data", upload: { maxSize: 1e9 } })
+  put(_: z.infer<typeof Upload>): void {}
+}
+
+export async function uploads(): Promise<void> {
+  for (const client of [mesh.client<Uploads>("uploads"), createClient<Uploads>("uploads", { url: "/" })]) {
+    await client.put({ name: "a", data: new Blob([]) });
+    await client.put({ name: "a", data: new Blob([]).stream() });
+    // @ts-expect-error: an upload is a Blob or a stream
+    await client.put({ name: "a", data: "text" });
+  }
 }

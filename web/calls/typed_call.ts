@@ -162,6 +162,7 @@ function withReconnectHeaders(
 function adaptForTypedCall(method: ExposedMethod, callHeader: ParsedCallHeader): ExposedMethod {
   return {
     ...adaptForCallByName(method, "browser"),
+    upload: method.upload,
     readInput: (parts, decoding) => typedInput(callHeader, parts, decoding),
     variant: TAGGED_OUTPUT,
   };

@@ -27,7 +27,7 @@ import {
   type SendRequest,
 } from "./route_calls.ts";
 import { ENDLESS_HEADER, RESUMES_HEADER } from "./route_protocol.ts";
-import type { MethodName, RequestSpec } from "./route_request.ts";
+import type { MethodName, RequestSpec, RouteCall } from "./route_request.ts";
 import { readMethodTimeout, TIMEOUT_PATH, withSilenceTimeout } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
 import { type CallToken, createTokenSource } from "./tokens.ts";
@@ -93,7 +93,6 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
     "reconnect",
   ]);
   const url = `${options.url}`.replace(/\/$/, "");
-  const routeCaller = (methods || options.routes) && createRouteCaller({ ...methods } as RouteList, url);
   const { credentials = "same-origin" } = options;
   const client = {
     ...options,
@@ -101,7 +100,8 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
     credentials,
     methods,
     missingField: (named as NamedContract<T>)["~missingField"],
-    routes: routeCaller,
+    routes: Boolean(methods || options.routes),
+    callRoute: createRouteCaller({ ...methods } as RouteList, url),
     token: createTokenSource(options),
   } as ClientState;
   return new Proxy({} as Record<PropertyKey, unknown>, {
@@ -126,8 +126,10 @@ interface ClientState extends Omit<ClientOptions, "routes" | "token"> {
   /** The methods of the contract, if the client has one. */
   readonly methods: Readonly<Record<string, { readonly endless?: boolean }>> | undefined;
   readonly missingField: NamedContract<unknown>["~missingField"];
-  /** Sends a call to its method's route. It is not set if the client calls methods by name. */
-  readonly routes: AttemptCall | false | undefined;
+  /** Whether all calls go to their routes. Otherwise only uploads do. */
+  readonly routes: boolean;
+  /** Sends a call to its method's route. */
+  readonly callRoute: AttemptCall;
   /** Returns the token of a call. */
   readonly token: (whenStopped: Promise<never>) => CallToken;
 }
@@ -228,7 +230,11 @@ async function openCall(
     checkOptions(invocation.own, ["timeout", "signal", "metadata", "idempotencyKey", "lastEventId"]);
     return initialEventId(invocation);
   });
-  const input = buildOrRefuse("the input", () => tag(invocation.input));
+  const upload = uploadIn(invocation.input);
+  const input = buildOrRefuse(
+    "the input",
+    () => tag(upload ? { ...invocation.input as object, [upload[0]]: new Uint8Array() } : invocation.input),
+  );
   let callToken: CallToken;
   let reconnectToken: CallToken | undefined;
   const inspectResponse = (response: Response): Response => {
@@ -255,7 +261,8 @@ async function openCall(
       ).then(
         inspectResponse,
       );
-    return client.routes ? client.routes({ ...invocation, input }, sendForCall, onId) : openResponse(
+    if (client.routes || upload) return client.callRoute({ ...invocation, input, upload }, sendForCall, onId);
+    return openResponse(
       await sendForCall({
         method: "POST",
         path: invocation.path,
@@ -266,7 +273,8 @@ async function openCall(
       onId,
     );
   };
-  const openOnce = (): Promise<OpenedResponse> => withToken(callToken = client.token(whenStopped), attempt);
+  const openOnce = (): Promise<OpenedResponse> =>
+    withToken(callToken = client.token(whenStopped), attempt, upload?.[1] instanceof ReadableStream);
   const response = await openWithReconnect(
     openOnce,
     whenStopped,
@@ -277,6 +285,16 @@ async function openCall(
   return response;
 }
 
+/** Returns the field of an input that is a `Blob` or a stream. */
+function uploadIn(input: unknown): RouteCall["upload"] {
+  const fields = typeof input === "object" && !Array.isArray(input) && !ArrayBuffer.isView(input)
+    ? input
+    : {};
+  return Object.entries(fields ?? {}).find(([, value]) =>
+    value instanceof Blob || value instanceof ReadableStream
+  );
+}
+
 /** Returns the encoded `lastEventId` of a call, after which its stream should begin. */
 function initialEventId({ lastEventId }: CallOptions): string | undefined {
   if (lastEventId === undefined || lastEventId === null) return undefined;
@@ -284,10 +302,11 @@ function initialEventId({ lastEventId }: CallOptions): string | undefined {
   return encodeEventId(lastEventId);
 }
 
-/** Makes an attempt, and repeats it once if a new token may help. */
+/** Makes an attempt, and repeats it once if a new token may help. A call that sends a stream cannot be repeated. */
 async function withToken(
   { current, renew }: CallToken,
   attempt: (token: string | undefined) => Promise<OpenedResponse>,
+  sendsStream: boolean,
 ): Promise<OpenedResponse> {
   const token = await current;
   try {
@@ -296,7 +315,7 @@ async function withToken(
     const { status, notProcessed } = error as CallError;
     // Do not retry a declared error: it is a result of the method, so the method has run.
     if (status !== "unauthenticated" || declaredOf(error)) throw error;
-    if (notProcessed === false && !SITE_ERROR_HINTS.get(error as object)?.idempotent) {
+    if (sendsStream || notProcessed === false && !SITE_ERROR_HINTS.get(error as object)?.idempotent) {
       // The call cannot be repeated, but renew the token for the next call, because the handler may have refused it.
       renew().catch(() => {});
       throw error;
@@ -329,8 +348,9 @@ function sendRequest(client: ClientState, invocation: Attempt, requestSpec: Requ
     const timeoutResponse = await fetchResponse(
       new Request(url, { signal: invocation.signal!, credentials: client.credentials }),
     );
-    return waited <
-      await readMethodTimeout(timeoutResponse) + (requestSpec.body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS;
+    // An upload has no length, and its method has no default timeout.
+    const { length = 0 } = Object(requestSpec.body);
+    return waited < await readMethodTimeout(timeoutResponse) + length / MIN_UPLOAD_BYTES_PER_MS;
   });
 }
 
@@ -369,8 +389,12 @@ function requestOf(
   if (timeout <= MAX_TIMER_DELAY) headers.set("connect-timeout-ms", `${Math.ceil(timeout)}`);
   const request = new Request(
     client.url + path,
-    { method, headers, body, signal, credentials: client.credentials, cache } as RequestInit,
+    { method, headers, body, signal, credentials: client.credentials, cache, duplex: "half" } as RequestInit,
   );
+  // A browser that cannot send a stream would send the text "[object ReadableStream]", and gives that a content type.
+  if (body instanceof ReadableStream && request.headers.has("content-type")) {
+    throw new TypeError("this browser cannot send a stream: pass a Blob");
+  }
   // Check that all metadata is in the request, because browsers silently drop some headers, such as `cookie`.
   const droppedEntry = metadata.find(([key]) =>
     RESERVED_HEADER.test(key.toLowerCase()) || !request.headers.has(key)

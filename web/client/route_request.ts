@@ -17,7 +17,7 @@ import { untag } from "./tagged_json.ts";
 
 /** The body of a request. */
 interface BodyContent {
-  readonly body?: string | Uint8Array | undefined;
+  readonly body?: string | Uint8Array | Blob | ReadableStream | undefined;
   readonly type?: string | undefined;
 }
 
@@ -43,6 +43,8 @@ export interface RouteCall {
   readonly path: string;
   /** The input, after `tag` has converted it. */
   readonly input: unknown;
+  /** The field that is an upload, and its content. `input` has empty bytes in its place. @default {none} */
+  readonly upload?: readonly [field: string, content: Blob | ReadableStream] | undefined;
 }
 
 type Fields = Record<string, unknown>;
@@ -61,11 +63,12 @@ const MEDIA_TYPE = /^\w+\/[ -~]*(?<! )$/;
  * @throws {TypeError | URIError} If the route cannot carry the input.
  */
 export function routeRequest(
-  { named, path: pathByName, input }: RouteCall,
+  { named, path: pathByName, input, upload }: RouteCall,
   { http = "", body = "" }: MethodRoute,
   needsItems?: boolean,
 ): RequestSpec {
   const [method, pattern] = (http || `POST ${pathByName}`).split(" ") as [string, string];
+  if (upload && upload[0] !== body) throw new TypeError(`${upload[0]} is no upload of this method`);
   const remainingFields: Fields = { ...isObject(input) && input };
   const declaredFields: [name: string, value: unknown][] = [];
   let tags = "";
@@ -138,7 +141,15 @@ export function routeRequest(
   const callHeader = `${new URLSearchParams(
     { ...named, http, body, fields, tags } satisfies TypedCallHeader,
   )}`;
-  return { ...content, method, path: path + query.replace("&", "?"), note: callHeader };
+  // A Blob has a type of its own. A stream gets none, as `requestOf` explains, so the query carries `contentType`.
+  const type = upload?.[1] instanceof Blob ? remainingFields.contentType as string | undefined : undefined;
+  return {
+    ...content,
+    ...upload && { body: upload[1], type },
+    method,
+    path: path + query.replace("&", "?"),
+    note: callHeader,
+  };
 }
 
 function isObject(value: unknown): value is Fields {

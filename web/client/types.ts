@@ -5,7 +5,7 @@
  */
 
 import type { Declared } from "../../runtime/model/declared_errors.ts";
-import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
+import type { Returned, Sendable, WithBlobs } from "../../runtime/model/schema/input.ts";
 import type { CallError } from "./response.ts";
 
 /** Options of a call, the second argument of a client's methods. */
@@ -113,7 +113,7 @@ export type Client<T> = { readonly [K in keyof T & string]: Remote<T[K]> };
 export type Remote<F> = F extends (...parameters: infer A) => infer R
   ? A extends [] ? (input?: void, options?: CallOptions) => Result<R>
   : F extends (input: infer P, ctx: never) => unknown ? (
-      ...parameters: Arguments<A, Exclude<Sendable<P>, AsyncIterable<unknown>>>
+      ...parameters: Arguments<A, WithBlobs<Exclude<Sendable<P>, AsyncIterable<unknown>>>>
     ) => Result<R> & Declared<F, CallError>
   : never
   : never;

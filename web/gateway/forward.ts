@@ -18,6 +18,7 @@ import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
 import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
+import type { UploadSource } from "../../runtime/model/upload.ts";
 import { restStatusOf } from "../../runtime/rest/errors.ts";
 import { jsonForInputs, jsonForOutputs } from "../../runtime/rest/json.ts";
 import { headersForRoute, withoutInternalMetadata } from "../../runtime/rest/rest_server.ts";
@@ -78,7 +79,7 @@ export function createForwarder(options: ForwardOptions): Forward {
   const taggedCodec = taggedJson(limits);
   return (call, target, responded) => {
     const { metadata, timeout } = call.head;
-    const defaultTimeout = target.streams ? Infinity : options.timeout;
+    const defaultTimeout = target.streams || call.upload ? Infinity : options.timeout;
     const maxTimeout = Math.max(
       MAX_TIMEOUT,
       options.timeout ?? 0,
@@ -102,10 +103,11 @@ export function createForwarder(options: ForwardOptions): Forward {
       ? taggedCodec.decode(call.body!)
       : withNativeTypes(Shape.of(target.input), inputCodec.decode(call.body!));
     const encodeOutput = (output: unknown) => jsonOfOutput(output, target.tagged ? taggedCodec : outputCodec);
+    const input = call.upload ? withUpload(value, target.upload!.field, call.upload) : value;
     const meshCall = mesh.call(
       target.service,
       target.endpoint,
-      takesStream(target) ? single(value) : value,
+      takesStream(target) ? single(input) : input,
       callOptions,
     );
     call.forwarded = meshCall as typeof call.forwarded;
@@ -114,7 +116,7 @@ export function createForwarder(options: ForwardOptions): Forward {
     call.signal.addEventListener("abort", cancel, { once: true });
     // The client may have disconnected while the call was queued. Cancel the stream then, or it would stay open without
     // a reader.
-    if (target.streams && call.signal.aborted) cancel();
+    if ((target.streams || call.upload) && call.signal.aborted) cancel();
     const firstEventTimer = target.streams
       ? clock?.after(FIRST_EVENT_WAIT, () => call.begin()) ?? void call.begin()
       : undefined;
@@ -132,7 +134,7 @@ export function createForwarder(options: ForwardOptions): Forward {
     const stop = (error: MuonError) =>
       call.stop(target.tagged ? withRetryHints(error, { target, metadata }) : error);
     const beginChecks = () => clock && target.recheck && repeatCheck(clock, target.recheck, stop);
-    let repeatedCheck = target.streams ? beginChecks() : undefined;
+    let repeatedCheck = target.streams || call.upload ? beginChecks() : undefined;
     if (target.streams || target.endless) streams?.add(call, streamOf(target, stop));
     const respond = async (output: unknown) => {
       passHeader(await meshCall.header);
@@ -167,6 +169,13 @@ export function createForwarder(options: ForwardOptions): Forward {
     });
     if (responded !== undefined) meshCall.then(responded, responded);
   };
+}
+
+/** Adds the body of a request to its other fields. Its `Content-Type` overrides the query, because a guard may have read it. */
+function withUpload(fields: unknown, field: string, upload: UploadSource): object {
+  const input: Record<string, unknown> = { ...fields as object, [field]: upload };
+  if (upload.type !== undefined) delete input.contentType;
+  return input;
 }
 
 /**

@@ -13,6 +13,7 @@ import {
   HTTP_DOWNLOAD,
   HTTP_EVENTS,
   HTTP_STATUS,
+  UPLOAD_MAX_SIZE,
 } from "../../runtime/model/http_route.ts";
 import { GUARDS } from "../../runtime/model/guard_description.ts";
 import { jsonHash, schemaHash } from "../../runtime/model/schema/description.ts";
@@ -71,6 +72,7 @@ export function metadataOf(
     ignoresToken,
     http,
     body,
+    upload,
     download,
     httpStatus,
     crossSite,
@@ -88,6 +90,7 @@ export function metadataOf(
     ...ignoresToken && { [IGNORES_TOKEN]: "true" },
     ...http !== undefined && { http },
     ...body !== undefined && { [HTTP_BODY]: body },
+    ...upload && { [UPLOAD_MAX_SIZE]: upload.maxSize },
     ...download && { [HTTP_DOWNLOAD]: "true" },
     ...httpStatus && { [HTTP_STATUS]: String(httpStatus) },
     ...crossSite && { [HTTP_CROSS_SITE]: "true" },

@@ -58,7 +58,7 @@ function isInputCompatible(reader: ExposedMethod, receiver: ExposedMethod): bool
     seenShapes.delete(neededShape);
     return doChildrenFit;
   };
-  return reader.body === receiver.body &&
+  return reader.body === receiver.body && reader.upload?.maxSize === receiver.upload?.maxSize &&
     (reader.download === undefined) === (receiver.download === undefined) &&
     reader.statuses?.[0] === receiver.statuses?.[0] &&
     (reader.method.metadata.schema === receiver.method.metadata.schema ||

@@ -116,7 +116,7 @@ export async function buildOpenApiDocument(
   };
   const paths = new Paths();
   for (const [at, operation] of operations.entries()) {
-    const { method: { service, member, body: bodyField }, described, input = {} } = operation;
+    const { method: { service, member, body: bodyField, upload }, described, input = {} } = operation;
     const { method: verb, path } = routeOf(operation);
     const { operations, inPath } = paths.at(path);
     const request = describeRequest({
@@ -126,6 +126,7 @@ export async function buildOpenApiDocument(
       verb,
       inPath,
       bodyField,
+      takesUpload: upload !== undefined,
     });
     const headers = headersOf(operation);
     operations[verb.toLowerCase()] ??= {

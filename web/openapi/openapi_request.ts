@@ -13,6 +13,7 @@ import {
   unionMembersOf,
 } from "./json_schema.ts";
 import type { Shape } from "../../runtime/model/schema/json_shape.ts";
+import { UPLOAD_HEADER_FIELDS } from "../../runtime/model/upload.ts";
 
 /** The input of a method, and its route. */
 export interface RequestPlan {
@@ -28,11 +29,14 @@ export interface RequestPlan {
   readonly inPath: ReadonlyMap<string, string>;
   /** The field that gets the whole body. */
   readonly bodyField: string | undefined;
+  /** Whether that field is a stream of bytes. @default {false} */
+  readonly takesUpload?: boolean;
 }
 
 /** The schema of raw bytes. */
 export const BINARY_SCHEMA: Schema = { type: "string", format: "binary" };
 
+const BINARY_BODY: Schema = { content: { "application/octet-stream": { schema: BINARY_SCHEMA } } };
 const JSON_TYPE = "application/json";
 /** The types that JSON writes in quotes. */
 const QUOTED_TYPES = ["string", "Date", "Uint8Array"];
@@ -41,11 +45,12 @@ const NO_FIELDS: Fields = { properties: new Map(), required: new Set() };
 
 /** Returns the `parameters` and the `requestBody` of an operation. */
 export function describeRequest(plan: RequestPlan): Schema {
-  const { input, shape, document, verb, inPath, bodyField } = plan;
+  const { input, shape, document, verb, inPath, bodyField, takesUpload } = plan;
   const fields = fieldsOf(input, document) ?? NO_FIELDS;
   const fieldsOutsideQuery = [...inPath.keys(), ...bodyField === undefined ? [] : [bodyField]].map((name) =>
     shape.nameOf(name)
   );
+  if (takesUpload) fieldsOutsideQuery.push(...UPLOAD_HEADER_FIELDS);
   const usesQuery = verb === "GET" || bodyField !== undefined;
   const parameters = [
     ...Array.from(inPath, ([field, name]) => ({
@@ -60,6 +65,8 @@ export function describeRequest(plan: RequestPlan): Schema {
     ? undefined
     : bodyField === undefined
     ? bodyOf(withoutFields(input, { names: fieldsOutsideQuery, document }), plan)
+    : takesUpload
+    ? BINARY_BODY
     : fieldBody(shape.nameOf(bodyField), { fields, shape });
   return { ...parameters.length === 0 ? {} : { parameters }, ...requestBody && { requestBody } };
 }
@@ -131,7 +138,7 @@ function fieldBody(
 ): Schema {
   const field = shape.field(name);
   const isRaw = field !== undefined && (isUpload(field) || field.types.has("string"));
-  return isRaw ? { content: { "application/octet-stream": { schema: BINARY_SCHEMA } } } : {
+  return isRaw ? BINARY_BODY : {
     required: fields.required.has(name),
     content: { [JSON_TYPE]: { schema: fields.properties.get(name) ?? {} } },
   };

@@ -21,7 +21,14 @@ export type NameCaller = "browser" | "program" | "other";
 /** Returns a method with the options that apply if it is called by its name. */
 export function adaptForCallByName(method: ExposedMethod, caller: NameCaller): ExposedMethod {
   if (caller === "browser") {
-    return { ...method, tagged: true, body: undefined, download: undefined, statuses: undefined };
+    return {
+      ...method,
+      tagged: true,
+      body: undefined,
+      upload: undefined,
+      download: undefined,
+      statuses: undefined,
+    };
   }
   const takesWholeInput = method.body !== undefined && (caller === "program" || method.bodyIsValue);
   return {

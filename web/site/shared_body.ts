@@ -73,12 +73,21 @@ export class SharedBody {
         return bytes;
       });
     }
+    return this.#bytes = readRawBody(this.#unreadRequest(), bodyLimits);
+  }
+
+  /** Returns the body for a method that takes an upload. No copy is kept, so a middleware cannot read it afterwards. */
+  takeStream(): ReadableStream<Uint8Array> | null {
+    this.#isClosed = true;
+    return this.#bytes === undefined ? this.#unreadRequest().body : this.stream();
+  }
+
+  /** Returns the request, or its clone if a middleware has read the request itself. */
+  #unreadRequest(): Request {
     const request = this.#request;
-    const source = this.#clone !== undefined && (request.bodyUsed || request.body?.locked)
-      ? this.#clone
-      : request;
-    if (source !== this.#clone) this.#dropClone();
-    return this.#bytes = readRawBody(source, bodyLimits);
+    if (this.#clone !== undefined && (request.bodyUsed || request.body?.locked)) return this.#clone;
+    this.#dropClone();
+    return request;
   }
 
   /** Returns the body as a stream, which reads nothing until it is pulled. */

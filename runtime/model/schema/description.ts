@@ -12,6 +12,7 @@ import { isEndless } from "../endless.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_EVENTS } from "../http_route.ts";
 import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "../idempotency.ts";
 import { RESUME_BY } from "../resume.ts";
+import { type Upload, uploadOf } from "../upload.ts";
 import { MESH_ONLY } from "../workflow.ts";
 import { accepts, type AnySchema, type JsonSchema, jsonSchema, validate } from "./schema.ts";
 
@@ -48,6 +49,8 @@ export interface EndpointDescription {
   readonly http?: string;
   /** The field of the input that receives the whole body of a request to the HTTP route. */
   readonly body?: string;
+  /** The field that is a stream of bytes, and its limit. That is a string, because it may be `Infinity`. @default {none} */
+  readonly upload?: Pick<Upload, "field"> & { readonly maxSize: string };
   /** Whether the route responds with the output's bytes. @default {false} */
   readonly download?: boolean;
   /** The statuses of success that the route declares. @default {none} */
@@ -89,7 +92,7 @@ export const ONLY_OPTIONS = "muon-only-options";
 export interface MethodOptions extends
   Pick<
     EndpointDescription,
-    "name" | "member" | "kind" | "idempotent" | "once" | "requiresKey" | "endless" | "resumeBy"
+    "name" | "member" | "kind" | "idempotent" | "once" | "requiresKey" | "endless" | "resumeBy" | "upload"
   > {
   /**
    * The timeout of a call in ms, as a string, like in a registry record. It is set only in the response to a call with
@@ -101,6 +104,7 @@ export interface MethodOptions extends
 /** Returns the part of an endpoint's description that says how to call it. */
 export function describeOptions(endpoint: EndpointDefinition): MethodOptions {
   const resumeBy = endpoint.metadata?.[RESUME_BY];
+  const upload = uploadOf(endpoint.metadata);
   return {
     name: endpoint.name,
     member: endpoint.member,
@@ -110,6 +114,7 @@ export function describeOptions(endpoint: EndpointDefinition): MethodOptions {
     ...(endpoint.metadata?.[IDEMPOTENCY_KEY] === KEY_REQUIRED ? { requiresKey: true } : {}),
     ...(isEndless(endpoint.metadata) ? { endless: true } : {}),
     ...(resumeBy === undefined ? {} : { resumeBy }),
+    ...upload && { upload: { field: upload.field, maxSize: String(upload.maxSize) } },
   };
 }
 

@@ -65,6 +65,13 @@ export type Sendable<P> = P extends SentAs<infer I> ? (MarkerKey extends keyof P
   : P extends AsyncIterable<infer X> ? AsyncIterable<Sendable<X>>
   : P;
 
+/** What a client takes for an input of type `P`: for a field that is an upload, a `Blob` as well as a stream. */
+export type WithBlobs<P> = P extends object ? [Extract<P[keyof P], Readable>] extends [never] ? P
+  : { [K in keyof P]: P[K] extends Readable ? P[K] | Blob : P[K] }
+  : P;
+
+type Readable = { getReader(): unknown };
+
 /**
  * A cheaper equivalent of `Awaited<R>`. `Awaited` inspects the method `then`, which costs the compiler far more than
  * matching a `Promise` does.

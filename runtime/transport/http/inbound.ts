@@ -11,6 +11,7 @@ import { gzip } from "../../util/compression.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../system/host.ts";
 import { Metadata } from "../../model/metadata.ts";
+import type { UploadSource } from "../../model/upload.ts";
 import { headersRefusal } from "../metadata_limit.ts";
 import { rejected } from "../../util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
@@ -96,6 +97,8 @@ export class HttpCall implements IncomingCall {
   /** The input as a value that JSON would not change. {@link HttpCall.body} then encodes it on demand. */
   fields: object | undefined = undefined;
   #body: Uint8Array | undefined;
+  /** The body of the request, if the method takes it as a stream. The input then has only the other fields. */
+  upload: UploadSource | undefined = undefined;
   /** Whether the handler got the call. */
   handed = false;
   marshal: IncomingCall["marshal"] = undefined;
