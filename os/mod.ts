@@ -131,7 +131,16 @@ export { router } from "./router/service.ts";
 export { routeChanged } from "./router/store.ts";
 export { traces } from "./trace/service.ts";
 export type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace/trace.ts";
-export { type RunOptions, type WorkflowRun, type Workflows, workflows } from "./workflow/client.ts";
+export {
+  pauseWorkflow,
+  type PauseWorkflowOptions,
+  resumeWorkflow,
+  type RunOptions,
+  type WorkflowMethods,
+  type WorkflowRun,
+  type Workflows,
+  workflows,
+} from "./workflow/client.ts";
 export { starterOf, type WorkflowCall, workflowCallOf } from "./workflow/endpoints.ts";
 export type {
   ChildOptions,
@@ -143,11 +152,13 @@ export type {
   Restart,
   RunState,
   RunStatus,
+  RunUpdate,
   StepAttempt,
   StepOptions,
 } from "./workflow/flow.ts";
 export { race } from "./workflow/flow.ts";
 export type { WorkflowLimit, WorkflowOperation, WorkflowOptions } from "./workflow/options.ts";
+export { reportProgress } from "./workflow/progress.ts";
 export { Workflow, type WorkflowDecorator } from "./workflow/workflow.ts";
 
 // Loads the names that declaration files need for inferred types.

@@ -18,6 +18,7 @@ import {
   joinResponseMessages,
   type OperatorRequest,
   PAGE_SIZE,
+  PAUSE_ACTIONS,
   RUN_CHANGING_ACTIONS,
   type SelectedRun,
 } from "../workflow/inspect/messages.ts";
@@ -71,7 +72,7 @@ async function performRequest(
     searchParams,
   );
   const { action = query.id === undefined ? "list" : "show" } = query;
-  const expectedMethod = RUN_CHANGING_ACTIONS.includes(action) ? "POST" : "GET";
+  const expectedMethod = [...RUN_CHANGING_ACTIONS, ...PAUSE_ACTIONS].includes(action) ? "POST" : "GET";
   if (method !== expectedMethod) {
     throw ownError("invalid_argument", `The action ${action} needs ${expectedMethod}`);
   }

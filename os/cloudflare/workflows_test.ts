@@ -97,6 +97,26 @@ test("an operator with the token sees, exports, cancels and deletes the runs of 
   assert.equal((await ask(`${trial}&id=ada`)).code, "not_found");
 });
 
+test("an operator pauses a Worker's workflow, and a page watches a run through the pause", async () => {
+  const token = "the token of the operator";
+  await using worker = await startWorkers([{ ...TRIALS, bindings: { MUON_OPERATOR_TOKEN: token } }]);
+  const ask = async (action, method = "POST") => {
+    const url = `${worker.url}/.muon/workflows?service=trials&workflow=trial&action=${action}`;
+    return await (await fetch(url, { method, headers: { authorization: `Bearer ${token}` } })).json();
+  };
+  assert.match((await ask("pause", "GET")).message, /needs POST/);
+  const { since } = await ask("pause");
+  await call(worker, "PUT /trials/ada", 0);
+  await call(worker, "POST /payments/ada");
+  const events = await fetch(`${worker.url}/trials/ada/events`);
+  await until(() => Date.now() > since + 1_500, { what: "time for the alarm to disobey" });
+  assert.doesNotMatch(worker.output(), /STEP/);
+  await ask("unpause");
+  const updates = (await events.text()).split("\n").filter(Boolean).map((line) => JSON.parse(line));
+  assert.deepEqual([updates[0], updates.at(-1).output], [{ state: "running", queued: true }, 900]);
+  assert.doesNotMatch(worker.output(), / error | warn /);
+});
+
 test("an operator counts the failed runs of a Worker, reads their values, and retries them", async () => {
   const token = "the token of the operator";
   const main = "tests/fixtures/cloudflare/failing_orders.ts";

@@ -21,7 +21,8 @@ import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { workflowEndpointsOf } from "./contract.ts";
 import { operationMemberName } from "./endpoints.ts";
-import type { OutputOf, RunState, RunStatus } from "./flow.ts";
+import type { OutputOf, RunState, RunStatus, RunUpdate } from "./flow.ts";
+import type { PauseAction } from "./inspect/messages.ts";
 import type { OperatorRunChange } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";
 
@@ -79,6 +80,14 @@ export interface WorkflowRun<I, R, S> {
    */
   result(options?: CallOptions): R;
   /**
+   * Streams the run's current state and progress, and then their changes. The last item says how the run has ended: a
+   * run that fails or is canceled does not make the stream throw. The stream continues on another node after a stop or
+   * a crash. `P` is the type that the steps pass to `reportProgress`, and is not checked.
+   *
+   * @throws {MuonError} `not_found`, if the run has not started, or is deleted.
+   */
+  watch<P = unknown>(options?: CallOptions): AsyncIterable<RunUpdate<Awaited<R>, P>>;
+  /**
    * For operators and tests: continues a failed run, if the run has undone nothing. The workflow's interceptors do not
    * run. Like `muon workflows`, this process needs the key file of the user who runs the service, or a client
    * certificate.
@@ -128,6 +137,40 @@ export type Workflows<T> = {
   ) => RunOf<T[K]>;
 };
 
+/** The method that each operation adds for a workflow whose method has the type `F`. */
+type OperationMethods<F, P> = F extends (input: infer I, flow: never) => infer R ? {
+    start(request: RunId & Field<"input", I>): void;
+    send(
+      request: {
+        [K in keyof SignalsOf<F>]: RunId & { signal: K } & Field<"data", Wire<SignalsOf<F>[K]>>;
+      }[keyof SignalsOf<F>],
+    ): void;
+    cancel(request: RunId): void;
+    resume(request: RunId): void;
+    status(request: RunId): RunStatus;
+    result(request: RunId): Omit<RunResult, "output"> & { readonly output?: OutputOf<R> };
+    watch(request: RunId): AsyncIterable<RunUpdate<OutputOf<R>, P>>;
+  }
+  : never;
+
+type RunId = { readonly id: string };
+/** A field that may be left out if its type allows `undefined`. */
+type Field<K extends string, T> = undefined extends T ? Partial<Record<K, T>> : Record<K, T>;
+
+/**
+ * The methods that the workflow `K` of a service class adds, such as `transcodeWatch`, for the typed client of a page.
+ * `P` is the type of the workflow's progress.
+ *
+ * @example
+ * ```ts
+ * const media = createClient<Media & WorkflowMethods<Media, "transcode">>("media", { url: "/api", routes: true });
+ * for await (const { state, progress } of media.transcodeWatch({ id })) show(state, progress);
+ * ```
+ */
+export type WorkflowMethods<T, K extends keyof Workflows<T> & keyof T & string, P = unknown> = {
+  readonly [O in WorkflowOperation as `${K}${Capitalize<O>}`]: OperationMethods<T[K], P>[O];
+};
+
 /** The response of the operation `result`. */
 export interface RunResult {
   /** `done`, or the current state if the run has not ended before the call's time was up. */
@@ -158,7 +201,10 @@ export interface HasStepKey {
  */
 export const START_CAUSE_HEADER = "muon-cause";
 
-type Endpoints = Record<string, (input: object, options?: CallOptions) => Promise<never>>;
+type Endpoints = Record<
+  string,
+  (input: object, options?: CallOptions) => Promise<never> & AsyncIterable<never>
+>;
 
 /**
  * How long `result` keeps trying while the service is unavailable (`patience`), and its delay between two calls
@@ -224,15 +270,15 @@ export function workflows<T>(
         { id, ...fields },
         withAccount(account, options),
       );
+    // Restores the bytes and bigints of a protobuf message, which JSON has converted to other types.
+    const outputType = typeOf(definition?.isContract ? definition.workflows?.[workflow]?.output : undefined);
+    const restoreOutput = (output: unknown): unknown => outputType?.restore?.(output) ?? output;
     const asOperator = async (
       request: Pick<OperatorRunChange, "action" | "noEffect">,
       options?: Pick<CallOptions, "signal" | "timeout">,
     ): Promise<void> => {
       checkOptionNames(options, { names: ["signal", "timeout"], of: request.action });
-      const { changeAsOperator } = await importApart(
-        () => import("./inspect/operator_call.ts"),
-        caller.use(clockOfCaller),
-      );
+      const { changeAsOperator } = await loadOperatorCalls(caller);
       const name = typeof service === "string" ? service : service.name;
       await changeAsOperator(caller, { ...request, service: name, workflow, id, account }, options);
     };
@@ -257,9 +303,12 @@ export function workflows<T>(
           options,
           (optionsWithTimeout) => callOperation("result", {}, optionsWithTimeout),
         );
-        // Restore the bytes and bigints of a protobuf message, which JSON has converted to other types.
-        const outputSchema = definition?.isContract ? definition.workflows?.[workflow]?.output : undefined;
-        return typeOf(outputSchema)?.restore?.(output) ?? output;
+        return restoreOutput(output);
+      },
+      watch: <P>(options?: CallOptions) => {
+        const updates: AsyncIterable<RunUpdate<unknown, P>> =
+          endpoints[operationMemberName(workflow, "watch")]!({ id }, withAccount(account, options));
+        return outputType?.restore === undefined ? updates : withRestoredOutput(updates, restoreOutput);
       },
     };
   };
@@ -270,6 +319,60 @@ export function workflows<T>(
         ? undefined
         : (id: string, runOptions?: RunOptions) => runOf(name, id, runOptions),
   });
+}
+
+async function* withRestoredOutput<P>(
+  updates: AsyncIterable<RunUpdate<unknown, P>>,
+  restore: (output: unknown) => unknown,
+): AsyncIterable<RunUpdate<unknown, P>> {
+  for await (const update of updates) {
+    yield update.state === "done" ? { ...update, output: restore(update.output) } : update;
+  }
+}
+
+/** Options of {@link pauseWorkflow} and {@link resumeWorkflow}. */
+export interface PauseWorkflowOptions extends Pick<CallOptions, "signal" | "timeout"> {
+  /** The name of the service. */
+  readonly service: string;
+  /** The name of the workflow's method, or its option `name`. */
+  readonly workflow: string;
+}
+
+/**
+ * For operators: pauses a workflow on all nodes, within two seconds. Running steps finish, and no further step begins
+ * until {@link resumeWorkflow}. Runs can still be started. Like `muon workflows`, this process needs the key file of the
+ * user who runs the service, or a client certificate.
+ *
+ * @throws {MuonError} `failed_precondition`, if a node of muon 0.1.0 serves the workflow.
+ *
+ * @example
+ * ```ts
+ * await pauseWorkflow(mesh, { service: "orders", workflow: "fulfil" });
+ * ```
+ */
+export function pauseWorkflow(caller: Caller, options: PauseWorkflowOptions): Promise<void> {
+  return changePause(caller, "pause", options);
+}
+
+/** For operators: ends the pause of {@link pauseWorkflow}. It does nothing if the workflow is not paused. */
+export function resumeWorkflow(caller: Caller, options: PauseWorkflowOptions): Promise<void> {
+  return changePause(caller, "unpause", options);
+}
+
+async function changePause(
+  caller: Caller,
+  action: PauseAction,
+  options: PauseWorkflowOptions,
+): Promise<void> {
+  checkOptionNames(options, { names: ["service", "workflow", "signal", "timeout"], of: "a pause" });
+  if (typeof options?.service !== "string" || typeof options.workflow !== "string") {
+    throw new TypeError('Name the workflow to pause or resume: { service: "orders", workflow: "fulfil" }');
+  }
+  await (await loadOperatorCalls(caller)).pauseAsOperator(caller, action, options);
+}
+
+function loadOperatorCalls(caller: Caller): Promise<typeof import("./inspect/operator_call.ts")> {
+  return importApart(() => import("./inspect/operator_call.ts"), caller.use(clockOfCaller));
 }
 
 /**

@@ -10,6 +10,7 @@ import type { System } from "../../runtime/system/platform.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 import type { ClaimOwners } from "./run/claim_owners.ts";
 import type { RunEndNotifier } from "./run/run_end_notifier.ts";
+import type { PauseFlag } from "./store/pause_flag.ts";
 import type { RunLimiters } from "./store/run_limiters.ts";
 import type { RunRecord } from "./store/run_record.ts";
 import type { RunStore, WorkflowStoreCall } from "./store/run_store.ts";
@@ -22,6 +23,8 @@ export interface EngineDependencies {
   readonly runs: RunStore;
   /** Enforces the workflow's option `limit` for each key. */
   readonly limiters: RunLimiters;
+  /** Whether an operator has paused the workflow. */
+  readonly pause: PauseFlag;
   /** Counts the runs that end on this node, and notifies the callers that wait for them. */
   readonly endNotifier: RunEndNotifier;
   /** Creates the owner ids for this node's claims, and notifies the nodes that own other runs. */

@@ -40,6 +40,7 @@ const OPERATION_DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
   resume: "Tries a blocked run again now.",
   status: "Returns the state of a run, and what it waits for.",
   result: "Waits a while for the end of a run. Returns its state, and its output if it is done.",
+  watch: "Streams the state and the progress of a run. The last item says how the run has ended.",
 };
 
 /**
@@ -117,14 +118,15 @@ export function declaredMethodsOf(
     member: operationMemberName(workflow, operation),
     note: {
       as: "method",
-      kind: "unary",
+      kind: operation === "watch" ? "server" : "unary",
+      ...operation === "watch" && { endless: true },
       ...schemas[operation],
       ...operation === "result" && errors !== undefined && { errors },
       interceptors,
       description: [description, OPERATION_DESCRIPTIONS[operation]].filter(Boolean).join(" "),
       // `send` is not idempotent: it is retried only with an idempotency key, which muon's clients add by themselves.
       idempotent: operation !== "send",
-      readOnly: operation === "status" || operation === "result",
+      readOnly: operation === "status" || operation === "result" || operation === "watch",
       http: routes[operation],
       body: bodyFieldOf(operation, routes[operation]),
       metadata: {

@@ -16,6 +16,7 @@ import { RunEndNotifier } from "./run/run_end_notifier.ts";
 import { WorkflowWorker } from "./run/worker.ts";
 import { RunLimiters } from "./store/run_limiters.ts";
 import { WorkflowKeys } from "./store/keys.ts";
+import { PauseFlag } from "./store/pause_flag.ts";
 import { checkAbilities, RunStore } from "./store/run_store.ts";
 
 /** The engine that runs one workflow on one node. */
@@ -38,10 +39,12 @@ export function createEngine(
   const { service, member } = workflow;
   const { clock, platform } = system;
   const runStore = new RunStore(store, new WorkflowKeys(service, member));
+  const pause = new PauseFlag(runStore, context);
   const dependencies: EngineDependencies = {
     workflow,
     runs: runStore,
-    limiters: new RunLimiters(runStore, workflow, clock),
+    limiters: new RunLimiters(runStore, workflow, { clock, pause }),
+    pause,
     endNotifier: new RunEndNotifier(),
     owners: new ClaimOwners(workflow, context),
     system,

@@ -10,6 +10,7 @@ import type { RetryPolicy } from "../../runtime/model/policy.ts";
 import type { Arrived } from "../../runtime/model/schema/arrived.ts";
 import type { Sendable } from "../../runtime/model/schema/input.ts";
 import type { AnySchema } from "../../runtime/model/schema/schema.ts";
+import type { Status } from "../../runtime/model/status.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 
 /** The signals of a workflow: the schema of each signal's data, by name. */
@@ -202,6 +203,9 @@ export const RUN_STATES = ["running", "waiting", "undoing", "blocked", "done", "
 /** The state of a run. The last three are final. */
 export type RunState = typeof RUN_STATES[number];
 
+/** The states by which operators list runs. */
+export const LISTED_STATES = [...RUN_STATES, "queued"] as const;
+
 /** The kinds of named tasks that a run performs. */
 export type TaskType = "step" | "sleep" | "wait" | "call" | "undo";
 
@@ -245,6 +249,8 @@ export interface RunStatus {
   readonly ended?: number;
   /** Why the run is blocked, has failed, or waits for a limit. This is left out if the workflow exposes `status`. */
   readonly reason?: string;
+  /** What a step has last passed to `reportProgress`. */
+  readonly progress?: unknown;
   /**
    * The first 100 tasks that have not ended. While steps are running, the list may be out of date by up to a third of
    * the run's lease.
@@ -252,4 +258,20 @@ export interface RunStatus {
   readonly open: readonly OpenTask[];
   /** The names of the signals that no wait has taken, oldest first. */
   readonly unread: readonly string[];
+}
+
+/** An item of `watch()`: the whole current state of a run. `O` is the run's output, and `P` is its progress. */
+export interface RunUpdate<O = unknown, P = unknown> {
+  /** The state of the run. */
+  readonly state: RunState;
+  /** Whether the run waits for its limit, for a slot of a node, or for the end of a pause. @default {false} */
+  readonly queued?: true;
+  /** What a step has last passed to `reportProgress`. */
+  readonly progress?: P;
+  /** When the run ended, in ms since the epoch. Only the last item has it. */
+  readonly ended?: number;
+  /** The output of a run that is done. */
+  readonly output?: O;
+  /** The error of a run that has failed, as a caller outside the mesh may see it. */
+  readonly error?: { readonly status: Status; readonly detail: string };
 }

@@ -37,6 +37,38 @@ describe("the limit of a workflow", () => {
     assert.deepEqual([world.keys("gate"), world.keys("queue")], [[], []]);
   });
 
+  test("takes the numbers of each key from functions, and the latest start sets them", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node, start } = timed(world);
+    const runs = { a: 1, b: 2, c: Infinity };
+    const shop = await node({ by, runs: (key) => runs[key], rate: (key) => key === "c" ? "1/s" : 1_000 });
+    await start(shop, "a1", "a2", "a3", "b1", "b2", "b3", "c1", "c2");
+    await world.clock.advance(1_500);
+    runs.a = 3;
+    await start(shop, "a4");
+    await world.clock.advance(3_000);
+    assert.deepEqual(
+      began.sort(),
+      ["a1 0", "a2 1000", "a3 1500", "a4 1500", "b1 0", "b2 0", "b3 1000", "c1 0", "c2 1000"],
+    );
+  });
+
+  test("stores no run if a function returns a wrong number", async () => {
+    for (
+      const [limit, message] of [
+        [{ runs: () => undefined }, /limit.runs must return a number: it returned undefined/],
+        [{ runs: () => Promise.resolve(1) }, /limit.runs must return a number/],
+        [{ runs: () => 0 }, /runs must be .*0/],
+        [{ rate: () => "fast" }, /rate must be .*"fast"/],
+        [{ rate: 1, burst: () => NaN }, /burst must be .*NaN/],
+      ] as const
+    ) {
+      await using world = new WorkflowWorld();
+      await assert.rejects((await timed(world).node(limit)).run().start(), message);
+      assert.deepEqual(world.keys("run"), []);
+    }
+  });
+
   test("reads its queue from the front, and not from the first place that it ever had", async () => {
     await using world = new WorkflowWorld();
     const { began, node, start } = timed(world);

@@ -9,6 +9,7 @@ import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
 import type { EngineDependencies } from "./dependencies.ts";
 import { encodeValue, type JournalStartEntry } from "./replay/journal_entries.ts";
+import type { RunLimit } from "./store/run_limiters.ts";
 import type { ParentRunRef, RunRecord } from "./store/run_record.ts";
 
 /** The validated input of a run, and the values that are derived from it. */
@@ -17,8 +18,8 @@ export interface CheckedInput {
   readonly value: Uint8Array;
   /** The digest of the input as it was sent, for {@link RunRecord.input}. */
   readonly digest: string;
-  /** The name of the limiter state for the run's key. @default {no limit applies to the run} */
-  readonly gate: string | undefined;
+  /** The limiter of the run's key. @default {no limit applies to the run} */
+  readonly limit: RunLimit | undefined;
 }
 
 /** A run that is not stored yet. */
@@ -53,7 +54,7 @@ export async function checkRunInput(
     // Digest the input as it was sent, because the schema's result may differ between two starts, for example with a
     // default of the current time.
     digest: digest(rawInput).slice(0, 32),
-    gate: limiters.nameFor(input, parent),
+    limit: limiters.limitFor(input, parent),
   };
 }
 
@@ -63,10 +64,10 @@ export async function checkRunInput(
  */
 export async function prepareNewRun(
   dependencies: EngineDependencies,
-  { id, gate, account, causes, hasNoCause, replacesUndone, parent, ...run }: NewRun,
+  { id, limit, account, causes, hasNoCause, replacesUndone, parent, ...run }: NewRun,
 ): Promise<NewRunCommit> {
   const { workflow: { settings: { version } }, limiters, runs, system: { clock } } = dependencies;
-  const limiterEntry = gate === undefined ? undefined : await limiters.prepareEntry(gate, id);
+  const limiterEntry = limit && await limiters.prepareEntry(limit, id);
   const time = Math.floor(clock.wall());
   const runRecord: RunRecord = {
     ...limiterEntry?.admission ?? { state: "running", due: time },

@@ -17,7 +17,7 @@ import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
 import { locateRun, readStarterAccount } from "./accounts.ts";
 import type { RunResult } from "./client.ts";
-import type { RunStatus } from "./flow.ts";
+import type { RunStatus, RunUpdate } from "./flow.ts";
 import type { WorkflowOperation } from "./options.ts";
 import { type EngineDependencies, wakeParent } from "./dependencies.ts";
 import { decode, encode, encodeValue } from "./replay/journal_entries.ts";
@@ -40,6 +40,7 @@ import { parentNotificationSteps } from "./store/notices.ts";
 import { publicId } from "./store/run_id.ts";
 import { checkMayBeDeleted } from "./store/undone_runs.ts";
 import type { WorkflowStoreCall } from "./store/run_store.ts";
+import { watchRun } from "./watch.ts";
 
 /** A request that identifies a run. */
 export interface RunRequest {
@@ -56,7 +57,7 @@ export interface SendRequest extends RunRequest {
 }
 
 /** A new run record, and further steps to commit with it. */
-interface RunUpdate {
+interface RunChange {
   readonly head: RunRecord;
   readonly steps?: readonly KvStep[];
 }
@@ -235,6 +236,11 @@ export class WorkflowOperations {
     }, ctx);
   }
 
+  /** Streams the state of a run up to its end. */
+  watch({ id }: RunRequest, ctx: Context): AsyncIterable<RunUpdate> {
+    return watchRun(this.#dependencies, id, ctx);
+  }
+
   /**
    * For operators: deletes a run that has ended, or a blocked run without undoing its steps. A run that has undone a step
    * needs `force`.
@@ -271,7 +277,7 @@ export class WorkflowOperations {
   #updateRunRecord(
     id: string,
     call: WorkflowStoreCall,
-    decide: (runRecord: RunRecord, now: number) => RunUpdate | undefined | Promise<RunUpdate | undefined>,
+    decide: (runRecord: RunRecord, now: number) => RunChange | undefined | Promise<RunChange | undefined>,
   ): Promise<StoredRunRecord | undefined> {
     const { runs, system: { clock } } = this.#dependencies;
     return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {

@@ -18,27 +18,44 @@ import type { Signals } from "./flow.ts";
 import { perSecond } from "../limits/written_rate.ts";
 
 /** What callers can do with a run. Each operation is an endpoint. */
-export const WORKFLOW_OPERATIONS = ["start", "send", "cancel", "resume", "status", "result"] as const;
+export const WORKFLOW_OPERATIONS = [
+  "start",
+  "send",
+  "cancel",
+  "resume",
+  "status",
+  "result",
+  "watch",
+] as const;
 
 export type { WorkflowOperation };
 
 /**
  * Limits the runs of each key, across all nodes. Runs beyond the limit are stored, and begin in the order in which they
- * were started.
+ * were started. A number may be a function of the input, as for a customer's plan. The latest start of a key then sets
+ * the numbers of that key.
  */
 export interface WorkflowLimit<I> {
   /** Returns the key of a run, such as a customer. @default {all runs share one limit} */
   readonly by?: (input: I) => string;
   /** The maximum number of runs that have begun and not ended. Waiting and blocked runs count. @default {no limit} */
-  readonly runs?: number;
+  readonly runs?: number | ((input: I) => number);
   /** How many runs may begin per second, which may be a fraction, or a text such as `"300/m"`. @default {no limit} */
-  readonly rate?: number | string;
+  readonly rate?: number | string | ((input: I) => number | string);
   /** How many runs may begin at once after an idle period. @default {the number in `rate`, and at least 1} */
-  readonly burst?: number;
+  readonly burst?: number | ((input: I) => number);
 }
 
-/** A {@link WorkflowLimit} with all defaults, and its rate as a number. */
-type CheckedLimit = Required<WorkflowLimit<unknown>> & { readonly rate: number };
+/** The numbers of a {@link WorkflowLimit} for one key, with all defaults, and the rate for each second. */
+export type LimitNumbers = Readonly<Record<"runs" | "rate" | "burst", number>>;
+
+/** A validated {@link WorkflowLimit}. */
+interface CheckedLimit extends Required<Pick<WorkflowLimit<unknown>, "by">> {
+  /** The numbers of all keys. Where the limit has a function, they are 1, which serves until a key's next start. */
+  readonly numbers: LimitNumbers;
+  /** Returns the numbers for an input. @default {the limit has no function} */
+  readonly numbersFor: ((input: unknown) => LimitNumbers) | undefined;
+}
 
 /** Options of `@Workflow`. */
 export interface WorkflowOptions<
@@ -243,24 +260,40 @@ function booleanOptionProblem(options: WorkflowOptions, name: "perAccount" | "re
 
 function limitOf(limit: WorkflowLimit<unknown>): CheckedLimit {
   checkNames(limit, { names: ["by", "runs", "rate", "burst"], of: "limit" });
-  const { by = (): string => "", runs } = limit;
-  const { rate, burst } = perSecond(limit);
+  const { by = (): string => "", runs, rate, burst } = limit;
   if (typeof by !== "function") {
     throw new TypeError(`limit.by must be a function: current value is ${valueText(by)}`);
   }
-  if (limit.runs === undefined && limit.rate === undefined) {
-    throw new TypeError("limit needs runs, rate, or both");
-  }
-  return {
-    by,
-    ...numbersOf<Record<"runs" | "rate" | "burst", number>>({ runs, rate, burst }, {
-      defaults: { runs: Infinity, rate: Infinity, burst: Math.max(1, rate ?? 1) },
-      rules: {
-        runs: { from: 1, whole: true, endless: true },
-        rate: { from: 0, above: true, endless: true },
-        burst: { from: 1 },
-      },
-      of: "limit",
-    }),
+  if (runs === undefined && rate === undefined) throw new TypeError("limit needs runs, rate, or both");
+  const numbersFor = (input: unknown): LimitNumbers =>
+    limitNumbersOf(limit, (numberOf, name) => {
+      const value = numberOf(input);
+      // Refuse `undefined`, which would mean no limit, because it usually comes from a plan that a table lacks.
+      if (typeof value === "number" || (name === "rate" && typeof value === "string")) return value;
+      throw new TypeError(`limit.${name} must return a number: it returned ${valueText(value)}`);
+    });
+  const hasFunction = [runs, rate, burst].some((option) => typeof option === "function");
+  return { by, numbers: limitNumbersOf(limit, () => 1), numbersFor: hasFunction ? numbersFor : undefined };
+}
+
+/** @param resolve Returns the value of an option that is a function. */
+function limitNumbersOf(
+  limit: WorkflowLimit<unknown>,
+  resolve: (numberOf: (input: unknown) => unknown, name: keyof LimitNumbers) => number | string,
+): LimitNumbers {
+  const valueOf = (name: keyof LimitNumbers): number | undefined => {
+    const option = limit[name];
+    // Only `rate` may be a text, and `numbersOf` refuses a text in the others.
+    return (typeof option === "function" ? resolve(option, name) : option) as number | undefined;
   };
+  const { rate, burst } = perSecond({ rate: valueOf("rate"), burst: valueOf("burst") });
+  return numbersOf<LimitNumbers>({ runs: valueOf("runs"), rate, burst }, {
+    defaults: { runs: Infinity, rate: Infinity, burst: Math.max(1, rate ?? 1) },
+    rules: {
+      runs: { from: 1, whole: true, endless: true },
+      rate: { from: 0, above: true, endless: true },
+      burst: { from: 1 },
+    },
+    of: "limit",
+  });
 }

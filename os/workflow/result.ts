@@ -134,7 +134,7 @@ function unfinishedResultOf(
 }
 
 /** @throws {MuonError} `not_found`, if the run has been deleted rather than retried. Its id may be in use again. */
-async function checkRetried(
+export async function checkRetried(
   runs: RunStore,
   { id, head: runRecord, revision }: StoredRunRecord,
   call: WorkflowStoreCall,

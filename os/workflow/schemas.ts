@@ -68,6 +68,18 @@ export function operationSchemasOf(
         objectJson({ state: RUN_STATE_SCHEMA }, { output: embed("output", output), reason: TEXT_SCHEMA })
       ),
     },
+    watch: {
+      input: runIdSchema,
+      output: schemaWithJson((embed) =>
+        objectJson({ state: RUN_STATE_SCHEMA }, {
+          queued: { type: "boolean" },
+          progress: ANY_VALUE.json,
+          ended: NUMBER_SCHEMA,
+          output: embed("output", output),
+          error: objectJson({ status: TEXT_SCHEMA, detail: TEXT_SCHEMA }, {}),
+        })
+      ),
+    },
   };
 }
 
@@ -87,7 +99,7 @@ function statusJson(): Json {
       open: { type: "array", items: taskSchema },
       unread: TEXT_LIST,
     },
-    { restarts: NUMBER_SCHEMA, ended: NUMBER_SCHEMA, reason: TEXT_SCHEMA },
+    { restarts: NUMBER_SCHEMA, ended: NUMBER_SCHEMA, reason: TEXT_SCHEMA, progress: ANY_VALUE.json },
   );
 }
 

@@ -71,6 +71,8 @@ export class RunStarter {
   /** Resolves once the run is stored. */
   async start(request: StartRequest, ctx: Context): Promise<void> {
     const start = await this.#prepareStart(request, ctx);
+    // Read the flag first, because this node may claim the run in the commit of its start.
+    await this.#dependencies.pause.check();
     let undoingRunId = await this.#tryStart(start, ctx);
     if (undoingRunId === undefined) return;
     // Wait until the old run has finished its undos, because a start often follows a cancel immediately. How the old
@@ -172,9 +174,9 @@ export class RunStarter {
       if (predatesPerAccount) located = await locateRun(this.#dependencies, givenId, ctx);
       return CONFLICT;
     };
-    return input.gate === undefined
+    return input.limit === undefined
       ? runs.store.keyMutexes.run(runs.keys.of("run", located.id), attemptStart)
-      : limiters.commitExclusively(input.gate, attemptStart);
+      : limiters.commitExclusively(input.limit.name, attemptStart);
   }
 
   /** Commits a new run. Returns `false` if the run already exists, or its limiter state has changed. */

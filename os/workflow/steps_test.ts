@@ -17,6 +17,8 @@ describe("a step", () => {
     node.operations.length = 0;
     await node.run().start(10);
     await world.clock.advance(0);
+    // A busy node reads the pause flag once a second, for all its runs.
+    assert.equal(node.operations.shift().key, "muon.flow/pause/shop/order/state");
     assert.deepEqual(node.operations.map(({ name }) => name), Array(12).fill("commit"));
     assert.deepEqual(node.operations[5].steps.filter(({ value }) => value).map(({ key }) => key), [
       "muon.flow/log/shop/order/1/000005",

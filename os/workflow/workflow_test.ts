@@ -81,10 +81,11 @@ describe("@Workflow", () => {
         "Shop.OrderResume unary idempotent (id)",
         "Shop.OrderStatus unary idempotent,readOnly (id)",
         "Shop.OrderResult unary idempotent,readOnly (id)",
+        "Shop.OrderWatch server idempotent,readOnly (id)",
       ],
     );
     for (const { description } of endpoints) assert.match(description, /^Ships\. \w.*\.$/);
-    assert.equal(definitionOf(shopWith(() => {})).endpoints.length, 5);
+    assert.equal(definitionOf(shopWith(() => {})).endpoints.length, 6);
   });
 
   test("describes the status and the result that it sends", async () => {

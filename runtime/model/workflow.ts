@@ -16,7 +16,7 @@ export const WORKFLOW_OPERATION = "muon_operation";
 export const MESH_ONLY = "muon_mesh_only";
 
 /** An operation that callers can perform on a workflow run. */
-export type WorkflowOperation = "start" | "send" | "cancel" | "resume" | "status" | "result";
+export type WorkflowOperation = "start" | "send" | "cancel" | "resume" | "status" | "result" | "watch";
 
 /** A workflow as a contract declares it: the options of `@Workflow` that concern its callers. */
 export interface WorkflowContract {
@@ -96,8 +96,10 @@ export interface WorkflowDescription {
 export interface WorkflowBacklog {
   /** Number of blocked runs, up to 1,000. */
   readonly blocked: number;
-  /** For how long the oldest due run has waited for a node, in ms. */
+  /** For how long the oldest due run has waited for a node, in ms. The time of a pause does not count. */
   readonly overdue: number;
+  /** Whether a pause holds back runs that are due. @default {false} */
+  readonly isHeld?: true;
 }
 
 /** The interface through which operators and metrics inspect a workflow on one node. It checks no permissions. */
@@ -113,7 +115,7 @@ export interface WorkflowInspector {
 /**
  * The action of `Debug.Workflows` with which a node asks another node to read a run record again. The action changes
  * and reveals nothing, so the caller need not prove that it is the user who runs the node. Nodes on different hosts
- * could not prove that to each other.
+ * could not prove that to each other. Without an id, the action asks whether the node obeys a pause.
  */
 export const REREAD = "reread";
 

@@ -66,6 +66,10 @@ function formatMetrics(rows: readonly WorkflowSample[]): string {
       labeledBacklogs.map(({ labels, overdue }) => ({ labels, value: overdue / 1_000 })),
     ),
     gauge(
+      { name: "muon_workflow_paused", help: "1 if a pause holds back runs that are due." },
+      labeledBacklogs.map(({ labels, isHeld = false }) => ({ labels, value: Number(isHeld) })),
+    ),
+    gauge(
       { name: "muon_workflow_store_readable", help: "1 if the runs in the store could be counted." },
       rows.map(({ labels, backlog }) => ({ labels, value: Number(backlog !== undefined) })),
     ),

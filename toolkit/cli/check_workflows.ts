@@ -16,7 +16,13 @@ import {
 } from "../inspect/workflows.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
 import { formatDuration } from "./view/duration.ts";
-import { cappedRunCountText, orphanAdvice, retryCommandOf, showRunCommandOf } from "./view/workflows.ts";
+import {
+  cappedRunCountText,
+  dateText,
+  orphanAdvice,
+  retryCommandOf,
+  showRunCommandOf,
+} from "./view/workflows.ts";
 
 /**
  * A run is reported if it is overdue by more than this, in ms. A node with free capacity normally takes a due run
@@ -35,7 +41,7 @@ const MIN_SURGE_RUNS = 10;
 const MIN_FAILED_ATTEMPTS = 3;
 
 /**
- * Returns findings about workflows whose runs are blocked, are retrying a step, have failed, or are waiting for a node
+ * Returns findings about workflows that are paused, or whose runs are blocked, are retrying a step, have failed, or are waiting for a node
  * or for their code.
  */
 export async function checkWorkflows(
@@ -58,7 +64,7 @@ export async function checkWorkflows(
     const blockedReason = blockedCount > 0
       ? await blockedReasonOf(operatorClient, deployedWorkflow)
       : undefined;
-    const retryFindings = overview.error === undefined
+    const retryFindings = overview.error === undefined && overview.pausedAt === undefined
       ? await retryFindingsOf(operatorClient, deployedWorkflow)
       : [];
     return [
@@ -71,7 +77,9 @@ export async function checkWorkflows(
           about: findingSubject,
         }),
       ),
-      ...[...retryFindings, ...failureFindingsOf(overview)].map((finding): Finding => ({
+      ...[...pauseFindingsOf(overview), ...retryFindings, ...failureFindingsOf(overview)].map((
+        finding,
+      ): Finding => ({
         ...finding,
         about: findingSubject,
       })),
@@ -84,6 +92,15 @@ export async function checkWorkflows(
       ...orphanAdvice(orphanedWorkflow),
     })),
   ];
+}
+
+/** Returns a warning for a paused workflow, so that a pause is not forgotten. It does not change the exit code. */
+function pauseFindingsOf({ service, workflow, pausedAt }: WorkflowOverview): Finding[] {
+  return pausedAt === undefined ? [] : [{
+    ok: "warn",
+    what: `${service} ${workflow} is paused since ${dateText(pausedAt)}`,
+    next: `muon workflows resume ${service} ${workflow}`,
+  }];
 }
 
 /** Returns why the first blocked run is blocked, or `undefined` if no node reports a reason. */

@@ -4,11 +4,12 @@
  * @module
  */
 
-import { RUN_STATES, type RunState } from "../../os/workflow/flow.ts";
+import { LISTED_STATES, RUN_STATES, type RunState } from "../../os/workflow/flow.ts";
 import {
   BULK_ACTIONS,
   type BulkAction,
   PAGE_SIZE,
+  type PauseAction,
   RUN_CHANGING_ACTIONS,
   type RunCriteria,
   type RunFilter,
@@ -27,7 +28,7 @@ const REQUIRED_STATES: Readonly<Partial<Record<BulkAction, RunState>>> = {
   resume: "blocked",
 };
 
-type RunAction = BulkAction | "export";
+type RunAction = BulkAction | PauseAction | "export";
 
 /** The parsed positional arguments of `muon workflows`. */
 export interface WorkflowArguments extends Readonly<Partial<Record<"service" | "workflow" | "id", string>>> {
@@ -36,7 +37,7 @@ export interface WorkflowArguments extends Readonly<Partial<Record<"service" | "
 
 /** The flags of `muon workflows`. */
 export const WORKFLOW_FLAGS = {
-  state: { type: "string", help: "Only runs in this state, such as waiting, blocked or failed" },
+  state: { type: "string", help: "Only runs in this state, such as queued, waiting, blocked or failed" },
   prefix: { type: "string", help: "Only runs whose ids begin with this text" },
   step: { type: "string", help: "Only runs that have failed or are blocked in this step" },
   group: { type: "string", help: "Only runs of this group of failures, as the overview names it" },
@@ -63,18 +64,33 @@ export function isBulkAction(action: RunAction | undefined): action is BulkActio
   return BULK_ACTIONS.includes(action as BulkAction);
 }
 
+function isFlagGiven(flags: WorkflowFlags, name: keyof WorkflowFlags): boolean {
+  return flags[name] !== undefined && flags[name] !== false;
+}
+
 /** @throws {CommandError} If an action has neither an id nor a filter. */
 export function readWorkflowArguments(
   positionalArgs: readonly string[],
   flags: WorkflowFlags,
 ): WorkflowArguments {
-  const action = [...RUN_CHANGING_ACTIONS, "export"].find((name) => name === positionalArgs[0]) as
+  const action = [...RUN_CHANGING_ACTIONS, "pause", "export"].find((name) => name === positionalArgs[0]) as
     | RunAction
     | undefined;
   // Skip the optional word `show`. Users write it before a service that has the same name as an action.
   const [serviceName, workflowName, runId, unexpectedArgument] = positionalArgs.slice(
     action !== undefined || positionalArgs[0] === "show" ? 1 : 0,
   );
+  const isWholeWorkflow = workflowName !== undefined && runId === undefined &&
+    Object.keys(WORKFLOW_FLAGS).every((name) => !isFlagGiven(flags, name as keyof WorkflowFlags));
+  if (action === "pause" && !isWholeWorkflow) {
+    throw wrongUse(
+      "pause is for a whole workflow: write SERVICE WORKFLOW, and no id or flag",
+      HELP_COMMAND,
+    );
+  }
+  if (isWholeWorkflow && (action === "pause" || action === "resume")) {
+    return { action: action === "pause" ? action : "unpause", service: serviceName, workflow: workflowName };
+  }
   // Do not count an empty value as a filter: it may come from an unset variable in a script, and must not select all
   // runs.
   const hasFilter = CRITERIA_FLAGS.some((name) => flags[name]) || flags.older_than === 0;
@@ -94,9 +110,7 @@ export function checkFlags(
   { action, workflow: workflowName, id: runId }: WorkflowArguments,
   flags: WorkflowFlags,
 ): void {
-  const isFlagGiven = (name: keyof WorkflowFlags): boolean =>
-    flags[name] !== undefined && flags[name] !== false;
-  const givenFilterFlag = [...CRITERIA_FLAGS, ...PAGING_FLAGS].find(isFlagGiven);
+  const givenFilterFlag = [...CRITERIA_FLAGS, ...PAGING_FLAGS].find((name) => isFlagGiven(flags, name));
   if (givenFilterFlag !== undefined && (workflowName === undefined || runId !== undefined)) {
     throw wrongUse(
       `--${givenFilterFlag} is for a list of runs: name a service and a workflow, and no id`,
@@ -117,7 +131,7 @@ export function checkFlags(
     .find((name) => flags[name] === "");
   if (emptyFlag !== undefined) throw wrongUse(`--${emptyFlag} is empty`, "give it a value, or leave it out");
   if (!changesManyRuns) return;
-  const givenPagingFlag = PAGING_FLAGS.find(isFlagGiven);
+  const givenPagingFlag = PAGING_FLAGS.find((name) => isFlagGiven(flags, name));
   if (givenPagingFlag !== undefined) {
     throw wrongUse(`--${givenPagingFlag} is only for lists: an action takes all runs that fit`, HELP_COMMAND);
   }
@@ -127,7 +141,8 @@ export function checkFlags(
   }
   if (
     action === "delete" &&
-    RUN_STATES.some((state) => state === flags.state && groupOfState(state) === "live")
+    (flags.state === "queued" ||
+      RUN_STATES.some((state) => state === flags.state && groupOfState(state) === "live"))
   ) {
     throw wrongUse(
       "With a filter, delete is only for runs that have ended: done, failed or canceled",
@@ -153,6 +168,9 @@ export function checkRemoteUserAction(
   }
   if (stepHadNoEffect) throw wrongUse("A step cannot get a new key here", advice);
   if (force) throw wrongUse("A deletion cannot be forced here", advice);
+  if (action === "pause" || action === "unpause") {
+    throw wrongUse("A workflow cannot be paused or resumed here", advice);
+  }
   if (action === "retry" || (action !== undefined && runId === undefined)) {
     throw wrongUse("Runs cannot be retried here, or changed by a filter", advice);
   }
@@ -162,11 +180,12 @@ export function checkRemoteUserAction(
 export function criteriaOf(
   { state, prefix, step, group, account, older_than: minAgeMs }: WorkflowFlags,
 ): RunCriteria {
-  if (state !== undefined && !RUN_STATES.includes(state as RunState)) {
-    throw wrongUse(`--state must be one of ${RUN_STATES.join(", ")}`, HELP_COMMAND);
+  const listedState = LISTED_STATES.find((name) => name === state);
+  if (state !== listedState) {
+    throw wrongUse(`--state must be one of ${LISTED_STATES.join(", ")}`, HELP_COMMAND);
   }
   return {
-    state: state as RunState | undefined,
+    state: listedState,
     prefix: prefix || undefined,
     step,
     group,

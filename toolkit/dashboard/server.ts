@@ -198,6 +198,9 @@ async function forwardRunsRequest(line: CommandLine, body: unknown, signal: Abor
       id: "muon.web",
     });
   }
+  if (request.action === "pause" || request.action === "unpause") {
+    return jsonResponse(await nodes.changePause(foundWorkflow, request.action));
+  }
   if (request.action !== "values") {
     return jsonResponse(await nodes.sendRequest(foundWorkflow, request as unknown as OperatorRequest));
   }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { streamAsOwner } from "../../os/nodes/owner_call.ts";
+import { type NodeAccess, streamAsOwner } from "../../os/nodes/owner_call.ts";
 import { isOnEdge, type RegisteredNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
 import { countFailures } from "../../os/workflow/inspect/failure_groups.ts";
 import {
@@ -16,8 +16,11 @@ import {
   type OperatorRequest,
   type OperatorResponses,
   type OrphanedWorkflow,
+  type PauseAction,
   type WorkflowSummary,
 } from "../../os/workflow/inspect/messages.ts";
+import { sendPauseRequest } from "../../os/workflow/inspect/pause_call.ts";
+import type { PauseState } from "../../os/workflow/store/pause_flag.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
 import { CommandError } from "../../runtime/config/command_error.ts";
@@ -107,8 +110,7 @@ export class WorkflowOperatorClient {
     { service, workflow, records }: DeployedWorkflow,
     request: OperatorRequest<A>,
   ): Promise<OperatorResponses[A]> {
-    const { system, flags: { timeout = DEFAULT_NODE_TIMEOUT } } = this.#line;
-    const nodeAccess = { caller: await this.#line.caller(), system, timeout };
+    const nodeAccess = await this.#nodeAccess();
     // Omit the fields without a value, because a node refuses any field that it does not know, even an empty one.
     const fields = Object.entries({ ...request, workflow, protocol: OPERATOR_PROTOCOL_VERSION }).filter((
       [, value],
@@ -135,6 +137,20 @@ export class WorkflowOperatorClient {
     }
     throw failures.at(-1) ??
       new MuonError("unimplemented", `${service} runs on the edge: ask its Worker at /.muon/workflows`);
+  }
+
+  /** Pauses a workflow, or ends its pause. */
+  async changePause(
+    { service, workflow, records }: DeployedWorkflow,
+    action: PauseAction,
+  ): Promise<PauseState> {
+    const pauseCall = { service, workflow, action, signal: this.#signal };
+    return await sendPauseRequest(await this.#nodeAccess(), registeredNodesOf(records), pauseCall);
+  }
+
+  async #nodeAccess(): Promise<NodeAccess> {
+    const { system, flags: { timeout = DEFAULT_NODE_TIMEOUT } } = this.#line;
+    return { caller: await this.#line.caller(), system, timeout };
   }
 
   /** Returns the summary of each workflow of some services. */

@@ -31,7 +31,7 @@ type RunSearch = Omit<RunSearchOptions, "area">;
 
 /** Returns the index groups that together contain all runs which match the criteria. */
 export function indexGroupsFor({ state, step, group, olderThan }: RunCriteria): readonly RunIndexGroup[] {
-  if (state !== undefined) return [groupOfState(state)];
+  if (state !== undefined) return [state === "queued" ? "live" : groupOfState(state)];
   if (step !== undefined || group !== undefined) return ["live", "failed"];
   return olderThan === undefined
     ? RUN_INDEX_GROUPS

@@ -11,6 +11,7 @@ import type { Engine } from "../engine.ts";
 import type { EngineDependencies } from "../dependencies.ts";
 import {
   isMarkedAsEnded,
+  isQueued,
   type RunRecord,
   statusOf,
   type StoredRunRecord,
@@ -64,12 +65,17 @@ export async function listRuns(
       await findRuns(runs, { ...search, area: "run" });
   };
   const { found, ...rest } = await findMatchingRuns();
-  return { runs: found.map(toListedRun), ...rest };
+  return { runs: found.map((stored) => toListedRun(stored, now)), ...rest };
 }
 
-function toListedRun(stored: StoredRunRecord): ListedRun {
+function toListedRun(stored: StoredRunRecord, now: number): ListedRun {
   const { unread: _, ...status } = statusOf(stored);
-  return { ...status, ...accountFieldsOf(stored), open: status.open.slice(0, MAX_LISTED_TASKS) };
+  return {
+    ...status,
+    ...accountFieldsOf(stored),
+    ...isQueued(stored.head, now) && { queued: true },
+    open: status.open.slice(0, MAX_LISTED_TASKS),
+  };
 }
 
 /**
@@ -77,15 +83,15 @@ function toListedRun(stored: StoredRunRecord): ListedRun {
  * their own index.
  */
 export async function listRetryingRuns(engine: Engine): Promise<ListedRun[]> {
-  const { runs } = engine.parts;
+  const { runs, system: { clock } } = engine.parts;
   const dueKeys = await runs.list(runs.keys.of("due"), { limit: MAX_RETRYING_RUNS });
   const records = await readRunRecords(runs, dueKeys.filter(({ value }) => !isMarkedAsEnded(value)));
   const mayHideLiveRuns = dueKeys.length === MAX_RETRYING_RUNS &&
     records.filter(isLive).length < dueKeys.length;
   return mergeLiveRuns(records, mayHideLiveRuns ? await firstLiveRuns(engine, MAX_COUNTED_RUNS) : [])
-    .filter(({ head: runRecord }) => isAwaitingRetry(runRecord)).map(toListedRun).sort((a, b) =>
-      a.started - b.started
-    )
+    .filter(({ head: runRecord }) => isAwaitingRetry(runRecord)).map((stored) =>
+      toListedRun(stored, clock.wall())
+    ).sort((a, b) => a.started - b.started)
     .slice(0, MAX_RETRYING_RUNS);
 }
 
@@ -130,17 +136,20 @@ function isAwaitingRetry({ state, ended, open = [] }: RunRecord): boolean {
 }
 
 /** Counts the blocked runs, and finds the live run that has been due for longest. */
-export async function backlogOf({ runs, system: { clock } }: EngineDependencies): Promise<WorkflowBacklog> {
+export async function backlogOf(
+  { runs, pause, system: { clock } }: EngineDependencies,
+): Promise<WorkflowBacklog> {
   const now = Math.floor(clock.wall());
   const poll = savesStatements(clock);
   const [blockedKeys, [oldestDueKey]] = await Promise.all([
     runs.list(runs.keys.of("blocked"), { limit: MAX_COUNTED_RUNS, poll }),
     liveDueKeys(runs, { before: now, limit: 1, poll }),
   ]);
-  return {
-    blocked: blockedKeys.length,
-    overdue: oldestDueKey === undefined ? 0 : now - timeOfDueKey(oldestDueKey.key),
-  };
+  const blocked = blockedKeys.length;
+  if (oldestDueKey === undefined) return { blocked, overdue: 0 };
+  const { isPaused, since } = await pause.read();
+  if (isPaused) return { blocked, overdue: 0, isHeld: true };
+  return { blocked, overdue: Math.max(0, now - Math.max(since, timeOfDueKey(oldestDueKey.key))) };
 }
 
 /**
@@ -153,8 +162,9 @@ export async function workflowSummaryOf(
   engine: Engine,
   maxRecordReads: number = MAX_COUNTED_RUNS,
 ): Promise<WorkflowSummary> {
-  const { runs, workflow: { settings: { version } } } = engine.parts;
-  const [backlog, dueKeys] = await Promise.all([
+  const { runs, pause, workflow: { settings: { version } } } = engine.parts;
+  const [{ isPaused, since }, backlog, dueKeys] = await Promise.all([
+    pause.read(),
     backlogOf(engine.parts),
     runs.list(runs.keys.of("due"), { limit: MAX_COUNTED_RUNS }),
   ]);
@@ -172,6 +182,7 @@ export async function workflowSummaryOf(
   return {
     version,
     ...backlog,
+    ...isPaused && { pausedAt: since },
     newer: Math.min(MAX_COUNTED_RUNS, newerRunCount + higherVersionKeys.length - records.length),
   };
 }

@@ -6,10 +6,13 @@
  */
 
 import type { ExportedJournal, WorkflowBacklog } from "../../../runtime/model/workflow.ts";
-import type { ChildRun, OpenTask, RunState, RunStatus } from "../flow.ts";
+import type { ChildRun, OpenTask, RunState, RunStatus, RunUpdate } from "../flow.ts";
+import type { PauseState } from "../store/pause_flag.ts";
 
 /** The actions that change a run. */
 export const RUN_CHANGING_ACTIONS: readonly string[] = ["cancel", "resume", "retry", "delete"];
+/** The actions that pause a whole workflow, and end its pause. */
+export const PAUSE_ACTIONS = ["pause", "unpause"] as const;
 /** The actions that can change many runs with one request. */
 export const BULK_ACTIONS = ["retry", "resume", "cancel", "delete"] as const;
 /** The maximum number of runs that one request changes. */
@@ -24,6 +27,9 @@ export const PAGE_SIZE = { usual: 50, most: 500 } as const;
 /** An action that can change many runs. */
 export type BulkAction = typeof BULK_ACTIONS[number];
 
+/** One of {@link PAUSE_ACTIONS}. */
+export type PauseAction = typeof PAUSE_ACTIONS[number];
+
 /** The response to the change of one run. */
 export interface RunChangeResponse {
   /** Id of the run. */
@@ -31,7 +37,8 @@ export interface RunChangeResponse {
 }
 
 /** The response to each action. A change of several `runs` responds with a {@link BulkOutcome} instead. */
-export interface OperatorResponses extends Readonly<Record<BulkAction, RunChangeResponse>> {
+export interface OperatorResponses
+  extends Readonly<Record<BulkAction, RunChangeResponse>>, Readonly<Record<PauseAction, PauseState>> {
   /** The figures that show whether the workflow needs attention. */
   readonly summary: WorkflowSummary;
   /** The runs that match a filter. */
@@ -59,8 +66,8 @@ export type OperatorAction = keyof OperatorResponses;
 export interface RunCriteria {
   /** Only runs whose ids begin with this prefix. */
   readonly prefix?: string | undefined;
-  /** Only runs in this state. */
-  readonly state?: RunState | undefined;
+  /** Only runs in this state. A `queued` run also matches its stored state, such as `running`. */
+  readonly state?: RunState | "queued" | undefined;
   /** Only runs that have failed or are blocked in this step. */
   readonly step?: string | undefined;
   /** Only runs whose error belongs to this {@link FailureGroup.group}. */
@@ -83,7 +90,7 @@ export interface RunFilter extends RunCriteria {
 
 /**
  * A request of an operator. `list` and `select` take a filter, `failures` takes `after` and `limit`, `orphans` takes `served`,
- * and `summary`, `index` and `retried` take nothing. All other actions take the id of a run.
+ * and `summary`, `index`, `retried`, `pause` and `unpause` take nothing. All other actions take the id of a run.
  */
 export interface OperatorRequest<A extends OperatorAction = OperatorAction> extends RunFilter {
   /** What to do. */
@@ -207,6 +214,8 @@ export interface WorkflowSummary extends WorkflowBacklog {
    * first are counted.
    */
   readonly newer: number;
+  /** When an operator paused the workflow. @default {it is not paused} */
+  readonly pausedAt?: number;
 }
 
 /** A workflow that has due runs, but that no node serves. */
@@ -222,7 +231,7 @@ export interface OrphanedWorkflow extends Pick<WorkflowBacklog, "overdue"> {
 }
 
 /** A run in a list. `open` has only its first tasks. */
-export type ListedRun = Omit<RunStatus, "unread"> & RunAccount;
+export type ListedRun = Omit<RunStatus, "unread"> & RunAccount & Pick<RunUpdate, "queued">;
 
 /** A page of runs, in the order of their ids or the latest first. */
 export interface RunPage {
@@ -254,7 +263,7 @@ export interface TimedTask extends OpenTask {
 }
 
 /** One run, without its input and the outputs of its steps. */
-export interface RunDetails extends RunStatus, RunAccount {
+export interface RunDetails extends RunStatus, RunAccount, Pick<RunUpdate, "queued"> {
   /** The current time on the node that responds. */
   readonly now: number;
   /** Whether somebody has canceled the run. It may still be undoing. */

@@ -14,7 +14,8 @@ import { exportJournal } from "../replay/exported.ts";
 import { type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { stepAwaitingOperator } from "../retry/new_key.ts";
 import { MAX_LISTED_OPEN_TASKS } from "../run/run_records.ts";
-import { statusOf } from "../store/run_record.ts";
+import type { PauseState } from "../store/pause_flag.ts";
+import { isQueued, statusOf } from "../store/run_record.ts";
 import { isAccountScopedId, publicId } from "../store/run_id.ts";
 import { accountFieldsOf, resolveStoredRunId } from "./addressing.ts";
 import { changeRuns, selectRuns } from "./bulk.ts";
@@ -68,7 +69,8 @@ async function* respond(
 ): AsyncIterable<unknown> {
   const { parts: dependencies } = engine;
   if (Object(request).action === REREAD) {
-    return void engine.worker.slots?.notifyRecordChanged(Object(request).id);
+    const { id } = Object(request);
+    return id === undefined ? yield { obeysPause: true } : void engine.worker.slots?.notifyRecordChanged(id);
   }
   const { action, id, exact, runs, noEffect, force, for: selectedFor, served = [], protocol: _, ...filter } =
     parseOperatorRequest(
@@ -89,7 +91,13 @@ async function* respond(
   else if (action === "failures") yield await failedIndex.page(filter);
   else if (action === "orphans") yield { orphans: await findOrphanedWorkflows(dependencies, served) };
   else if (action === "retried") yield { runs: await listRetryingRuns(engine) };
-  else if (action === "select") {
+  else if (action === "pause" || action === "unpause") {
+    // Refuse an id or a filter, because the operator would then expect that the other runs go on.
+    if (id !== undefined || Object.values(filter).some((value) => value !== undefined)) {
+      throw invalidRequestError(`The action ${action} is for a whole workflow, and takes no id or filter`);
+    }
+    yield await changePause(engine, action === "pause");
+  } else if (action === "select") {
     if (selectedFor === undefined) {
       throw invalidRequestError(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
     }
@@ -103,6 +111,16 @@ async function* respond(
     else if (action === "export") yield* exportJournalInChunks(engine, runId);
     else yield await changeRun(engine, noEffect ? "resumeWithNewKey" : action, { id: runId, force });
   }
+}
+
+async function changePause(
+  { parts: { pause, log }, worker }: Engine,
+  isPaused: boolean,
+): Promise<PauseState> {
+  const state = await pause.set(isPaused);
+  log.info(`an operator has ${isPaused ? "paused" : "resumed"} the workflow`);
+  worker.expectDueRun(state.since);
+  return state;
 }
 
 async function changeRun(
@@ -155,6 +173,7 @@ async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string
     }),
     ...accountFieldsOf({ id, head: { account: await readStarterAccount(runs, storedRun) } }),
     now: Math.floor(system.clock.wall()),
+    ...isQueued(runRecord, system.clock.wall()) && { queued: true },
     canceled: runRecord.canceled === true,
     due: runRecord.owner === undefined ? runRecord.due : undefined,
     ...stepAwaitingOperator(runRecord, facts) && { takesNoEffect: true },

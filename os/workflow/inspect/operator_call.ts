@@ -1,5 +1,5 @@
 /**
- * Lets a program retry a run, or resume it with a new key, in the same way as `muon workflows` does. These operations
+ * Lets a program retry a run, resume it with a new key, or pause a workflow, as `muon workflows` does. These operations
  * have no endpoints, so that no gateway can expose them.
  *
  * @module
@@ -12,9 +12,11 @@ import { ownError } from "../../../runtime/model/own_errors.ts";
 import { callAsOwner } from "../../nodes/owner_call.ts";
 import { recordsOf, registeredNodesOf } from "../../nodes/registered_nodes.ts";
 import { isUnavailable } from "../../store/kv.ts";
+import type { PauseWorkflowOptions } from "../client.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../schemas.ts";
-import type { OperatorRequest } from "./messages.ts";
+import type { OperatorRequest, PauseAction } from "./messages.ts";
+import { sendPauseRequest } from "./pause_call.ts";
 
 /** Identifies a run of a service, and the operator's action to apply to it. */
 export interface OperatorRunChange
@@ -60,4 +62,15 @@ export async function changeAsOperator(
     }
   }
   throw failure;
+}
+
+/** Pauses or resumes a workflow. */
+export async function pauseAsOperator(
+  process: Pick<Caller, "use">,
+  action: PauseAction,
+  { service, workflow, signal = new AbortController().signal, timeout = 5_000 }: PauseWorkflowOptions,
+): Promise<void> {
+  const { caller, registry, system } = process.use(nodeAccess);
+  const nodes = registeredNodesOf(await recordsOf(registry, { service, signal }));
+  await sendPauseRequest({ caller, system, timeout }, nodes, { service, workflow, action, signal });
 }

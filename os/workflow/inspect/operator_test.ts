@@ -133,6 +133,7 @@ test("metrics count results, blocked runs and the wait of a due run, with two re
     'runs_total{result="canceled"} 0',
     "blocked_runs{} 1",
     "oldest_due_run_age_seconds{} 60",
+    "paused{} 0",
     "store_readable{} 1",
   ]);
   assert.deepEqual(node.operations.flatMap(({ range }) => range?.limit ?? []), [1_000, 1]);

@@ -20,7 +20,7 @@ import {
   TEXT,
 } from "../../service/fields.ts";
 import { isKey } from "../../store/names.ts";
-import { RUN_STATES } from "../flow.ts";
+import { LISTED_STATES } from "../flow.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../schemas.ts";
 import {
@@ -29,6 +29,7 @@ import {
   OPERATOR_PROTOCOL_VERSION,
   type OperatorRequest,
   PAGE_SIZE,
+  PAUSE_ACTIONS,
   RUN_CHANGING_ACTIONS,
 } from "./messages.ts";
 
@@ -63,10 +64,11 @@ const REQUEST_SCHEMA = fields<OperatorRequest>({
     "orphans",
     "retried",
     ...RUN_CHANGING_ACTIONS,
+    ...PAUSE_ACTIONS,
   ]),
   id: optional(STORED_ID),
   prefix: optional(RUN_ID),
-  state: optional(oneOf(RUN_STATES)),
+  state: optional(oneOf(LISTED_STATES)),
   step: optional(TEXT),
   group: optional(matching(/^[\da-f]{8}$/, "the 8 characters that name a group of failures")),
   account: optional(TEXT),

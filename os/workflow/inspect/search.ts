@@ -4,7 +4,7 @@
  * @module
  */
 
-import { decodeRunRecord, type StoredRunRecord } from "../store/run_record.ts";
+import { decodeRunRecord, isQueued, type StoredRunRecord } from "../store/run_record.ts";
 import { idOfKey } from "../store/keys.ts";
 import { publicId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
@@ -78,7 +78,9 @@ export function matchesCriteria(
   now: number,
 ): boolean {
   const { id, head: runRecord } = stored;
-  if (state !== undefined && runRecord.state !== state) return false;
+  if (state === "queued" ? !isQueued(runRecord, now) : state !== undefined && runRecord.state !== state) {
+    return false;
+  }
   // Treat a negative age as 0, because the clock of the node that ended the run may be ahead.
   if (
     olderThan !== undefined &&

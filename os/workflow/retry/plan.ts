@@ -15,6 +15,7 @@ import {
   WORKFLOW_ERROR_ID,
 } from "../replay/journal_entries.ts";
 import { taskLabelOf } from "../replay/tasks.ts";
+import type { RunLimit } from "../store/run_limiters.ts";
 import type { StoredRunRecord } from "../store/run_record.ts";
 import { publicId, storedId } from "../store/run_id.ts";
 import type { JournalBatch, WorkflowStoreCall } from "../store/run_store.ts";
@@ -29,8 +30,8 @@ export interface RetryPlan {
   readonly engine: RetryingEngine;
   /** The run, which has ended. */
   readonly storedRun: StoredRunRecord;
-  /** The name of the limiter state for the run's key. @default {no limit applies to the run} */
-  readonly limiterName: string | undefined;
+  /** The limiter of the run's key. @default {no limit applies to the run} */
+  readonly limit: RunLimit | undefined;
   /** The journal batches to replace first, while the run still counts as ended. There may be too many for one commit. */
   readonly earlyRewrites: readonly JournalBatch[];
   /** The journal batches to replace in the same commit as the run record. */
@@ -94,7 +95,7 @@ export async function planRetry(
   return {
     engine,
     storedRun: stored,
-    limiterName: engine.parts.limiters.nameFor(decode(batches[0]!.facts[0]!.value), runRecord.parent),
+    limit: engine.parts.limiters.limitFor(decode(batches[0]!.facts[0]!.value), runRecord.parent),
     earlyRewrites: changedBatches.filter((batch) => batch !== causeBatch).map((batch) =>
       rewriteErrorsAsAttempts(batch, errorsToRetry)
     ),

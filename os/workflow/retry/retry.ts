@@ -37,7 +37,7 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
   const {
     engine: { parts: { runs, limiters, system: { clock } }, worker },
     storedRun,
-    limiterName,
+    limit,
   } = plan;
   const { id, head: endedRecord } = storedRun;
   const writeStepOf = ({ index, facts }: JournalBatch): KvStep => ({
@@ -52,7 +52,7 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
       return CONFLICT;
     }
   }
-  const limiterEntry = limiterName === undefined ? undefined : await limiters.prepareEntry(limiterName, id);
+  const limiterEntry = limit && await limiters.prepareEntry(limit, id);
   const runRecord: RunRecord = {
     ...endedRecord,
     ended: undefined,

@@ -25,6 +25,7 @@ import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { MAX_TTL } from "../../store/kv.ts";
 import { type HasStepKey, STEP_KEY_PROPERTY } from "../client.ts";
 import type { EngineDependencies } from "../dependencies.ts";
+import type { ReportsProgress } from "../progress.ts";
 import {
   decode,
   encodeError,
@@ -57,6 +58,8 @@ export interface AttemptScope {
   readonly failsOnlyOnDeliberateErrors: boolean;
   /** How often an operator has given each task a new key, from the run record. */
   readonly newKeys: RunRecord["newKeys"];
+  /** Takes the progress that the step reports, as JSON. */
+  readonly onProgress: (json: string) => void;
 }
 
 /**
@@ -73,8 +76,9 @@ const MIN_KEY_RESERVE = 30 * 86_400_000;
  * The context of a step. Its logger adds the run and the step to each line, instead of the topic that an event's logger
  * adds.
  */
-class StepContext extends ServerCall implements HasStepKey {
+class StepContext extends ServerCall implements HasStepKey, ReportsProgress {
   [STEP_KEY_PROPERTY]: string | undefined;
+  onProgress: ReportsProgress["onProgress"];
   readonly #log: () => Logger;
 
   constructor({ parts: dependencies, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
@@ -189,6 +193,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
     const { parts: { system: { clock }, workflow }, host: { recorder } } = this.#scope;
     const { type, name, timeout } = this.#step;
     const ctx = new StepContext(this.#scope, this.#step, this);
+    ctx.onProgress = this.#scope.onProgress;
     const traceparent = ctx.metadata.get(TRACEPARENT)!;
     const endpoint = `${workflow.member}/${type === "undo" ? "undo " : ""}${name}`;
     const spanInfo = { kind: "server", service: workflow.service, endpoint } as const;
@@ -242,6 +247,8 @@ export class RunningAttempt implements Carrier, CallRepeater {
           { sentKeys: { expires: beganAt + this.#keyLifetime, newKeyCount: this.#newKeyCount } },
       };
     } finally {
+      // Ignore the reports of work that outlives its attempt, because they would overwrite those of the next attempt.
+      ctx.onProgress = undefined;
       timer?.cancel();
       ctx.span?.end(spanEnd, failure);
     }

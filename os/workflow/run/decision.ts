@@ -52,7 +52,7 @@ export interface RunSituation {
   readonly callFault: CallFault | undefined;
   /** The version of this node's code. */
   readonly version: number;
-  /** Whether the node is stopping, and so begins no further step. */
+  /** Whether the node is stopping or the workflow is paused, so that no further step begins. */
   readonly isStopping: boolean;
   /** How long a run stays in the store after its end, in ms. */
   readonly retention: number;

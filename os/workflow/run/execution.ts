@@ -19,6 +19,7 @@ import {
 import { type MethodOutcome, Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
 import type { RunRecord, StoredSignal, UnreadSignal } from "../store/run_record.ts";
+import { PAUSE_FLAG_LIFETIME } from "../store/pause_flag.ts";
 import { dropSignalDataStep } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
 import type { Journal } from "../store/run_store.ts";
@@ -57,6 +58,9 @@ export interface ClaimedRun {
   readonly parked?: ParkedRun | undefined;
 }
 
+/** The shortest time between two commits that record only a run's progress, in ms. */
+const PROGRESS_INTERVAL = 500;
+
 /** A run that the owning node is executing, with its state in memory. */
 export class Execution {
   readonly #options: ExecutionOptions;
@@ -74,6 +78,9 @@ export class Execution {
   #conclusion: MethodConclusion | undefined;
   #callFault: CallFault | undefined;
   #restartBatchPosition: Execution["restart"];
+  /** The latest progress that a step has reported, as JSON, unless it has been recorded. */
+  #newProgress: string | undefined;
+  #progressRecordedAt = -Infinity;
   #isHeadStale = false;
   #isAbandoned = false;
   readonly #replayCompletion = Promise.withResolvers<void>();
@@ -204,7 +211,7 @@ export class Execution {
 
   async #runRound(): Promise<void> {
     const { parts: dependencies, isStopping } = this.#options;
-    const { workflow, system: { clock } } = dependencies;
+    const { workflow, pause, system: { clock } } = dependencies;
     const ownership = this.#ownership;
     const replay = this.#replay;
     await this.#applyRecordedEntries();
@@ -229,23 +236,47 @@ export class Execution {
       finishedAttemptEntries: this.#finishedEntries,
       callFault: this.#callFault,
       version: workflow.settings.version,
-      isStopping: isStopping(),
+      isStopping: isStopping() || pause.isPaused,
       retention: workflow.settings.retention,
       blocksWhenFull: onFaultOf(dependencies, this.runRecord) === "block",
       now,
     });
+    const dependsOnPause = pause.isPaused || decision.childTask !== undefined ||
+      Boolean(decision.stepsToBegin?.length);
+    if (dependsOnPause && pause.isStale) {
+      return void await ownership.retryWhileStoreIsDown((storeCallOptions) => pause.read(storeCallOptions));
+    }
     for (const step of decision.stepsToBegin ?? []) if (ownership.isSure()) this.#beginStep(step);
     if (decision.childTask !== undefined) return await this.#runChildTask(decision.childTask, now);
     if (decision.blocksForThrown) return await this.#blockForThrown(now);
     const mustWriteRecord = changesRunRecord(this.runRecord, replay, decision) ||
-      ownership.untilRenewal() <= 0;
+      ownership.untilRenewal() <= 0 || this.#untilProgressIsDue() <= 0 ||
+      (this.#newProgress !== undefined && Boolean(decision.journalEntries?.length));
     const runRecord = decision.recordOnRelease ??
       (mustWriteRecord ? runRecordAfter(this.runRecord, replay, decision) : undefined);
     if (runRecord !== undefined || decision.journalEntries?.length) {
       return await this.#record(decision, runRecord);
     }
-    const delay = Math.min(ownership.untilRenewal(), (decision.nextDecisionAt ?? Infinity) - now);
+    const delay = Math.min(
+      ownership.untilRenewal(),
+      (decision.nextDecisionAt ?? Infinity) - now,
+      this.#untilProgressIsDue(),
+      pause.isPaused ? PAUSE_FLAG_LIFETIME : Infinity,
+    );
     await this.#wakeup.wait((raise) => clock.after(Math.max(0, Math.ceil(delay)), raise));
+  }
+
+  /** Returns the time until a new progress must be recorded, in ms. */
+  #untilProgressIsDue(): number {
+    return this.#newProgress === undefined
+      ? Infinity
+      : this.#progressRecordedAt + PROGRESS_INTERVAL - this.#options.parts.system.clock.now();
+  }
+
+  #onProgress(json: string): void {
+    if (json === (this.#newProgress ?? this.runRecord.progress)) return;
+    if (this.#newProgress === undefined) this.#wakeup.raise();
+    this.#newProgress = json;
   }
 
   /**
@@ -302,6 +333,7 @@ export class Execution {
       onFault: onFaultOf(dependencies, this.runRecord),
       failsOnlyOnDeliberateErrors: requiresDeliberateErrors(dependencies, this.runRecord),
       newKeys: this.runRecord.newKeys,
+      onProgress: (json) => this.#onProgress(json),
     }, step);
     this.#activeAttempts.set(step.name, attempt);
     // Run the step in a copy of the async context. The copy has the scopes that the method has entered, and scopes that
@@ -349,7 +381,7 @@ export class Execution {
     runRecord: RunRecord | undefined,
     extraSteps: readonly KvStep[] = [],
   ): Promise<void> {
-    const { endNotifier, workflow: { settings: { retention } } } = this.#options.parts;
+    const { endNotifier, workflow: { settings: { retention } }, system: { clock } } = this.#options.parts;
     const { entries } = this.#ownership.size;
     const journalEntries = [...decidedEntries];
     const steps = [...extraSteps];
@@ -367,7 +399,13 @@ export class Execution {
       }
     }
     const usageBefore = journalUsageOf(this.#ownership.size);
-    if (!await this.#ownership.commit({ facts: journalEntries, head: runRecord, steps })) return;
+    const progress = this.#newProgress;
+    const head = runRecord && progress !== undefined ? { ...runRecord, progress } : runRecord;
+    if (!await this.#ownership.commit({ facts: journalEntries, head, steps })) return;
+    if (head !== runRecord) {
+      this.#progressRecordedAt = clock.now();
+      if (this.#newProgress === progress) this.#newProgress = undefined;
+    }
     this.#unappliedEntries = journalEntries;
     this.#areEntriesNew = true;
     if (journalEntries[0]?.kind === "start") {

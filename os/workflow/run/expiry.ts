@@ -89,12 +89,14 @@ export class ExpiredRunSweeper {
   }
 
   async #sweepRange({ from, to }: TimeRange, stopping: AbortSignal): Promise<void> {
-    const { runs, endNotifier, workflow: { settings: { version } }, system: { clock } } = this.#dependencies;
+    const { runs, pause, endNotifier, workflow: { settings: { version } }, system: { clock } } =
+      this.#dependencies;
     const countEnded = (): number => [...endNotifier.counts.values()].reduce((sum, count) => sum + count);
     const endedBefore = countEnded();
     const beforeKey = runs.keys.due(to + 1);
     let failure: { readonly error: unknown } | undefined;
     for (let afterKey = runs.keys.due(from), sweptCount = 0; !stopping.aborted;) {
+      if (await pause.check()) return this.#options.onDue(from);
       const beganAt = clock.now();
       const page = await runs.list(runs.keys.of("due"), {
         after: afterKey,

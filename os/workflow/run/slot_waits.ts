@@ -1,6 +1,5 @@
 /**
- * Warns once if runs wait a long time because all concurrency slots of a node are taken. Nothing else shows such a
- * wait, because the runs count as running.
+ * Warns once if runs wait a long time because all concurrency slots of a node are taken.
  *
  * @module
  */

@@ -212,8 +212,9 @@ export class RunSlots {
   }
 
   async #claimRun(slot: Slot, storedRun: StoredRunRecord): Promise<void> {
-    const { runs, limiters, log, system: { clock } } = this.#options.parts;
+    const { runs, limiters, pause, log, system: { clock } } = this.#options.parts;
     if (storedRun.head.ended !== undefined) return this.#options.onEnded();
+    if (await pause.check()) return void (slot.isTouched = true);
     // Put a queued run back to sleep. Its record may be due since eefecb9 has woken it, which did not know that a
     // retried run can be queued.
     if (storedRun.head.queued !== undefined) {

@@ -85,11 +85,11 @@ export class WorkflowWorker {
   }
 
   /**
-   * Returns the slots for a new run, or `undefined` if due runs are waiting for them. A stream of new runs must not
-   * starve older runs.
+   * Returns the slots for a new run, or `undefined` if the workflow is paused, or due runs are waiting for them. A
+   * stream of new runs must not starve older runs.
    */
   slotsForNewRuns(): RunSlots | undefined {
-    return this.#isBehind ? undefined : this.#slots;
+    return this.#isBehind || this.#dependencies.pause.isPaused ? undefined : this.#slots;
   }
 
   /** Notifies the worker that a run is due at a time, so that the run need not wait for the next poll. */
@@ -120,6 +120,8 @@ export class WorkflowWorker {
     const timer = clock.after(EDGE_WORK_DURATION, () => timeLimit.abort());
     await this.#runWorkLoop(job, { stopping: timeLimit.signal, endsWhenIdle: true });
     timer.cancel();
+    // Set no alarm during a pause. The commit that ends the pause wakes the worker.
+    if (this.#dependencies.pause.isPaused) return Infinity;
     this.#dueRuns.rewind();
     const { nextDueAt, expired } = await this.#dueRuns.scan({
       capacity: 0,
@@ -247,11 +249,13 @@ export class WorkflowWorker {
     slots: RunSlots,
     { ahead, stopping }: { readonly ahead: number; readonly stopping: AbortSignal },
   ): Promise<void> {
-    const { log, system: { clock } } = this.#dependencies;
+    const { log, pause, system: { clock } } = this.#dependencies;
     const isRoutinePoll = clock.wall() < this.#nextDueAt;
     this.#nextDueAt = Infinity;
     let nextDueAt = clock.wall() + POLL_INTERVAL;
     try {
+      // During a pause, poll the flag instead of the runs.
+      if (pause.isPaused && (await pause.read()).isPaused) return this.#skipScan();
       const scan = await this.#dueRuns.scan({
         capacity: slots.freeSlots,
         lookaheadMs: ahead,
@@ -260,7 +264,9 @@ export class WorkflowWorker {
       });
       if (this.#isFailing) slots.onOutageEnded();
       this.#isFailing = false;
-      if ((scan.due.length === 0 && scan.expired === undefined) || !await job.isLeftToOthers?.()) {
+      const hasWork = scan.due.length > 0 || scan.expired !== undefined;
+      if (hasWork && await pause.check()) return this.#skipScan();
+      if (!hasWork || !await job.isLeftToOthers?.()) {
         if (scan.expired !== undefined) this.#expiredRunSweeper.sweep(scan.expired, stopping);
         // New runs may have taken the free slots during the scan.
         const unclaimedRuns = scan.due.filter((run) => !slots.take(run));
@@ -274,5 +280,11 @@ export class WorkflowWorker {
     }
     this.#isBehind = nextDueAt <= clock.wall();
     this.#nextDueAt = Math.min(this.#nextDueAt, nextDueAt);
+  }
+
+  /** Leaves the due runs to the first scan after the pause. New runs must not overtake them. */
+  #skipScan(): void {
+    this.#dueRuns.rewind();
+    this.#isBehind = true;
   }
 }

@@ -15,6 +15,7 @@ export type WorkflowKeyArea =
   | "gate"
   | "queue"
   | "indexed"
+  | "pause"
   | RunIndexOrder;
 
 /** The two sort orders of the run index: by id (`state`), and the latest start first (`latest`). */
@@ -89,6 +90,11 @@ export class WorkflowKeys {
   /** Returns the key of the entry that records how far the run index is complete. */
   get progress(): string {
     return this.of("indexed", "progress");
+  }
+
+  /** Returns the key of the entry that records whether the workflow is paused. */
+  get pause(): string {
+    return this.of("pause", "state");
   }
 
   /**

@@ -14,7 +14,7 @@ import { CONFLICT } from "../../kv/key_mutexes.ts";
 import type { RateAndTime } from "../../limits/time_slots.ts";
 import { digest } from "../../responses/digest.ts";
 import { type KvStep, MAX_TTL } from "../../store/kv.ts";
-import type { WorkflowSettings } from "../options.ts";
+import type { LimitNumbers, WorkflowSettings } from "../options.ts";
 import { decode, encode } from "../replay/journal_entries.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
 import { isWaitingToBegin, type ParentRunRef, type RunRecord, toDueTime } from "./run_record.ts";
@@ -26,6 +26,7 @@ import {
   isBookedOut,
   type RunRateState,
 } from "./pacing.ts";
+import type { PauseFlag } from "./pause_flag.ts";
 import type { RunStore } from "./run_store.ts";
 
 /** The stored limiter state of one key. */
@@ -42,6 +43,16 @@ interface RunLimiterState extends RunRateState {
    * longer. @default {0}
    */
   passed?: number;
+  /** What the functions of the limit have returned at the key's latest start. @default {the limit had no function} */
+  numbers?: LimitNumbers;
+}
+
+/** The limiter that applies to a run. */
+export interface RunLimit {
+  /** The name of the limiter state for the run's key. */
+  readonly name: string;
+  /** What the functions of the limit return for the run's input. @default {the limit has no function} */
+  readonly numbers: LimitNumbers | undefined;
 }
 
 /** The fields of a run record that say whether the limiter has admitted or queued the run. */
@@ -54,6 +65,7 @@ export type RunAdmission = Pick<RunRecord, "state" | "due" | "gate" | "queued" |
 const MAX_ADMITTED_PER_COMMIT = 16;
 /** The maximum number of limiter states that one read lists. */
 const PAGE_SIZE = 256;
+const NO_LIMIT: LimitNumbers = { runs: Infinity, rate: Infinity, burst: 1 };
 /** The `reason` of a run that waits for the limit. */
 const WAIT_REASONS = {
   runs: "Its key has as many runs as the limit allows",
@@ -66,39 +78,46 @@ export class RunLimiters {
   readonly #workflowName: string;
   readonly #limit: WorkflowSettings["limit"];
   readonly #clock: Clock;
+  readonly #pause: PauseFlag;
 
-  constructor(runs: RunStore, { member, settings }: NamedWorkflow, clock: Clock) {
+  constructor(
+    runs: RunStore,
+    { member, settings }: NamedWorkflow,
+    { clock, pause }: { readonly clock: Clock; readonly pause: PauseFlag },
+  ) {
+    this.#pause = pause;
     this.#runs = runs;
     this.#workflowName = member;
     this.#limit = settings.limit;
     this.#clock = clock;
   }
 
-  /** Whether the limit has a rate. */
+  /** Whether the limit has a rate, at least for some keys. */
   get hasRate(): boolean {
-    return this.#rateAndTime().pace.rate < Infinity;
+    return (this.#limit?.numbers ?? NO_LIMIT).rate < Infinity;
   }
 
   /**
-   * Returns the name of the limiter state for an input, or `undefined` if the workflow has no limit. It is also
+   * Returns the limiter for an input, or `undefined` if the workflow has no limit. It is also
    * `undefined` for a child whose ancestor holds a permit of the same limiter, because the two runs would wait for each
    * other.
    *
-   * @throws {TypeError} If `by` returns no text.
+   * @throws {TypeError | RangeError} If a function of the limit returns a wrong value.
    */
-  nameFor(input: unknown, parent?: ParentRunRef): string | undefined {
+  limitFor(input: unknown, parent?: ParentRunRef): RunLimit | undefined {
     if (this.#limit === undefined) return undefined;
     const key: unknown = this.#limit.by(input);
     if (typeof key !== "string") {
       throw new TypeError(`limit.by must return a text: it returned ${valueText(key)}`);
     }
     const name = digest(key).slice(0, 32);
-    return parent?.places.includes(`${this.#workflowName}/${name}`) ? undefined : name;
+    if (parent?.places.includes(`${this.#workflowName}/${name}`)) return undefined;
+    return { name, numbers: this.#limit.numbersFor?.(input) };
   }
 
   /** Returns the permits that a run and its ancestors hold, as {@link ParentRunRef.places} for the run's children. */
   permitsOf({ gate: limiterName, parent }: RunRecord): readonly string[] {
-    const holdsPermit = limiterName !== undefined && this.#limit !== undefined && this.#limit.runs < Infinity;
+    const holdsPermit = limiterName !== undefined && (this.#limit?.numbers ?? NO_LIMIT).runs < Infinity;
     return [...parent?.places ?? [], ...holdsPermit ? [`${this.#workflowName}/${limiterName}`] : []];
   }
 
@@ -112,10 +131,11 @@ export class RunLimiters {
 
   /** Returns the steps with which a new run takes a permit or joins the queue, and the fields for its run record. */
   async prepareEntry(
-    name: string,
+    { name, numbers }: RunLimit,
     id: string,
   ): Promise<{ readonly steps: KvStep[]; readonly admission: RunAdmission }> {
     const { gate: limiter, revision } = await this.#readLimiterState(name);
+    if (numbers !== undefined) limiter.numbers = numbers;
     const steps = await this.#admitWaiting(name, limiter);
     let admission: RunAdmission;
     if (limiter.waiting === 0 && this.#canAdmit(limiter)) {
@@ -128,7 +148,9 @@ export class RunLimiters {
         state: "waiting",
         gate: name,
         queued: limiter.last,
-        reason: this.#freePermits(limiter) > 0 && this.hasRate ? WAIT_REASONS.rate : WAIT_REASONS.runs,
+        reason: this.#freePermits(limiter) > 0 && this.#isPaced(limiter)
+          ? WAIT_REASONS.rate
+          : WAIT_REASONS.runs,
       };
     }
     return { steps: [...steps, this.#writeStepOf(name, limiter, revision)], admission };
@@ -180,7 +202,7 @@ export class RunLimiters {
       });
       for (const { key, value } of page) {
         const name = idOfKey(key);
-        let isBehind = this.#isBehind(decodeLimiterState(value));
+        let isBehind = this.#isBehind(decode<RunLimiterState>(value));
         while (isBehind && !stopping.aborted) {
           isBehind = await this.commitExclusively(name, () => this.#admitBatch(name));
         }
@@ -208,7 +230,7 @@ export class RunLimiters {
    * state, so the commit is refused if these reads are stale.
    */
   async #admitWaiting(name: string, limiter: RunLimiterState): Promise<KvStep[]> {
-    const steps = canBeginSooner(limiter, this.#rateAndTime())
+    const steps = canBeginSooner(limiter, this.#rateAndTime(limiter))
       ? await this.#rebookTimeSlot(name, limiter)
       : [];
     if (limiter.waiting <= 0 || !this.#canAdmit(limiter)) return steps;
@@ -259,14 +281,15 @@ export class RunLimiters {
     const slotFields = this.#assignTimeSlot(limiter, run.id);
     // A queue may be left over from earlier code that had `limit.runs`. Without a rate, each admitted run must then
     // hold a permit, so that its end admits further runs.
-    const leadsQueue = limiter.waiting > 0 && (run.isLast || !this.hasRate);
-    const takesPermit = this.#freePermits(limiter) < Infinity || leadsQueue || !this.#canAdmit(limiter);
+    const leadsQueue = limiter.waiting > 0 && (run.isLast || !this.#isPaced(limiter));
+    const takesPermit = this.#freePermits(limiter) < Infinity || leadsQueue || this.#isHeld(limiter) ||
+      !this.#canAdmit(limiter);
     if (takesPermit) limiter.running++;
     return { ...slotFields, gate: takesPermit ? name : undefined, queued: undefined };
   }
 
   #assignTimeSlot(limiter: RunLimiterState, id: string): Pick<RunRecord, "state" | "due" | "reason"> {
-    const { pace, now } = this.#rateAndTime();
+    const { pace, now } = this.#rateAndTime(limiter);
     const slotAt = bookTimeSlot(limiter, id, { pace, now });
     return slotAt > now
       ? { state: "waiting", due: toDueTime(slotAt), reason: WAIT_REASONS.rate }
@@ -275,21 +298,39 @@ export class RunLimiters {
 
   /** Whether a run waits for longer than the limit requires. */
   #isBehind(limiter: RunLimiterState): boolean {
-    return (limiter.waiting > 0 && this.#canAdmit(limiter)) || canBeginSooner(limiter, this.#rateAndTime());
+    return (limiter.waiting > 0 && this.#canAdmit(limiter)) ||
+      canBeginSooner(limiter, this.#rateAndTime(limiter));
   }
 
   /** Whether the limiter can admit another run. */
   #canAdmit(limiter: RunLimiterState): boolean {
-    return this.#freePermits(limiter) > 0 && !isBookedOut(limiter, this.#clock.wall());
+    return this.#freePermits(limiter) > 0 && !isBookedOut(limiter, this.#clock.wall()) &&
+      !(limiter.running > 0 && this.#isHeld(limiter));
   }
 
-  #rateAndTime(): RateAndTime {
-    const { rate = Infinity, burst = 1 } = this.#limit ?? {};
+  /**
+   * Whether a pause holds back the key's time slots. One run then takes a permit, and the others queue behind it.
+   * Otherwise their slots would pass during the pause, and they would all begin at its end.
+   */
+  #isHeld(limiter: RunLimiterState): boolean {
+    return this.#pause.isPaused && this.#isPaced(limiter);
+  }
+
+  #isPaced(limiter: RunLimiterState): boolean {
+    return this.#numbersOf(limiter).rate < Infinity;
+  }
+
+  #numbersOf({ numbers }: RunLimiterState): LimitNumbers {
+    return (this.#limit?.numbersFor && numbers) ?? this.#limit?.numbers ?? NO_LIMIT;
+  }
+
+  #rateAndTime(limiter: RunLimiterState): RateAndTime {
+    const { rate, burst } = this.#numbersOf(limiter);
     return { pace: { rate, burst }, now: Math.floor(this.#clock.wall()) };
   }
 
-  #freePermits({ running }: RunLimiterState): number {
-    return (this.#limit?.runs ?? Infinity) - running;
+  #freePermits(limiter: RunLimiterState): number {
+    return this.#numbersOf(limiter).runs - limiter.running;
   }
 
   async #readLimiterState(
@@ -299,7 +340,7 @@ export class RunLimiters {
     if (entry === undefined) {
       return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0, counted: 0 }, revision: 0 };
     }
-    return { gate: decodeLimiterState(entry.value), revision: entry.revision };
+    return { gate: decode<RunLimiterState>(entry.value), revision: entry.revision };
   }
 
   /**
@@ -312,9 +353,4 @@ export class RunLimiters {
     const ttl = Math.min(MAX_TTL, Math.ceil(limiter.restedAt - this.#clock.wall()));
     return ttl > 0 ? { ...step, ttl } : { ...step, value: null };
   }
-}
-
-function decodeLimiterState(value: Uint8Array): RunLimiterState {
-  const limiter = decode<RunLimiterState>(value);
-  return limiter;
 }

@@ -142,6 +142,8 @@ export interface RunRecord extends RunExplanation {
   readonly byParent?: true | undefined;
   /** The tasks that were open when this record was written. */
   readonly open?: readonly OpenTask[] | undefined;
+  /** What a step has last passed to `reportProgress`, as JSON. */
+  readonly progress?: string | undefined;
   /** The name of the limiter state from which the run holds a permit, or in whose queue it waits. */
   readonly gate?: string | undefined;
   /** The run's position in the queue of its limiter. */
@@ -245,6 +247,18 @@ export function isWaitingToBegin({ unclaimed, requeued }: RunRecord): boolean {
   return unclaimed === true || requeued === true;
 }
 
+/** Whether a run waits only for its turn: for its limit, for a slot of a node, or for the end of a pause. */
+export function isQueued(runRecord: RunRecord, now: number): boolean {
+  const { state, ended, owner, due = Infinity } = runRecord;
+  return ended === undefined && owner === undefined && state !== "blocked" &&
+    (isWaitingToBegin(runRecord) || due <= now);
+}
+
+/** Returns the field `progress` for callers, if the run has a progress. */
+export function progressFieldOf({ progress }: RunRecord): Pick<RunStatus, "progress"> {
+  return progress === undefined ? {} : { progress: JSON.parse(progress) };
+}
+
 /**
  * Returns the record with the run due now. The record of a run with an owner is unchanged, because the owner notices a
  * change at its next commit.
@@ -301,6 +315,7 @@ export function statusOf({ id, head: runRecord }: StoredRunRecord): RunStatus {
     ...restarts !== undefined && { restarts },
     ...ended !== undefined && { ended },
     ...reason !== undefined && { reason },
+    ...progressFieldOf(runRecord),
     open,
     unread: inbox.map(({ signal }) => signal),
   };

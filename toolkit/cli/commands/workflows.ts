@@ -1,5 +1,6 @@
 /** `muon workflows` */
 import {
+  type BulkAction,
   type ListedRun,
   PAGE_SIZE,
   RUN_CHANGING_ACTIONS,
@@ -15,7 +16,14 @@ import { writeOutput } from "../output_file.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
-import { orphansText, overviewText, runDetailsText, runPageText, valuesText } from "../view/workflows.ts";
+import {
+  orphansText,
+  overviewText,
+  pauseText,
+  runDetailsText,
+  runPageText,
+  valuesText,
+} from "../view/workflows.ts";
 import {
   checkFlags,
   checkRemoteUserAction,
@@ -24,7 +32,6 @@ import {
   isBulkAction,
   readWorkflowArguments,
   WORKFLOW_FLAGS,
-  type WorkflowArguments,
   type WorkflowFlags,
 } from "../workflow_arguments.ts";
 
@@ -37,7 +44,7 @@ interface WorkflowTarget {
 }
 
 export default defineCommand({
-  summary: "Lists workflows and their runs; shows, cancels or resumes a run",
+  summary: "Lists and pauses workflows; lists, shows, cancels or resumes runs",
   usage: "[ACTION] [RUN]",
   words: ["service"],
   examples: [
@@ -45,6 +52,7 @@ export default defineCommand({
     "workflows orders fulfil --state blocked",
     "workflows orders fulfil order-42 --values",
     "workflows resume orders fulfil order-42",
+    "workflows pause orders fulfil",
     "workflows retry orders fulfil --step ship",
     "workflows delete orders fulfil --state done --older_than 30d",
     "workflows export orders fulfil order-42 --out order-42.json",
@@ -52,14 +60,15 @@ export default defineCommand({
   flags: WORKFLOW_FLAGS,
   details:
     "RUN is SERVICE WORKFLOW ID. Without ID it lists runs, and without WORKFLOW it lists workflows.\n" +
-    "ACTION is show (the default), retry, resume, cancel, delete or export. cancel undoes the steps of a run.\n" +
+    "ACTION is show (the default), retry, resume, cancel, delete, export or pause. cancel undoes the steps of a run.\n" +
     "retry continues a failed run that has undone nothing. resume tries a blocked run now.\n" +
     "delete removes a run that has ended or is blocked, and undoes nothing.\n" +
     "With a filter in the place of ID, these four count the runs that fit, ask, and change them all.\n" +
     "delete then takes only runs that have ended.\n" +
+    "pause SERVICE WORKFLOW lets no further step begin on any node, until resume SERVICE WORKFLOW.\n" +
     "export prints the journal for replay() of @muon/muon/testing. Runs are listed in the order of their ids, or with --latest.",
   needs: "mesh",
-  changes: (_, [action = ""]) => RUN_CHANGING_ACTIONS.includes(action),
+  changes: (_, [action = ""]) => action === "pause" || RUN_CHANGING_ACTIONS.includes(action),
   async run(io, commandLine) {
     const { flags } = commandLine;
     const workflowArguments = readWorkflowArguments(commandLine.words, flags);
@@ -90,7 +99,10 @@ export default defineCommand({
     }
     const deployedWorkflow = await operatorClient.findWorkflow(records, workflowName);
     try {
-      if (runId !== undefined) {
+      if (action === "pause" || action === "unpause") {
+        const pauseState = await operatorClient.changePause(deployedWorkflow, action);
+        io.out(io.json ? `${jsonLine(pauseState)}\n` : pauseText(deployedWorkflow, pauseState));
+      } else if (runId !== undefined) {
         await actOnRun(io, { operatorClient, deployedWorkflow }, {
           ...flags,
           action,
@@ -167,8 +179,8 @@ async function actOnRun(
   { operatorClient, deployedWorkflow }: WorkflowTarget,
   { action, id: runId, account, values: showsValues, no_effect: stepHadNoEffect, force, out: outputPath }:
     & WorkflowFlags
-    & Pick<WorkflowArguments, "action">
     & {
+      readonly action: BulkAction | "export" | undefined;
       readonly id: string;
     },
 ): Promise<void> {

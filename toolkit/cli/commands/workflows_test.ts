@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { definitionOf, Method, MuonError, Service, SILENT } from "../../../mod.ts";
-import { once, Workflow, workflows } from "../../../os/mod.ts";
+import { once, reportProgress, Workflow, workflows } from "../../../os/mod.ts";
 import { UNLISTED } from "../../../runtime/model/record/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
@@ -49,6 +49,54 @@ test("a run is exported, canceled and deleted, past a node that is dead, and not
   await assert.rejects(run("1").result(), { status: "canceled" });
   await cluster.muon("workflows delete shop order 1 --force");
   assert.deepEqual(await json(cluster, "workflows shop order"), { runs: [] });
+});
+
+test("a workflow is paused and resumed past a dead node, is a finding, and shows its queued runs and their progress", async () => {
+  await using cluster = new VirtualCluster();
+  const Shop = shopWith(async (_, flow) => {
+    await flow.step("charge", (ctx) => reportProgress(ctx, { done: 1 }));
+    await flow.sleep("rest", MINUTE);
+  });
+  const service = await cluster.start((one) => one.handle(Shop), { log: SILENT });
+  const [record] = await service.registry.getService("shop");
+  const dead = { ...record, nodes: [{ ...record.nodes[0], id: "dead", address: "127.0.0.1:1" }] };
+  const run = workflows(service, "shop").order;
+  await run("1").start();
+  await service.registry.register(dead, { ttl: MINUTE });
+  await cluster.clock.advance(1);
+  const stranger = { machine: { files: new VirtualFiles(cluster.clock) } };
+  assert.match((await cluster.muon("workflows pause shop order", stranger)).err, /Only the user/);
+  assert.match(
+    (await cluster.muon("bot --allow_changes", { stdin: "workflows pause shop order" })).err,
+    /cannot be paused/,
+  );
+  for (const rest of ["shop", "shop order 1", "shop order --prefix a"]) {
+    assert.match((await cluster.muon(`workflows pause ${rest}`)).err, /pause is for a whole workflow/);
+  }
+  assert.match((await cluster.muon("workflows pause shop order")).out, /^shop order is paused since 20/);
+  await service.registry.deregister(dead);
+  await run("2").start();
+  await cluster.clock.advance(5 * MINUTE);
+  assert.equal((await cluster.muon("workflows resume shop order --prefix=")).code, 2);
+  assert.match((await cluster.muon("workflows")).out, /shop +order +1 +0 +paused/);
+  assert.match(
+    (await cluster.muon("workflows shop order --state queued")).out,
+    /\n1 +queued .*\{"done":1\}\n2 +queued/,
+  );
+  assert.match(
+    (await cluster.muon("workflows shop order 1")).out,
+    /^1 {2}queued\nprogress {2}\{"done":1\}\n/,
+  );
+  const { out } = await cluster.muon("doctor");
+  assert.match(out, /shop order is paused since .*\n.*muon workflows resume shop order/);
+  assert.doesNotMatch(out, /has been due/);
+  assert.equal((await json(cluster, "workflows resume shop order")).isPaused, false);
+  await cluster.clock.advance(1_000);
+  assert.deepEqual((await json(cluster, "workflows shop order")).runs.map(({ state }) => state), [
+    "done",
+    "waiting",
+  ]);
+  assert.doesNotMatch((await cluster.muon("doctor")).out, /paused/);
 });
 
 test("an operator gets runs past once, with the command, a filter or the client, and must force a deletion", async () => {

@@ -14,7 +14,8 @@ import {
   type TimedTask,
 } from "../../../os/workflow/inspect/messages.ts";
 import type { RunValue } from "../../../os/workflow/inspect/values.ts";
-import type { WorkflowOverview } from "../../inspect/workflows.ts";
+import type { PauseState } from "../../../os/workflow/store/pause_flag.ts";
+import type { DeployedWorkflow, WorkflowOverview } from "../../inspect/workflows.ts";
 import type { Io } from "../command.ts";
 import { formatDuration } from "./duration.ts";
 import { jsonText } from "./json.ts";
@@ -55,7 +56,11 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
         workflowName,
         String(version),
         blockedCount === 0 ? "0" : { text: cappedRunCountText(blockedCount), colour: "red" },
-        overdueMs ? durationText(overdueMs) : "–",
+        overview.pausedAt !== undefined
+          ? { text: "paused", colour: "yellow" }
+          : overdueMs
+          ? durationText(overdueMs)
+          : "–",
         `${failedCount ?? "?"}${hasMoreFailed ? "+" : ""}`,
         newerVersionRunCount
           ? { text: `${cappedRunCountText(newerVersionRunCount)} of a higher version`, colour: "yellow" }
@@ -64,6 +69,16 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
   });
   return formatTable(["SERVICE", "WORKFLOW", ...numberColumns, ""], tableRows, { io }) +
     workflows.map((overview) => failuresText(overview, io)).join("");
+}
+
+/** Says that a workflow has been paused or resumed. */
+export function pauseText({ service, workflow }: DeployedWorkflow, { isPaused, since }: PauseState): string {
+  const label = sanitize(`${service} ${workflow}`);
+  if (!isPaused) return `${label} is not paused: its runs go on\n`;
+  return `${label} is paused since ${
+    dateText(since)
+  }. Running steps finish, and runs can still be started.\n` +
+    `To go on:  muon workflows resume ${label}\n`;
 }
 
 /** Returns the problem and the advice for a workflow that has stored runs, but whose code no node has. */
@@ -176,13 +191,16 @@ export function runPageText({ runs, next: nextPageCursor }: RunPage, io: Io): st
     },
   ];
   const tableRows = runs.map((
-    { id: runId, state, started: startedAt, account = "–", reason, open: openTasks },
+    { id: runId, state, queued, started: startedAt, account = "–", reason, progress, open: openTasks },
   ) => [
     runId,
-    stateCell(state),
+    queued ? "queued" : stateCell(state),
     dateText(startedAt),
     ...hasAccounts ? [account] : [],
-    reason ?? openTasks.map((task) => `${task.type} ${task.name} ${awaitedText(task)}`.trim()).join("; "),
+    reason ?? [
+      ...openTasks.map((task) => `${task.type} ${task.name} ${awaitedText(task)}`.trim()),
+      ...progress === undefined ? [] : [JSON.stringify(progress)],
+    ].join("; "),
   ]);
   return formatTable(columns, tableRows, { io }) + nextPageHint;
 }
@@ -206,6 +224,7 @@ export function runDetailsText(run: RunDetails, serviceName: string, io: Io): st
   } = run;
   const detailLines = Object.entries({
     reason,
+    progress: JSON.stringify(run.progress),
     account: run.account,
     parent: run.parent && showRunCommandOf(serviceName, run.parent),
     started: `${dateText(startedAt)}, with version ${version}`,
@@ -217,7 +236,7 @@ export function runDetailsText(run: RunDetails, serviceName: string, io: Io): st
     unread: unreadSignals.join(", "),
     trace: traceId && `muon trace ${traceId}`,
   }).flatMap(([name, detailText]) => detailText ? `${dim(name.padEnd(10))}${sanitize(detailText)}\n` : []);
-  const heading = `${bold(sanitize(runId))}  ${sanitize(state)}${
+  const heading = `${bold(sanitize(runId))}  ${run.queued ? "queued" : sanitize(state)}${
     isCanceled && endedAt === undefined ? ", canceled" : ""
   }\n${detailLines.join("")}`;
   if (tasks.length === 0) return heading;
@@ -298,7 +317,7 @@ function stateCell(state: RunState): Cell {
 }
 
 /** Formats a time as an ISO date. It also handles a time beyond the range of `Date`, at which a long sleep may end. */
-function dateText(time: number): string {
+export function dateText(time: number): string {
   return new Date(time).toJSON()?.replace(/\.\d+Z$/, "Z") ?? "a time that never comes";
 }
 

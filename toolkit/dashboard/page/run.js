@@ -31,9 +31,10 @@ function runLink(service, { workflow, id, account }) {
   return html`<a href=${workflowLinkOf(service, workflow, id, account)}>${workflow} ${id}</a>`;
 }
 
-/** @param {string} state */
-export function stateTag(state) {
-  return html`<span class="tag" data-state=${state}>${state}</span>`;
+/** @param {{ state: string, queued?: boolean }} run */
+export function stateTag({ state, queued }) {
+  const shownState = queued ? "queued" : state;
+  return html`<span class="tag" data-state=${shownState}>${shownState}</span>`;
 }
 
 /**
@@ -84,7 +85,7 @@ export function Run({ names }) {
   return html`
     <section class="panel run">
       <header>
-        <h2>${names.id} ${run && stateTag(run.state)}</h2>
+        <h2>${names.id} ${run && stateTag(run)}</h2>
         <div class="actions">
           ${run?.state === "blocked" &&
             html`<${ActionButton} class="main" action=${actionHandler("resume")}>Resume<//>`}
@@ -115,6 +116,7 @@ function runSummaryOf(run, service) {
   const { state, reason, started, version, ended, canceled, due, tasks, unread, trace } = run;
   const facts = Object.entries({
     Reason: reason,
+    Progress: "progress" in run && html`<code>${JSON.stringify(run.progress)}</code>`,
     Retry: state === "failed" &&
       (run.hasUndone ? "Not possible: it has undone a step" : run.parent && "Only through its parent"),
     Account: run.account,

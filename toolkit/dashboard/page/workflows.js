@@ -5,9 +5,9 @@
  */
 
 import { queryOf, readAddress, useFilters } from "./address.js";
-import { useRequest } from "./asked.js";
+import { requestJson, useRequest } from "./asked.js";
 import { BULK_ACTION_LABELS, BulkActionDialog } from "./bulk.js";
-import { ActionButton } from "./buttons.js";
+import { ActionButton, ConfirmPrompt } from "./buttons.js";
 import { SelectFilter, TextFilter } from "./filters.js";
 import { formatDateTime, formatLongDuration } from "./format.js";
 import { Pager } from "./pager.js";
@@ -20,7 +20,7 @@ import { Table } from "./table.js";
 /** @import { BulkAction } from "./bulk.js" */
 /** @import { WorkflowOverview } from "../../inspect/workflows.ts" */
 
-const RUN_STATES = ["running", "waiting", "undoing", "blocked", "done", "failed", "canceled"];
+const RUN_STATES = ["queued", "running", "waiting", "undoing", "blocked", "done", "failed", "canceled"];
 const STATE_OPTIONS = [["", "all states"], ...RUN_STATES.map((state) => [state, state])];
 const ORDER_OPTIONS = [["", "by id"], ["latest", "latest first"]];
 
@@ -100,6 +100,7 @@ function workflowRow(overview, isChosen) {
     <tr class=${isChosen ? "chosen" : ""}>
       <td>
         <a class="row" href=${workflowLinkOf(service, workflow)}><span>${service}</span> ${workflow}</a>
+        ${overview.pausedAt && stateTag({ state: "paused" })}
         <small class="broken">${problem}</small>
       </td>
       <td class="number">${version}</td>
@@ -161,7 +162,35 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
 function actionsFor({ state, prefix }) {
   if (state === "failed") return ["retry"];
   if (state === "blocked") return ["resume", "cancel"];
-  return (state ? ["running", "waiting", "undoing"].includes(state) : prefix) ? ["cancel"] : [];
+  return (state ? ["queued", "running", "waiting", "undoing"].includes(state) : prefix) ? ["cancel"] : [];
+}
+
+/** @param {{ overview: WorkflowOverview, changed: () => void }} props */
+function PausePanel({ overview: { service, workflow, pausedAt }, changed }) {
+  const [isAsking, setAsking] = useState(false);
+  const [refusal, setRefusal] = useState("");
+  const send = async (/** @type {string} */ action) => {
+    setRefusal((await requestJson("-/runs", { service, workflow, action })).error ?? "");
+    setAsking(false);
+    changed();
+  };
+  return html`
+    <section class="panel pause">
+      <header>
+        <h2>${service} ${workflow}</h2>
+        <small>${pausedAt && `Paused since ${formatDateTime(pausedAt)}`}</small>
+        <${ActionButton} action=${() => pausedAt ? send("unpause") : setAsking(true)}>
+          ${pausedAt ? "Resume workflow" : "Pause workflow…"}
+        <//>
+      </header>
+      ${isAsking && html`
+        <${ConfirmPrompt} yes="Pause" onYes=${() => send("pause")} onNo=${() => setAsking(false)}>
+          No node begins a further step until you resume the workflow. Runs can still be started.
+        <//>
+      `}
+      ${refusal && html`<p class="empty broken" role="alert">${refusal}</p>`}
+    </section>
+  `;
 }
 
 /** @param {{ overview: WorkflowOverview, recount: () => void }} props */
@@ -198,14 +227,14 @@ function Runs({ overview, recount }) {
     refresh();
     recount();
   };
-  const rows = runs.map(({ id, account, isOwned, state, started, reason, open }) => {
+  const rows = runs.map(({ id, account, isOwned, state, queued, started, reason, open }) => {
     const details = reason ??
       open.map((task) => `${task.name}: ${describeWait(task, { state, now: Date.now() })}`).join("; ");
     const link = workflowLinkOf(service, workflow, id, isOwned && account) + queryOf(filters);
     return html`
       <tr key=${link}>
         <td><a class="row" href=${link}>${id}</a><small>${account}</small></td>
-        <td>${stateTag(state)}</td>
+        <td>${stateTag({ state, queued })}</td>
         <td class="time">${formatDateTime(started)}</td>
         <td class="wide">${details}</td>
       </tr>
@@ -219,6 +248,7 @@ function Runs({ overview, recount }) {
     } all…<//>`
   );
   return html`
+    <${PausePanel} overview=${overview} changed=${onRunsChanged} />
     ${failureGroupsPanel(overview, applyFilter)}
     <section class="panel runs">
       <header class="filters">
