@@ -103,6 +103,17 @@ describe("a pause", () => {
     }
   });
 
+  test("admits the runs that have queued behind a sleeping run as soon as it ends", async () => {
+    await using world = new WorkflowWorld();
+    const shop = await world.node((_, flow) => flow.sleep("rest", DAY), { limit: { rate: 1, runs: 2 } });
+    await shop.run("1").start();
+    await world.clock.advance(1_000);
+    await ask(shop, { action: "pause" });
+    await shop.run("2").start();
+    await ask(shop, { action: "unpause" });
+    assert.equal((await world.status(shop.run("2"), 100)).open.length, 1);
+  });
+
   test("holds a step beside a long one, and the run that a signal wakes", async () => {
     await using world = new WorkflowWorld();
     const began: string[] = [];

@@ -26,7 +26,7 @@ import { without } from "../../tools/programs.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { createClient } from "../../web/client/mod.ts";
-import { defineWeb, typedCalls } from "../../web/mod.ts";
+import { defineWeb, typedCalls } from "../../web/site/mod.ts";
 import type { Videos } from "../fixtures/releases/video_node.ts";
 import { launchChromium } from "../support/chromium.ts";
 import { spawnOn } from "../support/processes.ts";
@@ -92,7 +92,7 @@ test(
     isKilled = true;
     await first.kill();
     await using third = await startNode(ROOT, registry, server.url);
-    await through(third)("c").start(1);
+    await until(() => through(third)("c").start(1).then(() => true, () => false), { what: "the third node" });
     await until(() => Date.now() > pausedAt + 5_000, { what: "time for the nodes to disobey" });
     const steps = () => [first, second, third].flatMap((node) => node.steps());
     assert.deepEqual(steps().filter(({ at }) => at > pausedAt + 2_000), []);
@@ -163,7 +163,7 @@ test(
     const address = before.publicAddress!;
     const url = `http://${address}`;
     const [ada, bob] = await Promise.all(
-      ["ada", "bob"].map(async (id) => (await before.use(auth).issue({ id, scopes: [] })).token),
+      ["ada", "bob"].map((id) => before.use(auth).issue({ id })),
     );
     type Api = Media & WorkflowMethods<Media, "transcode", { percent: number }>;
     const clientOf = (token?: string) => createClient<Api>("media", { url, token, routes: true });

@@ -251,34 +251,35 @@ function testPage(kv) {
     await lists("");
   });
 
-  test("pauses a workflow, shows a queued run with its progress, and resumes the workflow", async () => {
-    @Service("videos")
-    class Videos {
-      @Workflow({ signals: { go: z.void() } })
-      async encode(_, flow) {
-        await flow.step("probe", (ctx) => reportProgress(ctx, { done: 3, total: 8 }));
-        await flow.wait("go", "go");
+  // One store is enough: the page does the same on each.
+  if (kv === "memory:") {
+    test("pauses a workflow, shows a queued run with its progress, and resumes the workflow", async () => {
+      @Service("videos")
+      class Videos {
+        @Workflow({ signals: { go: z.void() } })
+        async encode(_, flow) {
+          await flow.step("probe", (ctx) => reportProgress(ctx, { done: 3, total: 8 }));
+          await flow.wait("go", "go");
+        }
       }
-    }
-    await using videos = await serve(Videos);
-    const run = workflows(videos, "videos").encode("1");
-    await run.start();
-    await open("/videos/encode");
-    await shows("waits for go");
-    await press("Pause workflow…");
-    await shows("No node begins a further step");
-    for (const key of ["Tab", "Enter"]) await page.keyboard.press(key);
-    await shows("Paused since");
-    await run.send("go");
-    await page.waitForSelector(".runs [data-state=queued]");
-    await page.screenshot({ path: "/tmp/w/w1.png" }); //SHOT
-    await open("/videos/encode/1");
-    await shows('{"done":3,"total":8}');
-    await page.screenshot({ path: "/tmp/w/w2.png" }); //SHOT
-    await open("/videos/encode");
-    await press("Resume workflow");
-    await page.waitForSelector(".runs [data-state=done]");
-  });
+      await using videos = await serve(Videos);
+      const run = workflows(videos, "videos").encode("1");
+      await run.start();
+      await open("/videos/encode");
+      await shows("waits for go");
+      await press("Pause workflow…");
+      await shows("No node begins a further step");
+      for (const key of ["Tab", "Enter"]) await page.keyboard.press(key);
+      await shows("Paused since");
+      await run.send("go");
+      await page.waitForSelector(".runs [data-state=queued]");
+      await open("/videos/encode/1");
+      await shows('{"done":3,"total":8}');
+      await open("/videos/encode");
+      await press("Resume workflow");
+      await page.waitForSelector(".runs [data-state=done]");
+    });
+  }
 
   test("has a console that reaches all operations, and asks before a change", async () => {
     const command = (text) =>

@@ -14,6 +14,7 @@ import {
   type StoredRunRecord,
   SUSPECT_TAKEOVERS,
 } from "../store/run_record.ts";
+import { RESUMPTION_ID } from "../store/pause_flag.ts";
 import { cleanUpAfterRestart } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
 import { dueKeyRepairSteps, type DueRun } from "./due_runs.ts";
@@ -125,10 +126,14 @@ export class RunSlots {
   /** Claims a run that a scan has found. Returns `false` if there is no slot for it. */
   take(run: DueRun): boolean {
     return this.#occupySlot(run.id, async (slot) => {
-      const { runs } = this.#options.parts;
+      const { parts: { runs, limiters }, isStopping, onAdmitted } = this.#options;
       const storedRun = await runs.head(run.id);
-      if (storedRun?.head.due === run.time) await this.#claimRun(slot, storedRun);
-      else await runs.commit(dueKeyRepairSteps(runs, run.entry, storedRun));
+      if (storedRun?.head.due === run.time) return await this.#claimRun(slot, storedRun);
+      if (run.id === RESUMPTION_ID && limiters.hasRate) {
+        await limiters.admitOverdue(isStopping);
+        onAdmitted();
+      }
+      await runs.commit(dueKeyRepairSteps(runs, run.entry, storedRun));
     });
   }
 

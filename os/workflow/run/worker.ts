@@ -146,7 +146,7 @@ export class WorkflowWorker {
     while (!stopping.aborted) {
       let pageCount = 0;
       try {
-        pageCount = await limiters.admitAfterDeploy(stopping);
+        pageCount = await limiters.admitOverdue(() => stopping.aborted);
         isFailing = false;
       } catch (error) {
         if (!isFailing && !stopping.aborted) {

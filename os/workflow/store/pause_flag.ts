@@ -21,6 +21,8 @@ export interface PauseState {
 
 /** How long a node relies on the flag that it has read, in ms. */
 export const PAUSE_FLAG_LIFETIME = 1_000;
+/** The id in the due key that the end of a pause adds. The key belongs to no run, so the first scan deletes it. */
+export const RESUMPTION_ID = "resumed";
 const NEVER_PAUSED: PauseState = { isPaused: false, since: 0 };
 
 /** This node's copy of the pause flag of one workflow. */
@@ -69,8 +71,8 @@ export class PauseFlag {
       const state = { isPaused, since: Math.floor(this.#clock.wall()) };
       const revision = await this.#runs.commit([
         { key: keys.pause, value: encode(state), revision: entry?.revision ?? 0 },
-        // Add a due key without a run, which wakes the workers that do not poll. The first scan deletes it.
-        ...isPaused ? [] : [{ key: keys.due(state.since, "resumed"), value: encode(1) }],
+        // Add a due key, which wakes the workers that do not poll.
+        ...isPaused ? [] : [{ key: keys.due(state.since, RESUMPTION_ID), value: encode(1) }],
       ]);
       return revision === undefined ? CONFLICT : this.#remember(state);
     });

@@ -189,10 +189,10 @@ export class RunLimiters {
   }
 
   /**
-   * Admits the queued runs that a deploy has left waiting, because the next start or end of their key may be months
+   * Admits the queued runs that a deploy or a pause has left waiting, because the next start or end of their key may be months
    * away. Returns the number of pages that were read.
    */
-  async admitAfterDeploy(stopping: AbortSignal): Promise<number> {
+  async admitOverdue(isStopping: () => boolean): Promise<number> {
     let afterKey: string | undefined;
     for (let pageCount = 1;; pageCount++) {
       const page = await this.#runs.list(this.#runs.keys.of("gate"), {
@@ -203,11 +203,11 @@ export class RunLimiters {
       for (const { key, value } of page) {
         const name = idOfKey(key);
         let isBehind = this.#isBehind(decode<RunLimiterState>(value));
-        while (isBehind && !stopping.aborted) {
+        while (isBehind && !isStopping()) {
           isBehind = await this.commitExclusively(name, () => this.#admitBatch(name));
         }
       }
-      if (page.length < PAGE_SIZE || stopping.aborted) return pageCount;
+      if (page.length < PAGE_SIZE || isStopping()) return pageCount;
       afterKey = page.at(-1)!.key;
     }
   }

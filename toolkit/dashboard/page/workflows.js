@@ -175,7 +175,7 @@ function PausePanel({ overview: { service, workflow, pausedAt }, changed }) {
     changed();
   };
   return html`
-    <section class="panel pause">
+    <section class="panel">
       <header>
         <h2>${service} ${workflow}</h2>
         <small>${pausedAt && `Paused since ${formatDateTime(pausedAt)}`}</small>
