@@ -95,7 +95,7 @@ describe("@Workflow", () => {
       (_, flow) => flow.wait("w", "go", { timeout: 10 }).then(() => 1),
       options,
     );
-    const [status, result] = (await mesh.call("shop", "Debug.Describe")).endpoints.slice(-2).map((
+    const [status, result] = (await mesh.call("shop", "Debug.Describe")).endpoints.slice(-3, -1).map((
       { output },
     ) => z.fromJSONSchema(output));
     await run().start();
