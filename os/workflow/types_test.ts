@@ -12,7 +12,16 @@ import {
   type Throws,
 } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { type Flow, type FullFlow, type Restart, Workflow, type Workflows, workflows } from "../mod.ts";
+import type { Client } from "../../web/client/mod.ts";
+import {
+  type Flow,
+  type FullFlow,
+  type Restart,
+  Workflow,
+  type WorkflowMethods,
+  type Workflows,
+  workflows,
+} from "../mod.ts";
 
 const Order = z.object({ item: z.string(), count: z.number().default(1) });
 const signals = { delivered: z.object({ by: z.string() }), lost: z.void() };
@@ -199,3 +208,29 @@ export async function arraysKeepOnlyTheirItems(flow: Flow, rows: Rows<Row>, json
   (await flow.step("recursive", () => json)) satisfies NullableJson;
   (await flow.step("not empty", () => [1] as [number, ...string[]])) satisfies [number, ...string[]];
 }
+
+export async function updatesHaveTheTypesOfTheRun(
+  { fulfil }: Workflows<Orders>,
+  page: Client<Orders & WorkflowMethods<Orders, "fulfil", number>>,
+) {
+  for await (const { output, progress } of fulfil("1").watch<number>()) {
+    [output, progress] satisfies [string | undefined, number | undefined];
+  }
+  for await (const { output, progress } of page.fulfilWatch({ id: "1" })) {
+    progress?.toFixed();
+    // @ts-expect-error The output is a text.
+    output?.toFixed();
+  }
+  await page.fulfilStart({ id: "1", input: { item: "tea", count: 1 } });
+  await page.fulfilSend({ id: "1", signal: "lost" });
+  // @ts-expect-error The signal needs its data.
+  await page.fulfilSend({ id: "1", signal: "delivered" });
+  // @ts-expect-error The input is missing.
+  await page.fulfilStart({ id: "1" });
+}
+
+export const limitByPlan = Workflow({
+  input: Order,
+  // @ts-expect-error Only the rate may be a text.
+  limit: { rate: ({ count }) => count > 1 ? "5/s" : 1, runs: ({ item }) => item },
+});
