@@ -13,6 +13,7 @@ export type { StoreMethods } from "./kv/service_methods.ts";
 export type { MysqlQueries, PostgresQueries } from "./outbox/orm/layer_types.ts";
 export type { By } from "./responses/shortcut.ts";
 export type { FieldValue } from "./store/query.ts";
+export type { RunResult } from "./workflow/client.ts";
 export type { OutputOf, Received, Signals, TaskType } from "./workflow/flow.ts";
 export type { RecordedLine, RecordedValues, Span, SpanKind } from "../runtime/model/span.ts";
 export type { RewriteOptions, RewriteProgress } from "./db/rewrite.ts";

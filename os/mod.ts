@@ -133,7 +133,6 @@ export { traces } from "./trace/service.ts";
 export type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace/trace.ts";
 export {
   pauseWorkflow,
-  type PauseWorkflowOptions,
   resumeWorkflow,
   type RunOptions,
   type WorkflowMethods,
@@ -157,6 +156,7 @@ export type {
   StepOptions,
 } from "./workflow/flow.ts";
 export { race } from "./workflow/flow.ts";
+export type { PauseWorkflowOptions } from "./workflow/inspect/operator_call.ts";
 export type { WorkflowLimit, WorkflowOperation, WorkflowOptions } from "./workflow/options.ts";
 export { reportProgress } from "./workflow/progress.ts";
 export { Workflow, type WorkflowDecorator } from "./workflow/workflow.ts";

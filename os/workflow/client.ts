@@ -23,7 +23,7 @@ import { workflowEndpointsOf } from "./contract.ts";
 import { operationMemberName } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus, RunUpdate } from "./flow.ts";
 import type { PauseAction } from "./inspect/messages.ts";
-import type { OperatorRunChange } from "./inspect/operator_call.ts";
+import type { OperatorRunChange, PauseWorkflowOptions } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";
 
 /** A value and the options of its call. The value may be left out if its type allows `undefined`. */
@@ -328,14 +328,6 @@ async function* withRestoredOutput<P>(
   for await (const update of updates) {
     yield update.state === "done" ? { ...update, output: restore(update.output) } : update;
   }
-}
-
-/** Options of {@link pauseWorkflow} and {@link resumeWorkflow}. */
-export interface PauseWorkflowOptions extends Pick<CallOptions, "signal" | "timeout"> {
-  /** The name of the service. */
-  readonly service: string;
-  /** The name of the workflow's method, or its option `name`. */
-  readonly workflow: string;
 }
 
 /**

@@ -12,7 +12,6 @@ import { ownError } from "../../../runtime/model/own_errors.ts";
 import { callAsOwner } from "../../nodes/owner_call.ts";
 import { recordsOf, registeredNodesOf } from "../../nodes/registered_nodes.ts";
 import { isUnavailable } from "../../store/kv.ts";
-import type { PauseWorkflowOptions } from "../client.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../schemas.ts";
 import type { OperatorRequest, PauseAction } from "./messages.ts";
@@ -25,6 +24,14 @@ export interface OperatorRunChange
     Readonly<Record<"service" | "workflow" | "id", string>> {
   /** The account that the run belongs to. @default {the run belongs to no account} */
   readonly account: string | undefined;
+}
+
+/** Options of `pauseWorkflow` and `resumeWorkflow`. */
+export interface PauseWorkflowOptions extends Pick<CallOptions, "signal" | "timeout"> {
+  /** The name of the service. */
+  readonly service: string;
+  /** The name of the workflow's method, or its option `name`. */
+  readonly workflow: string;
 }
 
 const nodeAccess: Resource<Pick<ResourceContext, "caller" | "registry" | "system">> = {
