@@ -37,10 +37,12 @@ export async function* watchRun(
   const wakeup = new Wakeup();
   using _listening = endNotifier.listen(id, wakeup.raise);
   ctx.signal.addEventListener("abort", wakeup.raise, { once: true });
+  const finished = new AbortController();
+  using _following = { [Symbol.dispose]: (): void => finished.abort(null) };
   const isNotified = await wakeup.followInVirtualTime(
     { store: runs.store, clock },
     runs.keys.of("run", id),
-    ctx.signal,
+    finished.signal,
   );
   let lastJson: string | undefined;
   let pollDelay: number = POLL_DELAY.first;

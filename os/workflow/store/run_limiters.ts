@@ -313,7 +313,8 @@ export class RunLimiters {
    * Otherwise their slots would pass during the pause, and they would all begin at its end.
    */
   #isHeld(limiter: RunLimiterState): boolean {
-    return this.#pause.isPaused && this.#isPaced(limiter);
+    // Ignore a stale flag, because after the pause nothing might admit the runs that it would hold.
+    return this.#pause.isPaused && !this.#pause.isStale && this.#isPaced(limiter);
   }
 
   #isPaced(limiter: RunLimiterState): boolean {
