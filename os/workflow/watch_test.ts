@@ -117,6 +117,14 @@ describe("watch", () => {
     ]);
   });
 
+  test("throws if its run disappears", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const shop = await world.node((_, flow) => flow.sleep("rest", MINUTE));
+    await shop.run().start();
+    void world.sleep(2_000).then(() => world.changeHead({ deleting: true }));
+    await assert.rejects(collect(world, shop.run()), { status: "not_found" });
+  });
+
   test("outlasts an outage of the store and the stop of its node, and reads nothing after its reader has left", async () => {
     await using world = new WorkflowWorld({ polls: true });
     const sleeper = (_, flow) => flow.sleep("rest", MINUTE);
@@ -131,7 +139,8 @@ describe("watch", () => {
     assert.deepEqual(first.operations.filter(({ key }) => key.includes("/run/")), []);
 
     const updates = Array.fromAsync(run.watch());
-    await world.clock.advance(1_000);
+    await world.clock.advance(10_000);
+    assert.ok(first.operations.filter(({ key }) => key.includes("/run/")).length <= 13);
     first.around = away;
     await world.clock.advance(5_000);
     await first.stop();

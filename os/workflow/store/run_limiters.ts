@@ -313,8 +313,7 @@ export class RunLimiters {
    * Otherwise their slots would pass during the pause, and they would all begin at its end.
    */
   #isHeld(limiter: RunLimiterState): boolean {
-    // Ignore a stale flag, because after the pause nothing might admit the runs that it would hold.
-    return this.#pause.isPaused && !this.#pause.isStale && this.#isPaced(limiter);
+    return this.#pause.isPaused && this.#isPaced(limiter);
   }
 
   #isPaced(limiter: RunLimiterState): boolean {
@@ -337,6 +336,8 @@ export class RunLimiters {
   async #readLimiterState(
     name: string,
   ): Promise<{ readonly gate: RunLimiterState; readonly revision: number }> {
+    // Confirm a pause, because after its end nothing might admit the runs that an old flag would hold.
+    if (this.#pause.isPaused) await this.#pause.check();
     const entry = await this.#runs.get(this.#runs.keys.of("gate", name));
     if (entry === undefined) {
       return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0, counted: 0 }, revision: 0 };
