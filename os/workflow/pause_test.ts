@@ -151,11 +151,27 @@ describe("a pause", () => {
     await world.clock.advance(MINUTE);
   });
 
-  test("costs an idle node no read", async () => {
+  test("is stored although another operator's change comes between its read and its commit", async () => {
+    await using world = new WorkflowWorld();
+    const [first, second] = [await world.node(() => {}), await world.node(() => {})];
+    first.around = async (perform, { name }) => {
+      if (name !== "commit") return await perform();
+      first.around = (perform) => perform();
+      for (const action of ["pause", "unpause"]) await ask(second, { action });
+      return await perform();
+    };
+    await ask(first, { action: "pause" });
+    assert.ok((await ask(second, { action: "summary" })).pausedAt);
+  });
+
+  test("costs an idle node no read, and many runs at a time one", async () => {
     await using world = new WorkflowWorld({ polls: true });
     const shop = await world.node(() => {});
     await world.clock.advance(MINUTE);
     assert.deepEqual(shop.operations.filter(({ key }) => key.includes("/pause/")), []);
+    shop.around = (perform) => world.sleep(10).then(perform);
+    await world.until(Promise.all(["1", "2", "3"].map((id) => shop.run(id).start())));
+    assert.equal(shop.operations.filter(({ key }) => key.includes("/pause/")).length, 1);
   });
 
   test("is refused with an id, a filter or a wrong name", async () => {
