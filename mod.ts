@@ -197,6 +197,7 @@ export { httpStatusOf as httpStatus } from "./runtime/transport/http/errors.ts";
 
 export type { MeshOptions, ServiceOptions } from "./runtime/config/options.ts";
 export type { Mesh } from "./runtime/mesh/mesh.ts";
+export type { Queue, WaitingEvents } from "./runtime/mesh/queue.ts";
 export type { Peer } from "./runtime/system/host.ts";
 export { jsonLogger, type LogFields, type Logger, SILENT } from "./runtime/system/log.ts";
 export type { Registry } from "./runtime/registry/registry.ts";

@@ -73,6 +73,7 @@ export {
   type Subscription,
   verdictOf,
 } from "./runtime/broker/broker.ts";
+export type { QueueControl, WaitingMessage } from "./runtime/broker/queue_control.ts";
 export { checkSubscribe } from "./runtime/broker/delivery_policy.ts";
 export { Consumer, type ConsumerOptions } from "./runtime/broker/consumer.ts";
 export { type BrokerContext, createBroker } from "./runtime/broker/create_broker.ts";

@@ -202,8 +202,10 @@ groups:
               muon_queue_oldest_event_age_seconds > 15 * 60
               or
               muon_queue_oldest_event_age_seconds == 0 and min_over_time(muon_queue_waiting_events[15m]) >= 1000
+              unless muon_queue_age_known == 1
             )
             unless muon_queue_members == 0
+            unless muon_queue_paused == 1
           )
         for: 5m
         labels:
@@ -213,12 +215,21 @@ groups:
           command: muon events
 
       - alert: MuonQueueHasNoMembers
-        expr: max by (job, topic, queue) (muon_queue_waiting_events > 0 and muon_queue_members == 0)
+        expr: max by (job, topic, queue) (muon_queue_waiting_events > 0 and muon_queue_members == 0 unless muon_queue_paused == 1)
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Events wait in the queue {{ $labels.queue }} of {{ $labels.topic }}, which has no members"
+          command: muon events
+
+      - alert: MuonQueueIsPaused
+        expr: max by (job, topic, queue) (muon_queue_paused == 1)
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The queue {{ $labels.queue }} of {{ $labels.topic }} has been paused for an hour"
           command: muon events
 
       - alert: MuonOutboxIsBehind

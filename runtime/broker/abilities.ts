@@ -18,6 +18,9 @@ const DATABASE_BROKER: BrokerAbilities = {
   postpone: true,
   wildcard: false,
   schedule: true,
+  pause: true,
+  list: true,
+  purge: true,
 };
 
 /** The abilities of muon's brokers, by the name that `--broker` takes. */
@@ -95,6 +98,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     delay: true,
     postpone: true,
     wildcard: true,
+    ageless: true,
   },
   memory: {
     durable: false,

@@ -9,6 +9,7 @@ import { MuonError, textOf } from "../model/errors.ts";
 import type { ReadFrom, ReadOptions, ScheduledQuery } from "../model/event.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Protocol } from "../system/host.ts";
+import type { QueueControl } from "./queue_control.ts";
 
 export type { Receipt } from "../model/call.ts";
 export type { ReadFrom, ReadOptions } from "../model/event.ts";
@@ -150,8 +151,13 @@ export interface QueueState {
   readonly members: number;
   /** Number of messages that are not handled yet, including those that a handler has now. */
   readonly waiting: number;
-  /** When the oldest of them was published, in ms since the epoch. `undefined`: none waits. */
+  /**
+   * Since when the oldest of them has been due, in ms since the epoch. A retry is due from its time, and a message is not
+   * due while it waits for an earlier message with its key. `undefined`: none is due.
+   */
   readonly oldest: number | undefined;
+  /** Whether an operator has paused the queue. @default {false} */
+  readonly paused?: boolean;
 }
 
 /** The messages of a topic that are kept for later. */
@@ -246,6 +252,12 @@ export interface BrokerAbilities {
   readonly schedule?: boolean;
   /** Can deliver a message again without using up an attempt: `{ retry, counted: false }`. @default {false} */
   readonly postpone?: boolean;
+  /** Can pause a queue for all its members. @default {false} */
+  readonly pause?: boolean;
+  /** Can list the messages that wait in a queue. @default {false} */
+  readonly list?: boolean;
+  /** Can delete the messages that wait in a queue, while the queue has members. @default {false} */
+  readonly purge?: boolean;
   /**
    * Divides a topic into partitions, and gives each to one member of a queue, which also gets the retries. Only messages
    * with the same key are stored and read in order.
@@ -263,6 +275,8 @@ export interface BrokerAbilities {
   readonly maxEvent?: number;
   /** Cannot tell whether a topic has subscribers, and reports 1 for each message. @default {false} */
   readonly uncounted?: boolean;
+  /** Cannot tell the age of a queue's messages, so `oldest` is always `undefined`. @default {false} */
+  readonly ageless?: boolean;
   /** The messages of a queue wait on the server, also while the queue has no member. @default {as `durable`} */
   readonly keepsQueues?: boolean;
   /** For tests: accepts durable subscriptions, and keeps their messages until the process ends. @default {false} */
@@ -375,6 +389,8 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
    * @throws {MuonError} `failed_precondition`, if it has members, or its topic is external.
    */
   deleteQueue?(topic: string, queue: string): Promise<boolean>;
+  /** Returns the operations that pause, list and purge a queue, or `undefined` if there is no such queue. */
+  controlQueue?(topic: string, queue: string): Promise<QueueControl | undefined>;
   /**
    * Subscribes a handler to a topic.
    *

@@ -36,7 +36,6 @@
  * @module
  */
 
-import { redact } from "../system/redact.ts";
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { type RetryPolicy, retryPolicyOf } from "../model/policy.ts";
 import { traceOfEvent } from "../model/trace.ts";
@@ -54,7 +53,7 @@ import {
   type Subscription,
   verdictOf,
 } from "./broker.ts";
-import { retryDelay, STORED_RETRY } from "./delivery_policy.ts";
+import { retryDelay, storableReason, STORED_RETRY } from "./delivery_policy.ts";
 import {
   DEFAULT_BROKER_LEASE,
   type InternalMember,
@@ -91,8 +90,6 @@ const CLOSE_TIMEOUT = 3_000;
  * consumer cannot keep the message reserved until the server accepts.
  */
 const PARKED_DELAY = 3_600_000;
-/** Maximum length of the reason in a dead letter. */
-const MAX_REASON_LENGTH = 4_096;
 /** The reason in the dead letter of a message that is delivered again after its last allowed attempt. */
 const UNKNOWN_RESULT_REASON =
   "its handler may or may not have finished: the process ended before the broker had the result";
@@ -411,16 +408,12 @@ export class Consumer implements Subscription {
       const delay = Math.min(MAX_DELAY, Math.max(1, Math.ceil(verdict.retry)));
       return await this.#storeOutcome(held, "retry", () => held.reserved.postpone!(delay));
     }
-    if (attempt >= this.#retryPolicy.attempts) {
-      return await this.#deadLetter(
-        held,
-        "failure" in verdict ? verdict.failure : "the handler asked for another delivery",
-      );
-    }
+    const reason = "failure" in verdict ? verdict.failure : "the handler asked for another delivery";
+    if (attempt >= this.#retryPolicy.attempts) return await this.#deadLetter(held, reason);
     const delay = "retry" in verdict
       ? Math.min(MAX_DELAY, Math.max(0, verdict.retry))
       : retryDelay(this.#retryPolicy, attempt, system.random.next());
-    await this.#storeOutcome(held, "retry", () => held.reserved.retry(delay));
+    await this.#storeOutcome(held, "retry", () => held.reserved.retry(delay, storableReason(reason)));
   }
 
   #mayHaveExpired({ lapses }: HeldMessage): boolean {
@@ -463,7 +456,7 @@ export class Consumer implements Subscription {
     const reserved: InternalReserved = held.reserved;
     const { message, attempt } = reserved;
     const attemptCount = Math.min(attempt, this.#retryPolicy.attempts);
-    const reason = redact(rawReason).slice(0, MAX_REASON_LENGTH).toWellFormed();
+    const reason = storableReason(rawReason);
     const logFields = {
       ...this.#logFields,
       id: message.id,

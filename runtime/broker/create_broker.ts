@@ -32,6 +32,7 @@ import type { BrokerDriver, InternalJoinOptions, JoinOptions, ListenDriver, Queu
 import { Inbox } from "./inbox.ts";
 import type { InternalMember } from "./member.ts";
 import { fitHeaders } from "./native.ts";
+import type { QueueControl } from "./queue_control.ts";
 import { isInspectOnly } from "./routes.ts";
 import { Scheduler } from "./scheduler.ts";
 import { PublishSequence } from "./sequence.ts";
@@ -46,6 +47,14 @@ const MAX_DATE_TIME = 8.64e15;
 const FIRST_QUEUE_HISTORY = 600_000;
 /** How long closing waits for messages that are being published, in ms. */
 const FLUSH_TIMEOUT = 2_000;
+/** The member of a driver that implements an ability. */
+const MEMBERS_BY_ABILITY = [
+  ["replay", "read"],
+  ["schedule", "schedule"],
+  ["pause", "controlQueue"],
+  ["list", "controlQueue"],
+  ["purge", "controlQueue"],
+] as const;
 
 /** What {@link createBroker} needs besides the driver. A plugin can pass its own context. */
 export interface BrokerContext {
@@ -78,7 +87,7 @@ export interface BrokerContext {
  * ```
  */
 export function createBroker(driver: BrokerDriver, context: BrokerContext): Broker {
-  for (const [ability, member] of [["replay", "read"], ["schedule", "schedule"]] as const) {
+  for (const [ability, member] of MEMBERS_BY_ABILITY) {
     if (!driver.can[ability] || driver[member] !== undefined) continue;
     throw new TypeError(`The driver "${driver.name}" declares can.${ability}, but has no "${member}"`);
   }
@@ -232,6 +241,11 @@ class DriverBroker implements Broker {
       if (signal.aborted) return;
       yield storedMessage;
     }
+  }
+
+  async controlQueue(topic: string, queue: string): Promise<QueueControl | undefined> {
+    this.#checkTopicAndOpen("controlQueue", topic);
+    return await this.#driver.controlQueue?.(topic, queue);
   }
 
   async #deleteQueue(topic: string, queue: string): Promise<boolean> {

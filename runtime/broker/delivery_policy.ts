@@ -9,6 +9,10 @@ import { MuonError } from "../model/errors.ts";
 import { type NumberRule, numbersOf, type RetryPolicy } from "../model/policy.ts";
 import { BROKER_ABILITIES, brokersInsteadOf, mayAcceptPattern } from "./abilities.ts";
 import type { Broker, BrokerAbilities, SubscribeOptions } from "./broker.ts";
+import { redact } from "../system/redact.ts";
+
+/** Maximum length of the reason that is stored with a retry or a dead letter. */
+const MAX_REASON_LENGTH = 4_096;
 
 /**
  * Delivery policy of brokers that queue in memory. `attempts` (3) counts the deliveries to one subscription, before
@@ -146,4 +150,9 @@ export function checkSubscribe(
       `Concurrency of a subscription must be a whole number from 1: current value is ${concurrency}`,
     );
   }
+}
+
+/** Returns the reason of a failed delivery as a broker stores it: shortened, and with secrets redacted. */
+export function storableReason(reason: string): string {
+  return redact(reason).slice(0, MAX_REASON_LENGTH).toWellFormed();
 }

@@ -7,6 +7,7 @@
 
 import type { BrokerAbilities, Message, QueueState, ReadFrom, ReadOptions, StoredMessage } from "./broker.ts";
 import type { Member } from "./member.ts";
+import type { QueueControl } from "./queue_control.ts";
 import type { ScheduleStore } from "./scheduler.ts";
 import type { LetterStore } from "./stored_letters.ts";
 
@@ -97,6 +98,11 @@ export interface DriverBase extends AsyncDisposable {
   queues?(): Promise<readonly QueueState[]>;
   /** Deletes a queue. It is called only after `queues` has just listed the queue without consumers. */
   deleteQueue?(topic: string, queue: string): Promise<void>;
+  /**
+   * Returns the operations on a queue, or `undefined` if there is no such queue. `can.pause`, `can.list` and `can.purge`
+   * require this method.
+   */
+  controlQueue?(topic: string, queue: string): Promise<QueueControl | undefined>;
 }
 
 /** A driver for a server with acknowledgements. Retries wait on the server. */

@@ -132,8 +132,14 @@ export class Inbox {
   /** The messages that are not handled yet. */
   get backlog(): Pick<QueueState, "waiting" | "oldest"> {
     const all = [...this.#entries, ...this.#running];
-    const oldest = all.reduce((first, { time }) => Math.min(first, time), Infinity);
-    return { waiting: all.length, oldest: all.length === 0 ? undefined : oldest };
+    const { clock } = this.#options.system;
+    const [now, wall] = [clock.now(), clock.wall()];
+    const dueSince = (entry: Entry): number => {
+      if (entry.reason === undefined) return entry.time;
+      return entry.due > now || this.#running.has(entry) ? Infinity : wall - (now - entry.due);
+    };
+    const oldest = all.reduce((first, entry) => Math.min(first, dueSince(entry)), Infinity);
+    return { waiting: all.length, oldest: oldest === Infinity ? undefined : oldest };
   }
 
   /**

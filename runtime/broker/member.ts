@@ -66,8 +66,12 @@ export interface Reserved {
    * expired.
    */
   done(): Promise<void> | void;
-  /** Delivers the message again after `delay` ms, to any consumer of the queue. */
-  retry(delay: number): Promise<void> | void;
+  /**
+   * Delivers the message again after `delay` ms, to any consumer of the queue.
+   *
+   * @param reason Why the attempt has failed, with secrets redacted. A driver with `can.list` stores it.
+   */
+  retry(delay: number, reason?: string): Promise<void> | void;
   /**
    * Like `retry`, but the next delivery has the same `attempt` number. A driver with `can.postpone` must implement this
    * method.

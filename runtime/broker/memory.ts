@@ -32,6 +32,7 @@ import { type Handed, type History, Inbox } from "./inbox.ts";
 import type { EventKeeping } from "./kept/driver.ts";
 import type { KeptEvents } from "./kept/events.ts";
 import { MemorySchedule } from "./memory_schedule.ts";
+import type { QueueControl } from "./queue_control.ts";
 import type { ScheduledMessage, ScheduledQuery } from "./scheduled.ts";
 import { definePlugin, type Plugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
@@ -74,10 +75,14 @@ export class MemoryBus {
         if (queue === undefined) return [];
         const backlogs = members.map(({ inbox }) => inbox.backlog);
         const waiting = backlogs.reduce((sum, { waiting }) => sum + waiting, 0);
-        const oldest = waiting === 0
-          ? undefined
-          : Math.min(...backlogs.map(({ oldest }) => oldest ?? Infinity));
-        return { topic, queue, members: members.length, waiting, oldest };
+        const oldest = Math.min(...backlogs.map(({ oldest }) => oldest ?? Infinity));
+        return {
+          topic,
+          queue,
+          members: members.length,
+          waiting,
+          oldest: oldest === Infinity ? undefined : oldest,
+        };
       })
     );
   }
@@ -259,7 +264,7 @@ class Memory implements MemoryBroker {
       clock: system.clock,
     });
     this.#keeper = createBroker(driver, { system, log });
-    this.can = { ...this.can, replay: true, simulatesDurable: true };
+    this.can = { ...this.can, replay: true, pause: true, list: true, purge: true, simulatesDurable: true };
     this.read = this.#keeper.read!;
   }
 
@@ -324,6 +329,10 @@ class Memory implements MemoryBroker {
     }
     const detail = `The queue "${queue}" of "${topic}" has members: stop them first`;
     return Promise.reject(new MuonError("failed_precondition", detail, { id: "muon.broker" }));
+  }
+
+  async controlQueue(topic: string, queue: string): Promise<QueueControl | undefined> {
+    return await this.#keeper?.controlQueue?.(topic, queue);
   }
 
   async subscribe(

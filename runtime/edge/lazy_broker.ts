@@ -14,6 +14,7 @@ import type {
   Receipt,
   StoredMessage,
 } from "../broker/broker.ts";
+import type { QueueControl } from "../broker/queue_control.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import type { CreatedPlugin } from "../mesh/create_plugin.ts";
 
@@ -71,6 +72,10 @@ export class LazyBroker implements Broker {
     const broker = await this.#open();
     if (broker.read === undefined || !broker.can.replay) throw this.#missingAbilityError("replay");
     yield* broker.read(topic, options);
+  }
+
+  async controlQueue(topic: string, queue: string): Promise<QueueControl | undefined> {
+    return await (await this.#open()).controlQueue?.(topic, queue);
   }
 
   subscribe(topic: string): Promise<never> {

@@ -162,7 +162,8 @@ export function excerptOf(body: Uint8Array): string {
   }
 }
 
-function redactAndShorten(fullText: string): string {
+/** Returns the beginning of a text, with secrets redacted. */
+export function redactAndShorten(fullText: string): string {
   const redacted = redact(fullText);
   return (redacted.length > MAX_EXCERPT_LENGTH ? `${redacted.slice(0, MAX_EXCERPT_LENGTH - 1)}…` : redacted)
     .toWellFormed();

@@ -7,6 +7,7 @@
 import type { DeadLetters } from "../broker/broker.ts";
 import type { Caller } from "../model/context.ts";
 import type { Registry } from "../registry/registry.ts";
+import type { Queue } from "./queue.ts";
 
 /**
  * Calls services and publishes events. Disposing the mesh ends the calls in progress and closes its connections.
@@ -33,6 +34,15 @@ export interface Mesh extends Caller, AsyncDisposable {
    * ```
    */
   readonly deadLetters: DeadLetters;
+  /**
+   * Returns the handle with which an operator pauses, lists and purges a queue of a topic.
+   *
+   * @example
+   * ```ts
+   * await mesh.queue("order.placed", "mailer").pause();
+   * ```
+   */
+  queue(topic: string, name: string): Queue;
   /**
    * Returns metrics of the calls and events that this process sends, in Prometheus' text format. Use it to serve
    * `/metrics` in a program that is not a service.

@@ -58,6 +58,7 @@ import type { Neighbour } from "./neighbours.ts";
 import type { MeshOptions, ServiceOptions } from "../config/options.ts";
 import { settingsOfCode } from "../config/resource_settings.ts";
 import type { Mesh } from "./mesh.ts";
+import { type Queue, queueOf } from "./queue.ts";
 
 /**
  * How long resources may close before the loops over endless streams throw, in ms. A `close` may await such a loop. It may also
@@ -192,6 +193,11 @@ export class MeshCore implements Mesh, Outgoing {
       `The broker "${broker.name}" keeps no dead letters that this process can read`,
       { id: "muon.service" },
     );
+  }
+
+  queue(topic: string, name: string): Queue {
+    const { broker, system: { clock } } = this.#components;
+    return queueOf({ broker, clock }, { topic, name });
   }
 
   client<T>(service: string | ServiceDefinition<T>, options?: ClientOptions): Client<T> {

@@ -245,8 +245,10 @@ export interface ListedQueue {
   readonly members: number;
   /** Number of events that are not handled yet. */
   readonly waiting: number;
-  /** When the oldest waiting event was published, in ms since the epoch. @default {none waits} */
+  /** Since when the oldest waiting event has been due, in ms since the epoch. @default {none is due} */
   readonly oldest?: number | undefined;
+  /** Whether an operator has paused the queue. @default {false} */
+  readonly paused?: boolean;
 }
 
 /** Response of `Debug.Backlog`. */

@@ -162,8 +162,18 @@ export class Backlog {
       ),
       writeQueueGauge(
         "muon_queue_oldest_event_age_seconds",
-        "Age of the oldest of them.",
+        "For how long the oldest of them has been due.",
         ({ oldest }) => ageOf(oldest),
+      ),
+      writeQueueGauge(
+        "muon_queue_age_known",
+        "1 if the broker can tell that age.",
+        ({ topic }) => Number(!brokerOf(this.#mesh.broker, topic).can.ageless),
+      ),
+      writeQueueGauge(
+        "muon_queue_paused",
+        "1 if an operator has paused a queue.",
+        ({ paused }) => Number(paused === true),
       ),
       writeQueueGauge(
         "muon_queue_members",

@@ -5,6 +5,7 @@
  */
 
 import type { DeadLetters } from "../broker/broker.ts";
+import type { Queue } from "../mesh/queue.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import type { Context, Topic } from "../model/context.ts";
 import type { ImplementedBy } from "../model/definition.ts";
@@ -143,6 +144,12 @@ export interface Service extends Mesh {
    * @throws {MuonError} `failed_precondition` before the start; `unimplemented` if neither the broker nor an outbox keeps any.
    */
   readonly deadLetters: DeadLetters;
+  /**
+   * As {@link Mesh.queue}.
+   *
+   * @throws {MuonError} `failed_precondition` if the service is not running.
+   */
+  queue(topic: string, name: string): Queue;
 }
 
 /** What the server in front of a {@link FetchHandler} knows about a request. */

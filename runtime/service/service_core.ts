@@ -5,6 +5,7 @@
  */
 
 import type { Broker, DeadLetters } from "../broker/broker.ts";
+import type { Queue } from "../mesh/queue.ts";
 import type {
   CallOptions,
   Client,
@@ -181,6 +182,10 @@ export class ServiceCore implements Service {
   get deadLetters(): DeadLetters {
     // Not #parts(): dead letters can still be read after the service has stopped.
     return (this.#life.parts ?? this.#parts()).mesh.deadLetters;
+  }
+
+  queue(topic: string, name: string): Queue {
+    return this.#parts().mesh.queue(topic, name);
   }
 
   client<T>(service: string | ServiceDefinition<T>, options?: ClientOptions): Client<T> {

@@ -14,6 +14,7 @@ import type { BrokerHarness, BrokerSettings, Run } from "./broker/harness.ts";
 import { testIdentity } from "./broker/identity.ts";
 import { testLater } from "./broker/later.ts";
 import { testPostponing } from "./broker/postponing.ts";
+import { testQueueControl } from "./broker/queue_control.ts";
 import { testQueues } from "./broker/queues.ts";
 import { testRedelivery } from "./broker/redelivery.ts";
 import { testRefusals } from "./broker/refusals.ts";
@@ -89,6 +90,7 @@ export function testBroker(suite: BrokerSuite): void {
     testIdentity(run);
     testSequences(run);
     testQueues(run);
+    testQueueControl(run);
     testCapacity(suite.bounded ?? true ? run : lacking("no limit of waiting messages can be set"), SETTINGS);
     testRefusals(run);
   });

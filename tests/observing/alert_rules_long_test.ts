@@ -225,6 +225,22 @@ scenario("a queue falls behind on a broker that knows no ages", {
   [queue("oldest_event_age_seconds")]: "0x40",
 }, { 24: [], 31: ["MuonQueueIsBehind"] });
 
+scenario("thousands of retries that are not due are no alert", {
+  [queue("members")]: "1x40",
+  [queue("waiting_events")]: "5000x40",
+  [queue("oldest_event_age_seconds")]: "0x40",
+  [queue("age_known")]: "1x40",
+}, { 39: [] });
+
+for (const members of [0, 1]) {
+  scenario(`a paused queue with ${members} members is one alert, after an hour`, {
+    [queue("members")]: `${members}x70`,
+    [queue("waiting_events")]: "5x70",
+    [queue("oldest_event_age_seconds")]: "0+60x70",
+    [queue("paused")]: "1x70",
+  }, { 50: [], 65: ["MuonQueueIsPaused"] });
+}
+
 scenario("a queue without members is one alert, once it has events", {
   [queue("members")]: "0x60",
   [queue("waiting_events")]: "0x9 5x50",

@@ -9,9 +9,9 @@ import type { BulkAction, BulkOutcome } from "../../os/workflow/inspect/messages
 import { EMPTY_BULK_OUTCOME } from "../../os/workflow/inspect/outcomes.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { BulkChange } from "../inspect/bulk_change.ts";
-import { CommandError, type Io, untilInterrupted, wrongUse } from "./command.ts";
+import type { Io } from "./command.ts";
+import { confirmChange } from "./confirm.ts";
 import { writeNote } from "./errors.ts";
-import { linesOf } from "../lines.ts";
 import { jsonLine } from "./view/json.ts";
 import { sanitize } from "./view/style.ts";
 
@@ -91,16 +91,7 @@ async function confirmBulkChange(
     : "";
   const cutOffText = olderThan ? ` (ended by ${new Date(now - olderThan).toISOString().slice(0, 19)}Z)` : "";
   const changeDescription = `${action} ${runCountText(runCount)}${effectText}${cutOffText}`;
-  if (!io.terminal || io.json) {
-    throw wrongUse(`This would ${changeDescription}. Nothing is changed`, "add --yes to confirm");
-  }
-  io.err(`This will ${changeDescription}. Go on? [y/N] `);
-  const stdinLines = linesOf(io.input());
-  const { value: typedAnswer = "" } = await Promise.race([stdinLines.next(), untilInterrupted(io)]);
-  await stdinLines.return(undefined);
-  if (!/^y(?:es)?$/i.test(typedAnswer.trim())) {
-    throw new CommandError("Nothing is changed", { next: "answer y, or add --yes", status: "canceled" });
-  }
+  await confirmChange(io, changeDescription);
 }
 
 function summaryText(

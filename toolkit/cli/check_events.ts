@@ -19,10 +19,7 @@ import { eventCountText } from "./view/backlog.ts";
 import { formatDuration } from "./view/duration.ts";
 import { shell } from "../shell.ts";
 
-/**
- * A queue that has consumers is reported if its oldest event is older than this, in ms. The limit allows for retries,
- * which take up to 14 minutes.
- */
+/** A queue that has consumers is reported if an event has been due for longer than this, in ms. */
 const MAX_EVENT_AGE = 900_000;
 const EVENTS_SUBJECT: FindingSubject = { kind: "events" };
 
@@ -154,6 +151,11 @@ function* queueFindings(
       yield {
         what: `${problemText} of muon's own broker, although the topic is external`,
         next: strandedAdvice,
+      };
+    } else if (queueState.paused) {
+      yield {
+        what: `${problemText}, which is paused`,
+        next: shell`muon events --resume ${queue} --topic ${topic}`,
       };
     } else if (consumerCount === 0 && waitingCount > 0) {
       yield {

@@ -1,11 +1,10 @@
 /**
- * The actions with which `muon events` changes dead letters, queues and outboxes.
+ * The actions with which `muon events` changes dead letters and outboxes.
  *
  * @module
  */
 
 import { NO_BROKER } from "../../runtime/model/event.ts";
-import { brokersForTopic } from "../../runtime/broker/routes.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterQuery } from "../../runtime/model/event.ts";
 import { brokerNameOf, reassignEvents } from "../inspect/backlog.ts";
@@ -79,47 +78,6 @@ export const discardAction: EventAction<DeadLetterSelection> = async (io, comman
   );
   return options.id === "all" && hasUnreachedSources ? 1 : 0;
 };
-
-/** Deletes a queue that has no consumers. Returns the exit code. */
-export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: string | undefined }> =
-  async (
-    io,
-    commandLine,
-    { queue, topic },
-  ) => {
-    const broker = await commandLine.broker();
-    // Query every broker that `--topic` does not rule out, and fail if one is unreachable: that broker may also have a
-    // queue of this name.
-    const queues = (await Promise.all(
-      brokersForTopic(broker, topic).map(async (candidate) => await candidate.queues?.() ?? []),
-    ))
-      .flat();
-    const [matchingQueue, ...otherMatches] = queues.filter((candidate) =>
-      candidate.queue === queue && candidate.topic === (topic ?? candidate.topic)
-    );
-    if (matchingQueue !== undefined && otherMatches.length > 0) {
-      throw wrongUse(
-        `Several topics have a queue ${queue}`,
-        shell`muon events --delete_queue ${queue} --topic ${matchingQueue.topic}`,
-      );
-    }
-    if (matchingQueue !== undefined && matchingQueue.members > 0) {
-      throw new CommandError(`The queue ${queue} of ${matchingQueue.topic} has members`, {
-        status: "failed_precondition",
-        next: "stop them first",
-      });
-    }
-    if (matchingQueue === undefined || !await broker.deleteQueue?.(matchingQueue.topic, queue)) {
-      throw new CommandError(`The ${broker.name} broker keeps no queue ${queue}`, { next: "muon events" });
-    }
-    const deletedQueue = { topic: matchingQueue.topic, queue, events: matchingQueue.waiting };
-    printResult(
-      io,
-      { deleted: deletedQueue },
-      `Deleted the queue ${queue} of ${matchingQueue.topic}, with ${eventCountText(matchingQueue.waiting)}`,
-    );
-    return 0;
-  };
 
 /** Moves the events in outboxes to another broker. Returns the exit code. */
 export const reassignAction: EventAction<{ readonly from: string; readonly to: string | undefined }> = async (
@@ -213,6 +171,7 @@ function missingDeadLetterError(id: string, { unreadBrokers }: UnreachedDeadLett
   return new CommandError(`There is no dead letter ${id}`, { next: "muon events" });
 }
 
-function printResult(io: Io, jsonResult: object, resultText: string): void {
+/** Prints the result of an action, as JSON or as a line of text. */
+export function printResult(io: Io, jsonResult: object, resultText: string): void {
   io.out(`${io.json ? jsonLine(jsonResult) : sanitize(resultText)}\n`);
 }

@@ -7,6 +7,7 @@
 import type { JoinOptions } from "../../../runtime/broker/driver.ts";
 import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
+import { FIRST_PAUSABLE_CONSUMER_ID } from "../../../runtime/broker/queue_control.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
 import { savesStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
@@ -136,10 +137,12 @@ export async function joinQueue(
   let drainEndPosition: string | undefined;
 
   async function join(previous: Membership | undefined): Promise<Membership> {
-    const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
+    const number = 1 + Math.floor(random.next() * (2 ** 52 - 1));
     const start = startArgumentsOf(options.from);
     const joinResult = await server.consumerClient.run(async (session, origin) => {
       await server.listen(session);
+      // The function with five parameters is never updated, so it ignores a pause.
+      const id = number + (origin.takeParameterCount > 5 ? FIRST_PAUSABLE_CONSUMER_ID : 0);
       const startPosition = previous === undefined
         ? start
         : ["resume", await findResumePosition(session, previous, origin)];
@@ -220,7 +223,8 @@ export async function joinQueue(
         ? () => sendResult({ attempt }).then((): void => void (isAttemptCounted = true))
         : undefined,
       done: () => (message.key === undefined ? sendResult : sendResultAndWake)({}),
-      retry: (delay) => sendResultAndWake({ attempt, delay }),
+      retry: (delay, reason) =>
+        sendResultAndWake({ attempt, delay, error: reason?.replaceAll("\0", "\ufffd") }),
       postpone: (delay) => sendResultAndWake({ attempt: attempt - 1, delay }),
       giveUp: (reason, attempts = attempt) =>
         sendResultAndWake({ attempt: attempts, reason: reason.replaceAll("\0", "\ufffd") }),

@@ -10,6 +10,7 @@ import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/tables_location.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
+import { importApart } from "../../../runtime/system/async_context.ts";
 import { savesStatements } from "../../../runtime/system/poll_tick.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
@@ -35,14 +36,20 @@ const MAX_MESSAGE_BYTES = 64 * 2 ** 20;
 const MAX_QUEUE_NAME_LENGTH = 400;
 
 const APPEND_SQL = "SELECT muon_broker_append($1::text::jsonb, $2::text::json) AS receivers";
+/**
+ * An event has been due since its publication if it is unread, no longer waits for its key, or is in its first attempt.
+ * `paused` is read through JSON, because a role that may not update the tables may lack that column.
+ */
 const LIST_QUEUES_SQL = `
-SELECT q.topic, q.name AS queue, (begun.count + others.count)::float8 AS waiting,
+SELECT q.topic, q.name AS queue, (begun.count + others.count)::float8 AS waiting, (to_jsonb(q) ->> 'paused')::bool AS paused,
   (SELECT count(*)::int FROM muon_broker_member WHERE queue = q.id AND until > now()) AS members,
-  (SELECT ${
-  epochMsSql("time")
-} FROM muon_broker_event WHERE topic = q.topic AND position = least(begun.min, others.min)) AS oldest
+  ${
+  epochMsSql(`least(begun.due,
+    (SELECT time FROM muon_broker_event WHERE topic = q.topic AND position = least(begun.min, others.min)))`)
+} AS oldest
 FROM muon_broker_queue q,
-  LATERAL (SELECT count(*), min(position) FROM muon_broker_work WHERE queue = q.id) begun,
+  LATERAL (SELECT count(*), min(position) FILTER (WHERE due < 'epoch' OR owner > 0 AND attempt = 1),
+    min(due) FILTER (WHERE due BETWEEN 'epoch' AND now()) AS due FROM muon_broker_work WHERE queue = q.id) begun,
   LATERAL (SELECT count(*), min(position) FROM muon_broker_event WHERE topic = q.topic AND position > q.next) others
 WHERE q.name IS NOT NULL ORDER BY q.topic, q.name`;
 
@@ -208,10 +215,15 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       (await brokerDatabase.query<{ origin: string }>("SELECT origin FROM muon_broker"))[0]?.origin,
     read: (topic, read) => readTopic(brokerDatabase, topic, read),
     queues: async () =>
-      (await brokerDatabase.query<QueueState>(LIST_QUEUES_SQL)).map((row) => ({
+      (await brokerDatabase.query<QueueState>(LIST_QUEUES_SQL)).map(({ paused, ...row }) => ({
         ...row,
         oldest: row.oldest ?? undefined,
+        ...paused && { paused },
       })),
+    async controlQueue(topic, queue) {
+      const { controlPostgresQueue } = await importApart(() => import("./queue_control.ts"));
+      return await controlPostgresQueue(brokerDatabase, { topic, queue });
+    },
     async deleteQueue(topic, queue) {
       await brokerDatabase.query(
         `WITH recorded AS (INSERT INTO muon_broker_topic(name) VALUES ($3) ON CONFLICT DO NOTHING)

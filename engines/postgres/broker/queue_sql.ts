@@ -9,7 +9,7 @@
  */
 
 import { UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
-import { epochMsSql, functionSettingsSql, msFromNowSql, NOTIFY_CHANNEL } from "./tables.ts";
+import { BATCH_ROWS, epochMsSql, functionSettingsSql, msFromNowSql, NOTIFY_CHANNEL } from "./tables.ts";
 
 /**
  * How long a subscription counts as alive unless it is renewed, in ms. If its lease is longer, the lease applies
@@ -31,6 +31,9 @@ export function lastPositionSql(topic: string): string {
  * - `muon_broker_start` returns the position after which to read, or NULL if some of the requested events were deleted.
  * - `muon_broker_report` stores the results of handlers. `done` has the positions of the successes, which count even if
  *   another consumer holds the event by now.
+ * - `muon_broker_purge` skips the unread events up to a position, and removes a batch of the started events that no
+ *   handler has. It takes the newest first, because removing an event makes the next event with its key due. It returns
+ *   the number of both kinds, and its commit waits for the disk.
  *
  * @param schema The quoted name of the functions' schema.
  */
@@ -105,12 +108,13 @@ BEGIN
   SELECT * INTO own FROM muon_broker_queue WHERE id = q FOR NO KEY UPDATE;
   IF NOT FOUND THEN RETURN 0; END IF;
   FOR one IN SELECT * FROM json_to_recordset(others)
-    AS result(position bigint, attempt int, delay float8, interrupted bool, reason text)
+    AS result(position bigint, attempt int, delay float8, interrupted bool, reason text, error text)
   LOOP
     UPDATE muon_broker_work SET attempt = one.attempt, tried = me, due = coalesce(${
     msFromNowSql("one.delay")
   }, due),
-      owner = CASE WHEN one.delay IS NULL THEN me WHEN one.interrupted THEN -1 ELSE 0 END
+      owner = CASE WHEN one.delay IS NULL THEN me WHEN one.interrupted THEN -1 ELSE 0 END,
+      last_error = coalesce(one.error, last_error)
       WHERE queue = q AND position = one.position AND owner = me;
     CONTINUE WHEN NOT FOUND;
     IF one.delay IS NOT NULL THEN PERFORM pg_notify('${NOTIFY_CHANNEL}', own.topic); END IF;
@@ -128,6 +132,21 @@ BEGIN
       SELECT (SELECT min(position) FROM muon_broker_work w WHERE w.queue = q AND w.lane = freed) FROM unnest(lanes) freed));
   END IF;
   RETURN buried;
+END $$;
+
+CREATE OR REPLACE FUNCTION muon_broker_purge(q bigint, through bigint) RETURNS bigint ${functionSettings} AS $$
+DECLARE own muon_broker_queue; skipped bigint; started bigint[]; commit_mode text := current_setting('synchronous_commit');
+BEGIN
+  SELECT * INTO own FROM muon_broker_queue WHERE id = q FOR NO KEY UPDATE;
+  IF NOT FOUND THEN RETURN 0; END IF;
+  SELECT count(*), coalesce(max(position), own.next) INTO skipped, own.next FROM muon_broker_event
+    WHERE topic = own.topic AND position > own.next AND position <= through;
+  UPDATE muon_broker_queue SET next = own.next WHERE id = q;
+  started := ARRAY(SELECT position FROM muon_broker_work WHERE queue = q AND position <= through
+    AND (owner <= 0 OR due <= clock_timestamp()) ORDER BY position DESC LIMIT ${BATCH_ROWS});
+  PERFORM muon_broker_report(q, 0, started, '[]');
+  PERFORM set_config('synchronous_commit', commit_mode, true), pg_notify('${NOTIFY_CHANNEL}', own.topic);
+  RETURN skipped + cardinality(started);
 END $$;
 
 CREATE OR REPLACE FUNCTION muon_broker_redrive(letter bigint) RETURNS text ${functionSettings} AS $$

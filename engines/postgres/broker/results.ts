@@ -22,6 +22,8 @@ export interface EventResult {
   readonly delay?: number;
   /** Whether the event's last attempt has ended without a result. */
   readonly interrupted?: boolean;
+  /** Why the attempt before a retry has failed. */
+  readonly error?: string | undefined;
   /** The reason for giving up on the event. If it is set, the event becomes a dead letter. */
   readonly reason?: string;
 }

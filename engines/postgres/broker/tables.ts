@@ -55,7 +55,7 @@ export function functionSettingsSql(schema: string): string {
  * - event: the published events. They are added under the lock of their topic, so the positions of a topic commit in order.
  * - topic: each topic's retention in ms, and the last event that retention has deleted.
  * - queue: the queues. `next` is the last event that the queue has started processing. A queue without a name belongs to
- *   a single subscription.
+ *   a single subscription. While a queue is `paused`, `muon_broker_take` returns none of its events.
  * - member: the subscriptions. A row expires when its process stops renewing it.
  * - work: the events that a queue has started processing, but has not handled yet.
  *   - `lane` is the hash of the event's key.
@@ -64,6 +64,7 @@ export function functionSettingsSql(schema: string): string {
  *   - `owner` is the consumer that holds the event. It is 0 after a result, and -1 if the event was interrupted and no
  *     consumer holds it.
  *   - `tried` is the consumer that gave the event back.
+ *   - `last_error` says why the last failed attempt has failed.
  * - dead: the dead letters.
  * - later: the delayed events that are not due yet.
  * - outgoing: the events of `muon_publish`, until their transaction commits.
@@ -102,6 +103,12 @@ CREATE INDEX ON muon_broker_later(at, number);`,
 CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL, key text, body jsonb NOT NULL);`,
 };
 
+/** The columns that the tables of 0.1.0 lack, in the order in which the functions lock their tables. */
+const ADDED_COLUMNS = [
+  { table: "muon_broker_queue", column: "paused", type: "bool NOT NULL DEFAULT false" },
+  { table: "muon_broker_work", column: "last_error", type: "text" },
+] as const;
+
 /** The names of the tables and the view. */
 export const BROKER_RELATIONS: readonly string[] = [...Object.keys(CREATE_TABLE_SQL), "muon_events"];
 /** Adds the row of `muon_broker`, if it is missing. */
@@ -135,7 +142,7 @@ export function triggerSql(
 }
 
 /**
- * Returns the statements that create the missing tables.
+ * Returns the statements that create the missing tables and columns.
  *
  * @param schema The quoted name of the tables' schema.
  */
@@ -143,7 +150,15 @@ export function tablesSql(schema: string): string {
   const tables = Object.entries(CREATE_TABLE_SQL).map(([name, create]) =>
     conditionalSql(`${relationOidSql(schema, name)} IS NULL`, create)
   );
-  return `${tables.join("\n")}\n${ADD_ORIGIN_SQL};`;
+  const columns = ADDED_COLUMNS.map(({ table, column, type }) =>
+    conditionalSql(
+      `NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = ${
+        relationOidSql(schema, table)
+      } AND attname = '${column}')`,
+      `ALTER TABLE ${table} ADD ${column} ${type};`,
+    )
+  );
+  return `${[...tables, ...columns].join("\n")}\n${ADD_ORIGIN_SQL};`;
 }
 
 /**

@@ -81,6 +81,7 @@ DECLARE
 BEGIN
   SELECT * INTO own FROM muon_broker_queue WHERE id = q;
   IF NOT FOUND THEN RETURN; END IF;
+  IF own.paused THEN RETURN NEXT; RETURN; END IF;
   SELECT min(due) INTO soonest FROM muon_broker_work WHERE queue = q AND due IS NOT NULL;
   IF most_retries = 0 AND soonest >= 'epoch' THEN soonest := NULL; END IF;
   IF (soonest <= now) IS NOT TRUE AND
@@ -93,6 +94,7 @@ BEGIN
   ${ASYNC_COMMIT_SQL};
   SELECT * INTO own FROM muon_broker_queue WHERE id = q FOR NO KEY UPDATE;
   IF NOT FOUND THEN RETURN; END IF;
+  IF own.paused THEN RETURN NEXT; RETURN; END IF;
   now := clock_timestamp();
   SELECT count(*) INTO members FROM muon_broker_member WHERE queue = q AND until > now;
   most := least(most, ${BATCH_ROWS}, greatest(${MIN_EVENTS_PER_TAKE}, most / greatest(members, 1)));

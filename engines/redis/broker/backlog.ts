@@ -6,44 +6,49 @@
 
 import type { QueueState } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import { type Keyspace, timeOfPosition } from "./keys.ts";
+import type { Keyspace } from "./keys.ts";
+
+/** Counts the events of a topic after a position, up to the position `through` or to the end. */
+export async function countEvents(
+  keyspace: Keyspace,
+  { topic, after, through = "+" }: {
+    readonly topic: string;
+    readonly after: string;
+    readonly through?: string;
+  },
+): Promise<number> {
+  for (let totalCount = 0;;) {
+    const reply = await keyspace.call("muonCount", [keyspace.key("events", topic), after, through]);
+    const [count, lastPosition] = reply as [number, Uint8Array];
+    if (count === 0) return totalCount;
+    totalCount += count;
+    after = text(lastPosition);
+  }
+}
 
 /** Returns the state of each named queue. */
 export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]> {
-  /** Counts the events after a position. Redis reports this number itself only since version 7, and not always. */
-  async function countEventsAfter(topic: string, after: Uint8Array): Promise<number> {
-    for (let totalCount = 0;;) {
-      const [count, lastPosition] = await keyspace.call("muonCount", [
-        keyspace.key("events", topic),
-        text(after),
-      ]) as [
-        number,
-        Uint8Array,
-      ];
-      if (count === 0) return totalCount;
-      totalCount += count;
-      after = lastPosition;
-    }
-  }
-
   async function readQueueState(topic: string, queue: string): Promise<QueueState[]> {
     const reply = await keyspace.call("muonState", [...keyspace.groupKeys(topic, queue), queue]);
     if (reply === null) return [];
-    const [consumerCount, pendingCount, lag, lastDeliveredPosition, oldestPosition] = reply as [
+    const [consumerCount, pendingCount, lag, lastDeliveredPosition, oldest, pausedFlag] = reply as [
       number,
       number,
       number,
       Uint8Array,
-      Uint8Array,
+      number,
+      number,
     ];
+    // Redis reports the lag only since version 7, and not always.
     const waitingCount = pendingCount +
-      (lag < 0 ? await countEventsAfter(topic, lastDeliveredPosition) : lag);
+      (lag < 0 ? await countEvents(keyspace, { topic, after: text(lastDeliveredPosition) }) : lag);
     return [{
       topic,
       queue,
       members: consumerCount,
       waiting: waitingCount,
-      oldest: oldestPosition.length === 0 ? undefined : timeOfPosition(text(oldestPosition)),
+      oldest: oldest < 0 ? undefined : oldest,
+      ...pausedFlag === 1 && { paused: true },
     }];
   }
 

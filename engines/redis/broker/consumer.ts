@@ -124,11 +124,13 @@ export async function joinRedisQueue(
         : undefined,
       done: () =>
         settle(
-          message.key === undefined ? acknowledgementBatches.add(position) : store.done(consumer, claim),
+          message.key === undefined && attempt === 1
+            ? acknowledgementBatches.add(position)
+            : store.done(consumer, claim),
         ),
-      retry(delay) {
+      retry(delay, reason) {
         hasFailedLastEvent = true;
-        return settle(store.retry(consumer, claim, { delay, uncounted: false }));
+        return settle(store.retry(consumer, claim, { delay, uncounted: false, reason }));
       },
       postpone: (delay) => settle(store.retry(consumer, claim, { delay, uncounted: true })),
       release: ({ begun }) =>

@@ -36,7 +36,7 @@ export class Keyspace {
 
   /** Returns the keys of a consumer group, in the order that the scripts expect. */
   groupKeys(topic: string, group: string): string[] {
-    const groupKeys = ["members", "due", "busy", "blocked", "interrupted"].map((kind) =>
+    const groupKeys = ["members", "due", "busy", "blocked", "interrupted", "notes"].map((kind) =>
       this.key(kind, topic, group)
     );
     return [this.key("events", topic), ...groupKeys];
@@ -58,4 +58,12 @@ export class Keyspace {
 /** Returns the publication time of an event, in ms since the epoch. It is the first part of the event's position. */
 export function timeOfPosition(position: string): number {
   return Number(position.slice(0, position.indexOf("-")));
+}
+
+/** @throws {TypeError} If a text is not a position in a stream. */
+export function checkPosition(position: string): void {
+  if (/^\d{1,16}-\d{1,20}$/.test(position)) return;
+  throw new TypeError(
+    `"${position}" is not a position of the redis broker: take one from an event that was read`,
+  );
 }

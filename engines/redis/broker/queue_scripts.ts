@@ -10,7 +10,7 @@ import type { RedisScript } from "../client/redis.ts";
 import { type CheckableCommand, requirePermissions } from "./rights.ts";
 
 /** The number of keys of a queue. `Keyspace.groupKeys` returns them in the order that the scripts expect. */
-const QUEUE_KEY_COUNT = 6;
+export const QUEUE_KEY_COUNT = 7;
 
 /**
  * Lua that lets a script run even if the server's memory is full, which every step that leads to freeing memory
@@ -29,7 +29,7 @@ local function sizeOf(fields)
 end`;
 
 /** The commands that the Lua function `finish` below uses. */
-const FINISH_COMMANDS: readonly CheckableCommand[] = [
+export const FINISH_COMMANDS: readonly CheckableCommand[] = [
   "XACK",
   "SREM",
   "ZRANGEBYLEX",
@@ -54,8 +54,8 @@ const TAKE_DUE_COMMANDS: readonly CheckableCommand[] = [
  * The Lua code that the queue scripts begin with. In each consumer group, a pseudo-consumer named `waiting` holds the
  * events that wait for their next delivery.
  */
-const LUA_PRELUDE = `${RUN_EVEN_IF_FULL_LUA}
-local EVENTS, MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED = unpack(KEYS)
+export const LUA_PRELUDE: string = `${RUN_EVEN_IF_FULL_LUA}
+local EVENTS, MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED, NOTES = unpack(KEYS)
 local call = redis.call
 
 local function now()
@@ -90,10 +90,15 @@ local function blockedPrefix(key)
   return #key .. ':' .. key .. ':'
 end
 
+local function blockedMember(key, id)
+  return blockedPrefix(key) .. string.format('%016.0f-%016.0f', parts(id))
+end
+
 -- Acknowledges an event, and makes the next one with the same key due.
 local function finish(group, id, key)
   call('XACK', EVENTS, group, id)
   call('SREM', INTERRUPTED, id)
+  call('HDEL', NOTES, id)
   if not key then return 0 end
   local prefix = blockedPrefix(key)
   local found = call('ZRANGEBYLEX', BLOCKED, '[' .. prefix, '(' .. prefix .. '~', 'LIMIT', 0, 1)[1]
@@ -162,9 +167,9 @@ ${requirePermissions("TIME", "HSET", "ZADD", "SADD")}
 local made = redis.pcall('XGROUP', 'CREATE', EVENTS, group, start, 'MKSTREAM')
 if type(made) == 'table' and made.err and not string.find(made.err, 'BUSYGROUP') then return made end
 local at = now()
-if named == '1' then call('HSET', KEYS[7], group, at) else call('ZADD', KEYS[7], at + ttl, group) end
+if named == '1' then call('HSET', KEYS[8], group, at) else call('ZADD', KEYS[8], at + ttl, group) end
 call('ZADD', MEMBERS, at + ttl, member)
-call('SADD', KEYS[8], topic)
+call('SADD', KEYS[9], topic)
 return at`,
   },
 
@@ -201,8 +206,10 @@ end
 local others = call('ZCARD', MEMBERS) - 1
 count, retries = tonumber(count), tonumber(retries)
 if others > 0 then count = math.min(count, tonumber(share)) end
+local paused = call('HGET', NOTES, 'paused')
+if paused then count = 0 end
 
-local taken = { others, -1, call('XLEN', KEYS[8]), 0, 0 }
+local taken = { others, -1, call('XLEN', KEYS[9]), 0, 0 }
 local function take(id, attempt, fields)
   local n = #taken
   taken[n + 1], taken[n + 2], taken[n + 3] = id, attempt, field(fields, 'id') or id
@@ -230,7 +237,7 @@ local function takeDue(from, to, most)
   return before - count
 end
 -- Retries get their share first, then new events, and then further retries.
-local hasDue = call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, 1)[1]
+local hasDue = not paused and call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, 1)[1]
 if hasDue then
   ${requirePermissions(...TAKE_DUE_COMMANDS)}
   taken[5] = takeDue(0, at, math.min(retries, math.floor((count + 1 - prefersNew) / 2)))
@@ -252,8 +259,7 @@ while count > 0 and scanned < 1024 and room > 0 do
     if not isFor(group, id, fields, last) then
       call('XACK', EVENTS, group, id)
     elseif key and call('HSETNX', BUSY, key, id) == 0 then
-      local ms, n = parts(id)
-      call('ZADD', BLOCKED, 0, blockedPrefix(key) .. string.format('%016.0f-%016.0f', ms, n))
+      call('ZADD', BLOCKED, 0, blockedMember(key, id))
       keep(group, id, 0)
     else
       take(id, 1, fields)
@@ -264,7 +270,7 @@ if hasDue then taken[5] = taken[5] + takeDue(0, at, math.min(count, retries - ta
 if scanned >= 1024 or room <= 0 then taken[4] = 1 end
 local holds = #taken > 5 or call('XPENDING', EVENTS, group, '-', '+', 1, member)[1]
 call('ZADD', MEMBERS, at + (holds and lease or ttl), member)
-if #taken == 5 then
+if #taken == 5 and not paused then
   -- The next retry, or the time at which a member that has died loses its events.
   local due = tonumber(call('ZRANGE', DUE, 0, 0, 'WITHSCORES')[2])
   local first = call('ZRANGE', MEMBERS, 0, 1, 'WITHSCORES')
@@ -272,7 +278,7 @@ if #taken == 5 then
   if retries == 0 and due and due >= 0 then due = nil end
   if due or other then taken[2] = math.max(0, math.min(due or other, other or due) - at) end
 end
-seen(KEYS[7], group, at, ttl, named)
+seen(KEYS[8], group, at, ttl, named)
 return taken`,
   },
 
@@ -309,7 +315,7 @@ return 1`,
 local group, member, lease, ttl, named = unpack(ARGV)
 ${requirePermissions("ZADD")}
 local at = now()
-seen(KEYS[7], group, at, ttl, named)
+seen(KEYS[8], group, at, ttl, named)
 return call('ZADD', MEMBERS, at + lease, member)`,
   },
 
@@ -329,15 +335,16 @@ return call('SREM', INTERRUPTED, id)`,
   },
 
   /**
-   * Acknowledges an event that has a key, no matter which consumer holds it by now.
+   * Acknowledges an event that has a key or has failed before, no matter which consumer holds it by now.
    *
-   * KEYS: the queue's keys. ARGV: group, position, key. Returns 1 if the next event with that key has become due.
+   * KEYS: the queue's keys. ARGV: group, position, and the key if there is one. Returns 1 if the next event with that key
+   * has become due.
    */
   muonDone: {
     numberOfKeys: QUEUE_KEY_COUNT,
     lua: `${LUA_PRELUDE}
 local group, id, key = unpack(ARGV)
-if call('HGET', BUSY, key) ~= id then return 0 end
+if key and call('HGET', BUSY, key) ~= id then return 0 end
 ${requirePermissions(...FINISH_COMMANDS)}
 call('ZREM', DUE, id)
 return finish(group, id, key)`,
@@ -347,17 +354,18 @@ return finish(group, id, key)`,
    * Schedules another delivery of an event.
    *
    * KEYS: the queue's keys. ARGV: group, consumer, position, delay in ms, "1" if the last delivery counts as an
-   * attempt.
+   * attempt, why it has failed or "".
    */
   muonRetry: {
     numberOfKeys: QUEUE_KEY_COUNT,
     lua: `${LUA_PRELUDE}
-local group, member, id, delay, counts = unpack(ARGV)
+local group, member, id, delay, counts, reason = unpack(ARGV)
 local deliveries = held(group, id, member)
 if not deliveries then return 0 end
-${requirePermissions("TIME", "ZADD", "PUBLISH")}
+${requirePermissions("TIME", "ZADD", "HSET", "PUBLISH")}
 keep(group, id, counts == '1' and deliveries or deliveries - 1)
 call('ZADD', DUE, now() + delay, id)
+if reason ~= '' then call('HSET', NOTES, id, reason) end
 call('PUBLISH', EVENTS, '')
 return 1`,
   },
@@ -389,11 +397,11 @@ if held(group, id, member) then
       letter[#letter + 1] = 'id'
       letter[#letter + 1] = id
     end
-    call('XADD', KEYS[7], '*', unpack(letter))
+    call('XADD', KEYS[8], '*', unpack(letter))
   end
   if finish(group, id, key) == 1 then call('PUBLISH', EVENTS, '') end
 end
-return call('XLEN', KEYS[7])`,
+return call('XLEN', KEYS[8])`,
   },
 
   /**
@@ -423,8 +431,8 @@ for _, event in ipairs(read and read[1][2] or {}) do
   if isFor(group, event[1], event[2], last) then left = left + 1 end
 end
 call('XGROUP', 'DESTROY', EVENTS, group)
-call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED)
-call('ZREM', KEYS[7], group)
+call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED, NOTES)
+call('ZREM', KEYS[8], group)
 return left`,
   },
 
@@ -434,8 +442,8 @@ return left`,
    * KEYS: the queue's keys. ARGV: group.
    *
    * The state is: the number of consumers, the number of delivered but unacknowledged events, the number of undelivered
-   * events or -1 if unknown, the position of the last delivered event, and the position of the oldest waiting event or
-   * "".
+   * events or -1 if unknown, the position of the last delivered event, the time since which the oldest event has been due
+   * or -1, and 1 if the queue is paused.
    */
   muonState: {
     numberOfKeys: QUEUE_KEY_COUNT,
@@ -445,9 +453,18 @@ for _, group in ipairs(call('XINFO', 'GROUPS', EVENTS)) do
   if field(group, 'name') == ARGV[1] then
     local pending, delivered = field(group, 'pending'), field(group, 'last-delivered-id')
     local after = call('XRANGE', EVENTS, '(' .. delivered, '+', 'COUNT', 1)[1]
-    local oldest = pending > 0 and call('XPENDING', EVENTS, ARGV[1])[2] or after and after[1] or ''
     local lag = after and (field(group, 'lag') or -1) or 0
-    return { call('ZCOUNT', MEMBERS, now(), '+inf'), pending, lag, delivered, oldest }
+    local at = now()
+    local oldest = tonumber(call('ZRANGEBYSCORE', DUE, 0, at, 'WITHSCORES', 'LIMIT', 0, 1)[2]) or math.huge
+    -- An event has been due since its publication if it is unread, no longer waits for its key, or is in its first attempt.
+    local function count(id) if id then oldest = math.min(oldest, (parts(id))) end end
+    count(after and after[1])
+    count(call('ZRANGEBYSCORE', DUE, '-inf', -1, 'LIMIT', 0, 1)[1])
+    for _, member in ipairs(call('ZRANGE', MEMBERS, 0, -1)) do
+      for _, one in ipairs(call('XPENDING', EVENTS, ARGV[1], '-', '+', 100, member)) do count(one[4] == 1 and one[1]) end
+    end
+    local paused = call('HGET', NOTES, 'paused') and 1 or 0
+    return { call('ZCOUNT', MEMBERS, at, '+inf'), pending, lag, delivered, oldest < math.huge and oldest or -1, paused }
   end
 end
 return false`,
@@ -459,9 +476,9 @@ return false`,
     lua: `${LUA_PRELUDE}
 ${requirePermissions("UNLINK", "HDEL", "ZREM")}
 if call('EXISTS', EVENTS) == 1 then call('XGROUP', 'DESTROY', EVENTS, ARGV[1]) end
-call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED)
-call('HDEL', KEYS[7], ARGV[1])
-return call('ZREM', KEYS[8], ARGV[1])`,
+call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED, NOTES)
+call('HDEL', KEYS[8], ARGV[1])
+return call('ZREM', KEYS[9], ARGV[1])`,
   },
 
   /**

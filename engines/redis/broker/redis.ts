@@ -15,6 +15,7 @@ import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { checkRetention, eventsDeletedError, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
+import { importApart } from "../../../runtime/system/async_context.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
@@ -23,14 +24,14 @@ import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
 import { RedisAddress } from "../client/address.ts";
 import { RedisConnection } from "../client/redis.ts";
 import { readQueueStates } from "./backlog.ts";
-import { Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";
+import { checkPosition, Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";
 import { redisSchedule } from "./delayed_events.ts";
 import { FALLBACK_POLL_INTERVAL, joinRedisQueue } from "./consumer.ts";
 import { Notifications } from "./notifications.ts";
 import { createTopicPublisher } from "./outgoing.ts";
 import { BROKER_SCRIPTS } from "./scripts.ts";
 import { checkServer, EvictionPolicy, storedIdOf } from "./server.ts";
-import { RedisStore } from "./store.ts";
+import { PAUSABLE_CONSUMER_SUFFIX, RedisStore } from "./store.ts";
 import { Sweeper } from "./sweeper.ts";
 
 /** The largest possible sequence number, which is the second part of a position. */
@@ -178,11 +179,7 @@ function redisDriver(
    * @throws {MuonError} `out_of_range` if events after that position were deleted.
    */
   async function startPositionOf(topic: string, from: Exclude<ReadFrom, "new">): Promise<string> {
-    if (from !== "first" && "after" in from && !/^\d{1,16}-\d{1,20}$/.test(from.after)) {
-      throw new TypeError(
-        `"${from.after}" is not a position of the redis broker: take one from an event that was read`,
-      );
-    }
+    if (from !== "first" && "after" in from) checkPosition(from.after);
     const { deleted = "0-0" } = await store.read(topic, `0-${MAX_SEQUENCE_NUMBER}`, 1);
     if (from === "first") return deleted;
     if ("after" in from) {
@@ -238,7 +235,7 @@ function redisDriver(
       untilAborted(awaitWrite(messages.map(({ topic }) => topic), store.publish(messages, signal)), signal),
 
     async join(topic, { queue, from }) {
-      const consumerId = { topic, queue, id: uuid(system.entropy) };
+      const consumerId = { topic, queue, id: uuid(system.entropy) + PAUSABLE_CONSUMER_SUFFIX };
       // Resolve `from` only for a new queue. An existing queue continues where it is, even if its original start has
       // been deleted.
       const isNew = from !== "new" && !await store.hasQueue(topic, queue);
@@ -284,6 +281,10 @@ function redisDriver(
     async deleteQueue(topic, queue) {
       await store.recordHadQueue(topic);
       await sweeper.drop(topic, queue);
+    },
+    async controlQueue(topic, queue) {
+      const { controlRedisQueue } = await importApart(() => import("./queue_control.ts"));
+      return await controlRedisQueue(keyspace, { topic, queue, store });
     },
     isFirstQueue: async (topic) => !await store.hasHadQueue(topic),
 

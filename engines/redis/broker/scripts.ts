@@ -16,6 +16,7 @@
  * | `muon:busy:TOPIC:QUEUE` | hash | ordering key with an unhandled event → the position of that event |
  * | `muon:blocked:TOPIC:QUEUE` | sorted set | events that wait for an earlier event with the same key |
  * | `muon:interrupted:TOPIC:QUEUE` | set | events whose last delivery ended without a result |
+ * | `muon:notes:TOPIC:QUEUE` | hash | `paused` → 1; position of an event → why its last failed attempt has failed |
  * | `muon:later` | sorted set | topics with delayed events, by the time when their first event is due |
  * | `muon:later-times:TOPIC` | sorted set | the sequence number and id of each delayed event, by due time |
  * | `muon:later-events:TOPIC` | hash | `=ID` → the delayed event; `count` → the last sequence number |
@@ -31,6 +32,7 @@
 
 import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
 import type { RedisScript } from "../client/redis.ts";
+import { CONTROL_SCRIPTS } from "./control_scripts.ts";
 import { DELAYED_EVENT_SCRIPTS } from "./delayed_events.ts";
 import { QUEUE_SCRIPTS, RUN_EVEN_IF_FULL_LUA, SIZE_OF_LUA } from "./queue_scripts.ts";
 import { requirePermissions } from "./rights.ts";
@@ -40,10 +42,10 @@ import { requirePermissions } from "./rights.ts";
  * at a number of bytes.
  */
 const PAGE_LUA = `${SIZE_OF_LUA}
-local function page(stream, after, count)
+local function page(stream, after, count, last)
   local found, bytes = {}, 0
   while #found < count and bytes < ${PAGE_BYTES} do
-    local entry = redis.call('XRANGE', stream, '(' .. after, '+', 'COUNT', 1)[1]
+    local entry = redis.call('XRANGE', stream, '(' .. after, last or '+', 'COUNT', 1)[1]
     if not entry then break end
     found[#found + 1] = entry
     after = entry[1]
@@ -55,6 +57,7 @@ end`;
 /** All Lua scripts of the broker, by name. */
 export const BROKER_SCRIPTS: Readonly<Record<string, RedisScript>> = {
   ...QUEUE_SCRIPTS,
+  ...CONTROL_SCRIPTS,
   ...DELAYED_EVENT_SCRIPTS,
 
   /**
@@ -79,13 +82,13 @@ return redis.call('SET', KEYS[1], 1, 'PX', ARGV[1])`,
   },
 
   /**
-   * Counts one page of events. KEYS: events. ARGV: the position after which to begin. Returns the number of events, and
-   * the position of the last.
+   * Counts one page of events. KEYS: events. ARGV: the position after which to begin, the last position to count. Returns
+   * the number of events, and the position of the last.
    */
   muonCount: {
     numberOfKeys: 1,
     lua: `${PAGE_LUA}
-local found = page(KEYS[1], ARGV[1], 512)
+local found = page(KEYS[1], ARGV[1], 512, ARGV[2])
 return { #found, found[1] and found[#found][1] or '' }`,
   },
 

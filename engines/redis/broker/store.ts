@@ -19,6 +19,8 @@ import { type Keyspace, type Reply, SHORT_RETRY_OPTIONS, timeOfPosition } from "
  * that.
  */
 export const IDLE_CONSUMER_TTL = 15_000;
+/** Ends the id of a consumer that obeys a pause. The consumers of 0.1.0 lack it. */
+export const PAUSABLE_CONSUMER_SUFFIX = "+pause";
 /** The maximum number of events that a consumer takes at once while its queue has other consumers. */
 const MAX_TAKE_WHEN_SHARED = 16;
 
@@ -268,13 +270,13 @@ export class RedisStore implements LetterStore {
     );
   }
 
-  /** Acknowledges an event with a key. Returns whether another event can be delivered now. */
+  /** Acknowledges an event that has a key or a stored error. Returns whether another event can be delivered now. */
   async done(consumer: ConsumerId, { position, storedKey }: Claim): Promise<boolean> {
     const args = [
       ...this.#keysOf(consumer),
       consumerGroupNameOf(consumer),
       position,
-      commandArgumentOf(storedKey!),
+      ...storedKey === undefined ? [] : [commandArgumentOf(storedKey)],
     ];
     return await this.#keyspace.call("muonDone", args, SHORT_RETRY_OPTIONS) === 1;
   }
@@ -283,10 +285,14 @@ export class RedisStore implements LetterStore {
   async retry(
     consumer: ConsumerId,
     { position }: Claim,
-    { delay, uncounted }: { readonly delay: number; readonly uncounted: boolean },
+    { delay, uncounted, reason = "" }: {
+      readonly delay: number;
+      readonly uncounted: boolean;
+      readonly reason?: string | undefined;
+    },
   ): Promise<void> {
     const args = [consumerGroupNameOf(consumer), consumer.id, position, Math.round(delay), uncounted ? 0 : 1];
-    await this.#keyspace.call("muonRetry", [...this.#keysOf(consumer), ...args], SHORT_RETRY_OPTIONS);
+    await this.#keyspace.call("muonRetry", [...this.#keysOf(consumer), ...args, reason], SHORT_RETRY_OPTIONS);
   }
 
   /** Turns an event into a dead letter. */
@@ -442,7 +448,7 @@ function textOfField(bytes: Uint8Array): string {
  * Converts a stream entry to a message. An entry from another program gets its position as its id. If it has no body,
  * its fields become the body, as JSON.
  */
-function messageOf(
+export function messageOf(
   fields: readonly Uint8Array[],
   position: string,
 ): { readonly message: Message; readonly isRedriven: boolean } {

@@ -72,6 +72,18 @@ function createStoringDriver(options: StoringDriverOptions): QueueDriver {
       topic.queues.delete(topic.queue(queue)!);
       return Promise.resolve();
     },
+    controlQueue(name, queueName) {
+      const topic = events.topic(name);
+      const queue = topic.queue(queueName);
+      return Promise.resolve(
+        queue && {
+          setPaused: (isPaused) => Promise.resolve(queue.setPaused(isPaused)),
+          list: ({ after = "0", limit }) => Promise.resolve(queue.list(topic.start({ after }), limit)),
+          lastPosition: () => Promise.resolve(String(topic.start("new"))),
+          purge: (through) => Promise.resolve(queue.purge(topic.start({ after: through! }))),
+        },
+      );
+    },
     [Symbol.asyncDispose]: () => Promise.resolve(),
   };
 }
@@ -112,7 +124,10 @@ function join(
       message,
       attempt: entry.attempts,
       done: () => queue.remove(entry),
-      retry: (delay) => queue.offer(entry, delay),
+      retry(delay, reason) {
+        entry.lastError = reason;
+        queue.offer(entry, delay);
+      },
       postpone,
       release: ({ begun }) => begun ? queue.offer(entry, 0) : postpone(0),
       giveUp(reason, attempts = entry.attempts) {

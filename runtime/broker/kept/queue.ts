@@ -8,6 +8,7 @@ import type { Clock } from "../../system/clock.ts";
 import { type HeapTimer, TimerHeap } from "../../util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
 import { ChangeNotifier } from "../changes.ts";
+import { type WaitingMessage, waitingStateOf } from "../queue_control.ts";
 import type { RetryShare } from "../retry_share.ts";
 
 /**
@@ -20,6 +21,12 @@ export const MAX_CHANGE_WAIT: number = 2 ** 31 - 1;
 export interface MemoryQueueEntry extends StoredMessage {
   /** Number of deliveries of the message that count as attempts. */
   attempts: number;
+  /** Why the last failed attempt has failed. */
+  lastError?: string | undefined;
+  /** When the entry is or was due, in ms since the epoch. `undefined`: it is blocked by its key, or runs as a retry. */
+  due?: number | undefined;
+  /** Whether a consumer holds the entry. */
+  isRunning?: boolean;
 }
 
 /** An entry that is available for delivery: no consumer holds it, and no earlier message with the same key blocks it. */
@@ -50,6 +57,7 @@ export class StoredMemoryQueue {
   readonly #dueNew = new TimerHeap<Offer>();
   readonly #dueRetries = new TimerHeap<Offer>();
   #offerCount = 0;
+  #isPaused = false;
   readonly #byKey = new Map<string, MemoryQueueEntry[]>();
 
   constructor(name: string | undefined, clock: Clock) {
@@ -58,21 +66,26 @@ export class StoredMemoryQueue {
     this.#clock = clock;
   }
 
-  /** The number of unhandled messages, and the time of the oldest. */
-  get backlog(): Pick<QueueState, "waiting" | "oldest"> {
-    const [oldestEntry] = this.#entries;
-    return { waiting: this.#entries.size, oldest: oldestEntry?.time };
+  /** The number of unhandled messages, since when the oldest has been due, and whether the queue is paused. */
+  get backlog(): Pick<QueueState, "waiting" | "oldest" | "paused"> {
+    const oldest = this.#entries.values().reduce((time, { due = Infinity }) => Math.min(time, due), Infinity);
+    return {
+      waiting: this.#entries.size,
+      oldest: oldest <= this.#clock.wall() ? oldest : undefined,
+      ...this.#isPaused && { paused: true },
+    };
   }
 
   /** Time until the next message is due that `take` has not yet found to be due, in ms. */
   get untilNext(): number {
+    if (this.#isPaused) return Infinity;
     return (this.#delayedOffers.first?.at ?? Infinity) - this.#clock.now();
   }
 
   /** Adds a message at the end. */
-  add(stored: StoredMessage): void {
-    const entry: MemoryQueueEntry = { ...stored, attempts: 0 };
-    const { key } = entry.message;
+  add({ position, time, message }: StoredMessage): void {
+    const entry: MemoryQueueEntry = { position, time, message, attempts: 0 };
+    const { key } = message;
     this.#entries.add(entry);
     if (key !== undefined) {
       const earlier = this.#byKey.get(key);
@@ -84,6 +97,7 @@ export class StoredMemoryQueue {
 
   /** Reserves up to `count` entries that are due. */
   take(count: number, share: RetryShare): MemoryQueueEntry[] {
+    if (this.#isPaused) return [];
     const now = this.#clock.now();
     for (
       let offer = this.#delayedOffers.first;
@@ -104,6 +118,10 @@ export class StoredMemoryQueue {
       const offer = isRetryNext ? retryOffer : newOffer;
       if (offer === undefined) break;
       (isRetryNext ? this.#dueRetries : this.#dueNew).remove(offer);
+      // Skip the offer of an entry that was purged.
+      if (!this.#entries.has(offer.entry)) continue;
+      offer.entry.isRunning = true;
+      if (isRetryNext) offer.entry.due = undefined;
       share.record(isRetryNext ? 1 : 0, 1);
       if (isRetryNext) retryCapacity--;
       takenEntries.push(offer.entry);
@@ -116,21 +134,56 @@ export class StoredMemoryQueue {
     this.#offer(entry, { delay, isRetry: true });
   }
 
-  /** Removes a reserved entry, and offers the next entry with its key. */
+  /** Removes an entry. If it was the first entry with its key, offers the next. */
   remove(entry: MemoryQueueEntry): void {
     const { key } = entry.message;
     this.#entries.delete(entry);
     if (key === undefined) return;
     const sameKey = this.#byKey.get(key)!;
-    sameKey.shift();
+    const index = sameKey.indexOf(entry);
+    sameKey.splice(index, 1);
     if (sameKey.length === 0) this.#byKey.delete(key);
-    else this.#offer(sameKey[0]!, { delay: 0, isRetry: false });
+    else if (index === 0) this.#offer(sameKey[0]!, { delay: 0, isRetry: false });
+  }
+
+  /** Stops or continues the deliveries. */
+  setPaused(isPaused: boolean): void {
+    this.#isPaused = isPaused;
+    this.changeNotifier.wake();
+  }
+
+  /** Returns the first `limit` unhandled messages after a position. */
+  list(after: number, limit: number): WaitingMessage[] {
+    const entries = [...this.#entries].filter(({ position }) => Number(position) > after)
+      .sort((a, b) => Number(a.position) - Number(b.position));
+    return entries.slice(0, limit).map((
+      { position, message, time, attempts, lastError, due, isRunning },
+    ) => ({
+      position,
+      message,
+      attempts,
+      lastError,
+      ...isRunning
+        ? { state: "running" }
+        : waitingStateOf({ due: due ?? null, time, isReserved: false }, this.#clock.wall()),
+    }));
+  }
+
+  /** Removes the entries up to a position that no consumer holds, and returns their number. */
+  purge(through: number): number {
+    const entries = [...this.#entries].filter(({ position, isRunning }) =>
+      Number(position) <= through && !isRunning
+    );
+    for (const entry of entries) this.remove(entry);
+    return entries.length;
   }
 
   #offer(
     entry: MemoryQueueEntry,
     { delay, isRetry }: { readonly delay: number; readonly isRetry: boolean },
   ): void {
+    entry.isRunning = false;
+    entry.due = isRetry ? this.#clock.wall() + delay : entry.time;
     this.#delayedOffers.add({
       entry,
       isRetry,

@@ -9,6 +9,7 @@ import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import type { JoinOptions } from "../driver.ts";
 import type { InternalMember } from "../member.ts";
+import { FIRST_PAUSABLE_CONSUMER_ID } from "../queue_control.ts";
 import { RetryShare } from "../retry_share.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 import type { EventHistory, ReaderProgress } from "./history.ts";
@@ -53,7 +54,7 @@ export async function subscribeInEventsFile(
     const openedFile = await file.open();
     file.listen();
     file.retain(openedFile, topic, "subscriber");
-    const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
+    const id = FIRST_PAUSABLE_CONSUMER_ID + Math.floor(random.next() * (2 ** 52 - 1));
     // Compute the start position outside the transaction, because the computation may throw. An existing queue needs no
     // start position. Limit the position to the newest event, because a position from tables that were lost may be
     // ahead of all events.

@@ -6,7 +6,7 @@
 
 import { missingTables, type SqlDatabase, sqlFailure, writeAtomically } from "../../system/database.ts";
 import type { Logger } from "../../system/log.ts";
-import { EVENT_TABLES_SQL, type StatementCache } from "./schema.ts";
+import { addMissingColumns, EVENT_TABLES_SQL, type StatementCache } from "./schema.ts";
 
 /**
  * Query for three positions. `drawn`: the last position that the sequence has assigned. `kept`: the last position that
@@ -29,7 +29,7 @@ export interface RepairsOptions {
   readonly log: Logger;
 }
 
-/** Creates tables that are missing, and keeps new positions ahead of those that queues have passed. */
+/** Creates tables and columns that are missing, and keeps new positions ahead of those that queues have passed. */
 export class Repairs {
   readonly #options: RepairsOptions;
   /**
@@ -72,10 +72,12 @@ export class Repairs {
     if (version === this.#schemaVersion) return false;
     const tables = missingTables(database, EVENT_TABLES_SQL);
     if (tables.length === 0) {
+      if (addMissingColumns(database)) return true;
       this.#schemaVersion = version;
       return false;
     }
     writeAtomically(database, () => database.exec(EVENT_TABLES_SQL));
+    addMissingColumns(database);
     log.error("tables of the events file were dropped, and are created again: their rows are lost", {
       path,
       tables,

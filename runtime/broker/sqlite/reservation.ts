@@ -97,9 +97,10 @@ export class Reservation implements Reserved {
     return this.reservations.settle((store, consumer, now) => store.markHandled(consumer, position, now));
   }
 
-  retry(delay: number): Promise<void> {
+  retry(delay: number, reason?: string): Promise<void> {
     return this.reservations.write(
-      (store, consumer, now) => store.scheduleRedelivery(consumer, this.claim.position, { due: now + delay }),
+      (store, consumer, now) =>
+        store.scheduleRedelivery(consumer, this.claim.position, { due: now + delay, reason }),
       true,
     );
   }

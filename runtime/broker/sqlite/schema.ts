@@ -4,7 +4,13 @@
  * @module
  */
 
-import { createTables, type SqlDatabase, type SqlStatement, type SqlValue } from "../../system/database.ts";
+import {
+  createTables,
+  type SqlDatabase,
+  type SqlStatement,
+  type SqlValue,
+  writeAtomically,
+} from "../../system/database.ts";
 import type { Message } from "../broker.ts";
 import { parseStoredHeader } from "../stored_header.ts";
 
@@ -60,6 +66,30 @@ CREATE TABLE IF NOT EXISTS topic(name TEXT PRIMARY KEY, retention INTEGER NOT NU
 CREATE TABLE IF NOT EXISTS later(number INTEGER PRIMARY KEY, topic TEXT NOT NULL, id TEXT NOT NULL, key TEXT,
   at INTEGER NOT NULL, header TEXT NOT NULL, body BLOB NOT NULL, UNIQUE(topic, id));
 CREATE INDEX IF NOT EXISTS later_at ON later(at);`;
+
+/**
+ * Columns that a file of this version may lack. Releases that do not know these columns ignore them.
+ *
+ * queue.paused: 1 while an operator has paused the queue.
+ * work.last_error: why the last failed attempt has failed.
+ */
+const ADDED_COLUMNS = [
+  { table: "queue", column: "paused", type: "INTEGER NOT NULL DEFAULT 0" },
+  { table: "work", column: "last_error", type: "TEXT" },
+] as const;
+
+/** Adds the columns that the tables lack. Returns whether there were any. */
+export function addMissingColumns(database: SqlDatabase): boolean {
+  let hasAdded = false;
+  writeAtomically(database, () => {
+    for (const { table, column, type } of ADDED_COLUMNS) {
+      if (database.prepare("SELECT 1 FROM pragma_table_info(?) WHERE name=?").get(table, column)) continue;
+      database.exec(`ALTER TABLE ${table} ADD COLUMN ${column} ${type}`);
+      hasAdded = true;
+    }
+  });
+  return hasAdded;
+}
 
 /** SQL that creates the tables that a file lacks. */
 export const EVENT_TABLES_SQL: string = ORIGINAL_TABLES + ADDED_TABLES;

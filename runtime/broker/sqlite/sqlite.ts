@@ -6,6 +6,7 @@
 
 import { definePlugin } from "../../plugin/plugin.ts";
 import type { Registry } from "../../registry/registry.ts";
+import { importApart } from "../../system/async_context.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { fileInNamespace } from "../../system/namespace.ts";
 import type { Platform, System } from "../../system/platform.ts";
@@ -148,6 +149,10 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     storedId: () => storedIdOf(file),
     queues: () => queuesOf(file, clock.wall()),
     deleteQueue: (topic, queue) => file.writeDurably(({ store }) => store.deleteQueue(topic, queue)),
+    async controlQueue(topic, queue) {
+      const { controlSqliteQueue } = await importApart(() => import("./queue_control.ts"), clock);
+      return await controlSqliteQueue(file, { topic, queue, clock });
+    },
 
     async [Symbol.asyncDispose]() {
       await file[Symbol.asyncDispose]();

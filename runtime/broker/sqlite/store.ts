@@ -204,8 +204,9 @@ export class EventStore {
   } {
     const row = this.#statements.look.get(queue, topic, queue, now, queue);
     const firstDueAt = Number(row?.due ?? Infinity);
-    const dueAt = mayRetry || firstDueAt < 0 ? firstDueAt : Infinity;
-    const isReady = dueAt <= now || row?.more === 1;
+    const isPaused = row?.paused === 1;
+    const dueAt = !isPaused && (mayRetry || firstDueAt < 0) ? firstDueAt : Infinity;
+    const isReady = dueAt <= now || !isPaused && row?.more === 1;
     return {
       ready: isReady,
       due: dueAt,
@@ -218,7 +219,7 @@ export class EventStore {
   take(consumer: SqliteConsumerRef, options: TakeOptions): TakeResult {
     const { count, now, share } = options;
     const queueRow = this.#statements.byId.get(consumer.queue);
-    if (queueRow === undefined) return { claims: [], hasMore: false };
+    if (queueRow === undefined || queueRow.paused === 1) return { claims: [], hasMore: false };
     const takeDue = (from: number, to: number, count: number): Claim[] =>
       count > 0 ? this.#takeDue(consumer, { ...options, count, from, to }) : [];
     const maxRetries = share.retrySlotsOf(count);
@@ -302,7 +303,7 @@ export class EventStore {
   }
 
   /** Marks an event as handled, even if another subscriber has taken the event over in the meantime. */
-  markHandled({ queue }: SqliteConsumerRef, position: number, now: number): void {
+  markHandled({ queue }: Pick<SqliteConsumerRef, "queue">, position: number, now: number): void {
     const key = this.#statements.done.get(queue, position)?.key ?? null;
     if (key !== null) this.#statements.unblock.run(now - UNBLOCKED_OFFSET, queue, queue, key);
   }
@@ -319,12 +320,18 @@ export class EventStore {
   scheduleRedelivery(
     { id, queue }: SqliteConsumerRef,
     position: number,
-    options: { readonly due: number; readonly uncounted?: boolean; readonly interrupted?: boolean },
+    options: {
+      readonly due: number;
+      readonly uncounted?: boolean;
+      readonly interrupted?: boolean;
+      readonly reason?: string | undefined;
+    },
   ): void {
     this.#statements.again.run(
       options.due,
       options.interrupted ? NO_OWNER : 0,
       options.uncounted ? 1 : 0,
+      options.reason ?? null,
       queue,
       position,
       id,
@@ -416,7 +423,7 @@ function prepareStatements(sql: StatementCache) {
       "SELECT 1 FROM queue WHERE topic=? AND name IS NOT NULL UNION ALL SELECT 1 FROM topic WHERE name=?",
     ),
     addTopic: sql("INSERT OR IGNORE INTO topic(name, retention) VALUES(?, ?)"),
-    byId: sql("SELECT * FROM queue WHERE id=?"),
+    byId: sql("SELECT id, name, next, paused FROM queue WHERE id=?"),
     // Queue ids are derived from the clock, so that a new queue never gets the id of a queue that was lost together
     // with `sqlite_sequence`.
     addQueue: sql(`INSERT INTO queue(id, topic, name, next, seen) VALUES(max(CAST(? * 1000 AS INTEGER),
@@ -433,9 +440,11 @@ function prepareStatements(sql: StatementCache) {
     removeMember: sql("DELETE FROM member WHERE id=?"),
 
     // Use a single statement, because outside of a transaction each statement takes and releases a lock on the file.
-    look: sql(`SELECT last, next, (SELECT min(due) FROM work WHERE queue=? AND due IS NOT NULL) AS due,
+    look: sql(
+      `SELECT last, next, paused, (SELECT min(due) FROM work WHERE queue=? AND due IS NOT NULL) AS due,
       EXISTS(SELECT 1 FROM event WHERE topic=? AND position>next) AS more,
-      (SELECT count(*) FROM member WHERE queue=? AND until>?) AS members FROM queue WHERE id=?`),
+      (SELECT count(*) FROM member WHERE queue=? AND until>?) AS members FROM queue WHERE id=?`,
+    ),
     due: sql(
       "SELECT position, attempt, owner FROM work WHERE queue=? AND due BETWEEN ? AND ? ORDER BY due, position LIMIT ?",
     ),
@@ -449,7 +458,8 @@ function prepareStatements(sql: StatementCache) {
       SELECT ?, position, NULL, ?, 1, ? FROM event WHERE topic=? AND position>? AND position<=? AND key IS NULL`),
     countWork: sql(`SELECT count(*) AS n FROM (SELECT 1 FROM work WHERE queue=? LIMIT ${COUNT_PAGE_SIZE})`),
     renew: sql("UPDATE work SET due=? WHERE queue=? AND position=? AND owner=?"),
-    again: sql("UPDATE work SET due=?, owner=?, attempt=attempt-? WHERE queue=? AND position=? AND owner=?"),
+    again: sql(`UPDATE work SET due=?, owner=?, attempt=attempt-?, last_error=coalesce(?, last_error)
+      WHERE queue=? AND position=? AND owner=?`),
     done: sql("DELETE FROM work WHERE queue=? AND position=? RETURNING key"),
     allDone: sql("DELETE FROM work WHERE queue=? AND position IN (SELECT value FROM json_each(?))"),
     earlier: sql("SELECT 1 FROM work WHERE queue=? AND key=? AND position<? LIMIT 1"),

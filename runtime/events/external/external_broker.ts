@@ -22,6 +22,7 @@ import type {
   Subscription,
 } from "../../broker/broker.ts";
 import { isTrustedHeader, TIME_HEADER, withoutHeaders } from "../../broker/headers.ts";
+import type { QueueControl } from "../../broker/queue_control.ts";
 import type { ExternalQueueState } from "../../broker/routes.ts";
 import type { Destination } from "./table.ts";
 
@@ -144,6 +145,10 @@ export class ExternalBroker implements Broker {
     for await (const storedMessage of (await this.connect()).read!(topic, options)) {
       yield { ...storedMessage, message: withoutTrustedHeaders(storedMessage.message) };
     }
+  }
+
+  async controlQueue(topic: string, queue: string): Promise<QueueControl | undefined> {
+    return await (await this.connect()).controlQueue?.(topic, queue);
   }
 
   deleteQueue(topic: string, queue: string): Promise<boolean> {

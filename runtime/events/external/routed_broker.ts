@@ -125,6 +125,7 @@ const PASSED_THROUGH_MEMBERS = [
   "findScheduled",
   "deliverNow",
   "deleteQueue",
+  "controlQueue",
   Symbol.asyncDispose,
 ] as const satisfies readonly (keyof Broker)[];
 

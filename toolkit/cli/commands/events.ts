@@ -13,6 +13,7 @@ import * as actions from "../event_actions.ts";
 import { deliverDelayedEvent, printDelayedEvents } from "../delayed_events.ts";
 import { callEachNode } from "../nodes.ts";
 import { warnOfOtherBrokers } from "../other_backends.ts";
+import { runQueueAction } from "../queue_actions.ts";
 import { reportUnreadNodes } from "../recordings.ts";
 import { allServices } from "../services.ts";
 import { backlogJson, backlogText } from "../view/backlog.ts";
@@ -24,7 +25,18 @@ import { shell } from "../../shell.ts";
 /** The most dead letters that are listed without `--json`. */
 const MAX_SHOWN_DEAD_LETTERS = 20;
 /** The flags that change something. */
-const ACTION_FLAGS = ["again", "discard", "delete_queue", "reassign", "now"] as const;
+const ACTION_FLAGS = [
+  "again",
+  "discard",
+  "delete_queue",
+  "reassign",
+  "now",
+  "pause",
+  "resume",
+  "purge",
+] as const;
+/** The flags whose value is the name of a queue. */
+const QUEUE_FLAGS = ["pause", "resume", "waiting", "purge", "delete_queue"] as const;
 /** The flags that filter the stored events of a topic. */
 const FILTER_FLAGS = ["since", "after", "trace", "follow", "first"] as const;
 
@@ -35,6 +47,8 @@ export default defineCommand({
   examples: [
     "events",
     "events --again all",
+    "events --pause mailer",
+    "events --waiting mailer",
     "events --delete_queue old-mailer",
     "events --later --id order-41",
     "events --json",
@@ -45,6 +59,11 @@ export default defineCommand({
     force: { type: "boolean", help: "With --again: also deliver dead letters that are 30 days old" },
     discard: { type: "string", help: "Delete a dead letter, by its id or its event's, or all" },
     queue: { type: "string", help: "Only the dead letters of this queue" },
+    pause: { type: "string", help: "Stop the deliveries of this queue on all nodes" },
+    resume: { type: "string", help: "End the pause of this queue" },
+    waiting: { type: "string", help: "List the events that wait in this queue" },
+    purge: { type: "string", help: "Delete the events that wait in this queue" },
+    yes: { type: "boolean", help: "With --purge: do not ask" },
     delete_queue: { type: "string", help: "Delete a queue without members, and its events" },
     later: { type: "boolean", help: "List the events for later, in the broker and in outboxes" },
     id: { type: "string", help: "With --later: only the events with this id" },
@@ -56,30 +75,29 @@ export default defineCommand({
       type: "string",
       help: "With topics: only events since this period or date: 5m, 2026-01-31",
     },
-    after: { type: "string", help: "With topics: continue after this position, which --json prints" },
+    after: { type: "string", help: "With topics or --waiting: continue after this position" },
     trace: { type: "string", help: "With topics: only events of the trace with this id" },
     follow: { type: "boolean", help: "With topics: go on with new events, until Ctrl-C" },
-    first: { type: "number", help: "With topics or --later: end after so many events" },
+    first: { type: "number", help: "With topics, --later or --waiting: end after so many events" },
   },
   details:
     "PER S counts published events, on average since their services started. WAITING includes events that a handler has\n" +
-    "now. Dead letters are events that no handler could process. With topics, it prints their stored events.",
+    "now. OLDEST counts from when an event is due. Dead letters are events that no handler could process.\n" +
+    "With topics, it prints their stored events.",
   needs: "mesh",
   changes: (flags) => ACTION_FLAGS.some((name) => flags[name] !== undefined),
   async run(io, commandLine) {
     const {
       again: deadLetterIdToRedeliver,
       discard: deadLetterIdToDiscard,
-      delete_queue: queueToDelete,
       topic,
       reassign: oldBrokerName,
       to: newBrokerName,
       timeout,
     } = commandLine.flags;
     const { later: listsDelayedEvents, id: eventId, now: idToDeliverNow } = commandLine.flags;
-    const [firstActionFlag, secondActionFlag] = [...ACTION_FLAGS, "later" as const].filter((flagName) =>
-      (commandLine.flags[flagName] ?? false) !== false
-    );
+    const [firstActionFlag, secondActionFlag] = [...ACTION_FLAGS, "later" as const, "waiting" as const]
+      .filter((flagName) => (commandLine.flags[flagName] ?? false) !== false);
     if (secondActionFlag !== undefined) {
       throw wrongUse(`Choose --${firstActionFlag} or --${secondActionFlag}, not both`, "muon help events");
     }
@@ -88,6 +106,9 @@ export default defineCommand({
     }
     if (commandLine.flags.force && deadLetterIdToRedeliver === undefined) {
       throw wrongUse("--force goes with --again", "muon help events");
+    }
+    if (commandLine.flags.yes && firstActionFlag !== "purge") {
+      throw wrongUse("--yes goes with --purge", "muon help events");
     }
     if (newBrokerName !== undefined && oldBrokerName === undefined) {
       throw wrongUse("--to goes with --reassign", "muon help events");
@@ -107,8 +128,15 @@ export default defineCommand({
       await warnOfOtherBrokers(io, commandLine);
       return await (await import("../event_history.ts")).printEvents(io, commandLine, commandLine.flags);
     }
-    const givenFilterFlag = FILTER_FLAGS.find((flagName) => (commandLine.flags[flagName] ?? false) !== false);
-    if (givenFilterFlag !== undefined && !(listsDelayedEvents && givenFilterFlag === "first")) {
+    const pagingFlags = firstActionFlag === "waiting"
+      ? ["after", "first"]
+      : listsDelayedEvents
+      ? ["first"]
+      : [];
+    const givenFilterFlag = FILTER_FLAGS.find((flagName) =>
+      (commandLine.flags[flagName] ?? false) !== false && !pagingFlags.includes(flagName)
+    );
+    if (givenFilterFlag !== undefined) {
       throw wrongUse(`--${givenFilterFlag} needs topics: write them after events`, "muon events");
     }
     const records = (await allServices(await commandLine.registry(), io.signal)).flatMap(({ records }) =>
@@ -138,8 +166,11 @@ export default defineCommand({
     if (deadLetterIdToDiscard !== undefined) {
       return await actions.discardAction(io, commandLine, { ...deadLetterQuery, id: deadLetterIdToDiscard });
     }
-    if (queueToDelete !== undefined) {
-      return await actions.deleteQueue(io, commandLine, { ...queryOptions, queue: queueToDelete, topic });
+    const queueFlag = QUEUE_FLAGS.find((flagName) => flagName === firstActionFlag);
+    if (queueFlag !== undefined) {
+      const { after, first, yes, [queueFlag]: queue } = commandLine.flags;
+      await runQueueAction(io, commandLine, { flag: queueFlag, queue: queue!, topic, after, first, yes });
+      return 0;
     }
     if (oldBrokerName !== undefined) {
       return await actions.reassignAction(io, commandLine, {

@@ -72,8 +72,14 @@ export function backlogText(
     formatSection(
       columnsOf("TOPIC,QUEUE", "MEMBERS,WAITING,OLDEST"),
       listedQueues.map((
-        { topic, queue, members: consumerCount, waiting: waitingCount, oldest: oldestEventAt },
-      ) => [topic, queue || "–", `${consumerCount}`, `${waitingCount}`, formatAge(oldestEventAt)]),
+        { topic, queue, members: consumerCount, waiting: waitingCount, oldest: oldestEventAt, paused },
+      ) => [
+        topic,
+        paused ? `${queue} (paused)` : queue || "–",
+        `${consumerCount}`,
+        `${waitingCount}`,
+        formatAge(oldestEventAt),
+      ]),
     );
   return [
     formatQueueSection(queues.filter((queue) => !strandedBacklog?.queues.includes(queue))),

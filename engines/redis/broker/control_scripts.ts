@@ -1,0 +1,118 @@
+/**
+ * The scripts with which an operator pauses, lists and purges a queue of the `redis` broker. Each takes the queue's keys,
+ * and its group as the first argument.
+ *
+ * @module
+ */
+
+import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import type { RedisScript } from "../client/redis.ts";
+import { FINISH_COMMANDS, LUA_PRELUDE, QUEUE_KEY_COUNT, SIZE_OF_LUA } from "./queue_scripts.ts";
+import { requirePermissions } from "./rights.ts";
+
+/** Returns a script that begins with the common functions and the variable `group`. */
+function queueScript(lua: string): RedisScript {
+  return {
+    numberOfKeys: QUEUE_KEY_COUNT,
+    lua: `${LUA_PRELUDE}${SIZE_OF_LUA}
+local group = ARGV[1]
+local function lastDelivered()
+  for _, one in ipairs(call('XINFO', 'GROUPS', EVENTS)) do
+    if field(one, 'name') == group then return field(one, 'last-delivered-id') end
+  end
+end${lua}`,
+  };
+}
+
+/** The Lua scripts for operators, by name. */
+export const CONTROL_SCRIPTS: Readonly<Record<string, RedisScript>> = {
+  /** Pauses or resumes a queue. ARGV: group, "1" to pause. */
+  muonPause: queueScript(`
+${requirePermissions("PUBLISH")}
+if ARGV[2] == '1' then call('HSET', NOTES, 'paused', 1) else call('HDEL', NOTES, 'paused') end
+return call('PUBLISH', EVENTS, '')`),
+
+  /** Returns the ids of the consumers that are alive. ARGV: group. */
+  muonMembers: queueScript(`
+return call('ZRANGEBYSCORE', MEMBERS, now(), '+inf')`),
+
+  /**
+   * Lists unhandled events.
+   *
+   * ARGV: group, the position after which to begin, maximum number of entries to read, size of bodies at which to stop.
+   *
+   * Returns the server's time, the position after which to continue or "", and for each event: position, fields,
+   * attempts, the due time for `waitingStateOf`, whether a consumer holds it, and its last error.
+   */
+  muonWaiting: queueScript(`
+local after, count, room = ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
+local events = {}
+local function add(entry, attempts, due, reserved)
+  events[#events + 1] = { entry[1], entry[2], attempts, due or false, reserved, call('HGET', NOTES, entry[1]) }
+  room = room - #(field(entry[2], 'body') or '')
+end
+local function isFull(id)
+  after, count = id, count - 1
+  return count == 0 or room <= 0
+end
+for _, one in ipairs(call('XPENDING', EVENTS, group, '(' .. after, '+', count)) do
+  local id, holder = one[1], one[2]
+  local entry, reserved = call('XRANGE', EVENTS, id, id)[1], holder ~= 'waiting'
+  local due = reserved and (call('ZSCORE', MEMBERS, holder) or -1) or call('ZSCORE', DUE, id)
+  if entry then add(entry, one[4], tonumber(due), reserved) end
+  if isFull(id) then return { now(), after, events } end
+end
+local delivered = lastDelivered()
+if isAfter(delivered, after) then after = delivered end
+repeat
+  local entry = call('XRANGE', EVENTS, '(' .. after, '+', 'COUNT', 1)[1]
+  if not entry then return { now(), '', events } end
+  if isFor(group, entry[1], entry[2], '') then add(entry, 0, -1, false) end
+until isFull(entry[1])
+return { now(), after, events }`),
+
+  /**
+   * Moves a queue past its undelivered events, and takes the events of consumers that have died.
+   *
+   * ARGV: group, the last position to skip. Returns the queue's positions before and after.
+   */
+  muonSkip: queueScript(`
+${requirePermissions("XCLAIM", "ZADD", "SADD")}
+local at, before, through = now(), lastDelivered(), ARGV[2]
+local newest = call('XREVRANGE', EVENTS, '+', '-', 'COUNT', 1)[1]
+if newest and isAfter(through, newest[1]) then through = newest[1] end
+if newest and isAfter(through, before) then call('XGROUP', 'SETID', EVENTS, group, through) else through = before end
+for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at)) do
+  while call('XPENDING', EVENTS, group, '-', '+', 1, dead)[1] do free(group, dead, at) end
+end
+return { before, through }`),
+
+  /**
+   * Removes a batch of the delivered events that no consumer holds.
+   *
+   * ARGV: group, the position after which to begin, the last position to remove, "blocked" or "all".
+   *
+   * Returns the number of removed events, and the position after which to continue or "".
+   */
+  muonPurge: queueScript(`
+${requirePermissions(...FINISH_COMMANDS, "HGET", "HGETALL", "PUBLISH")}
+local removed, after, room = 0, '', ${PAGE_BYTES}
+for _, one in ipairs(call('XPENDING', EVENTS, group, '(' .. ARGV[2], ARGV[3], 512, 'waiting')) do
+  if room <= 0 then break end
+  local id = one[1]
+  after = id
+  if ARGV[4] == 'all' or not call('ZSCORE', DUE, id) then
+    local entry = call('XRANGE', EVENTS, id, id)[1]
+    local key = entry and field(entry[2], 'key')
+    if key and call('HGET', BUSY, key) ~= id then
+      call('ZREM', BLOCKED, blockedMember(key, id))
+      key = nil
+    end
+    call('ZREM', DUE, id)
+    if entry then finish(group, id, key) else forget(group, id) end
+    removed, room = removed + 1, room - (entry and sizeOf(entry[2]) or 0)
+  end
+end
+if removed > 0 then call('PUBLISH', EVENTS, '') end
+return { removed, after }`),
+};

@@ -1,0 +1,81 @@
+/**
+ * The interface with which a broker lets an operator pause, list and purge one of its queues.
+ *
+ * @module
+ */
+
+import type { Message } from "./broker.ts";
+
+/**
+ * The smallest id of a consumer that obeys a pause, on brokers whose consumers have numbers as ids. Consumers of 0.1.0
+ * draw smaller ids.
+ */
+export const FIRST_PAUSABLE_CONSUMER_ID: number = 2 ** 52;
+
+/**
+ * Why an event is still in its queue. `due`: it waits for a free handler. `running`: a handler has it. `delayed`: it waits
+ * for the time of its next delivery. `blocked`: it waits for an earlier event with its key.
+ */
+export type WaitingState = "due" | "running" | "delayed" | "blocked";
+
+/** A message that a queue has not handled yet. */
+export interface WaitingMessage {
+  /** Position in its topic, in the broker's own format. */
+  readonly position: string;
+  /** The message. */
+  readonly message: Message;
+  /** Why it is still in the queue. */
+  readonly state: WaitingState;
+  /** Number of attempts that have begun. */
+  readonly attempts: number;
+  /** Why the last failed attempt has failed. @default {none has failed} */
+  readonly lastError?: string | undefined;
+  /** When it is or was due, in ms since the epoch. @default {it is running or blocked} */
+  readonly due?: number | undefined;
+}
+
+/** The operations on one queue. A broker has those that its abilities declare. */
+export interface QueueControl {
+  /**
+   * Stops or continues the deliveries to all consumers, also to those that join later. Running handlers finish. Needs
+   * `can.pause`.
+   */
+  setPaused?(isPaused: boolean): Promise<void>;
+  /** Counts the consumers of an earlier release, which may ignore a pause. @default {the server enforces a pause} */
+  countOutdatedConsumers?(): Promise<number>;
+  /** Says when the server deletes events that the queue has not handled, as a sentence. @default {it never does} */
+  describeRetention?(): Promise<string | undefined>;
+  /**
+   * Returns the first `limit` messages after a position, in the order of their positions. The list ends early with the
+   * message at which the bodies reach `PAGE_BYTES`. Needs `can.list`.
+   *
+   * @throws {TypeError} If `after` is not a position of this broker.
+   */
+  list?(page: { readonly after: string | undefined; readonly limit: number }): Promise<WaitingMessage[]>;
+  /** Returns the position of the topic's newest message. @default {`purge` takes no position} */
+  lastPosition?(): Promise<string>;
+  /**
+   * Removes the messages up to a position from the queue, except those that a handler has now, and returns their number.
+   * Needs `can.purge`.
+   */
+  purge?(through: string | undefined): Promise<number>;
+}
+
+/**
+ * Returns the state of a message in a broker that stores a due time for it, as `sqlite`, `postgres` and `redis` do.
+ *
+ * @param stored `due` is `null` if the message is blocked, and negative if it is due since its publication at `time`. For
+ *   a message that `isReserved`, it is the end of the reservation. All times are in ms since the epoch.
+ */
+export function waitingStateOf(
+  { due, time, isReserved }: {
+    readonly due: number | null;
+    readonly time: number;
+    readonly isReserved: boolean;
+  },
+  now: number,
+): Pick<WaitingMessage, "state" | "due"> {
+  if (due === null) return { state: "blocked" };
+  if (due <= now) return { state: "due", due: due < 0 ? time : due };
+  return isReserved ? { state: "running" } : { state: "delayed", due };
+}

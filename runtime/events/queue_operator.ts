@@ -1,0 +1,126 @@
+/**
+ * Pauses, lists and purges a queue. This implements `mesh.queue`, `muon events` and the dashboard's buttons.
+ *
+ * @module
+ */
+
+import { BROKER_ABILITIES } from "../broker/abilities.ts";
+import type { Broker } from "../broker/broker.ts";
+import { PAGE_BYTES } from "../broker/pages.ts";
+import type { QueueControl } from "../broker/queue_control.ts";
+import { brokerOf, externalBrokerOf } from "../broker/routes.ts";
+import type { Queue, WaitingEvents, WaitingQuery } from "../mesh/queue.ts";
+import { MuonError } from "../model/errors.ts";
+import { checkOptionNames } from "../util/unknown_options.ts";
+import { excerptOf, redactAndShorten } from "./dead_letters.ts";
+
+/** The default and the maximum number of events on a page. */
+const PAGE_SIZE = { usual: 50, most: 1_000 } as const;
+
+/** What a purge would delete. */
+export interface PurgePlan {
+  /** Number of waiting events, including those that a handler has now. @default {the broker does not count them} */
+  readonly count: number | undefined;
+  /** The position of the last of them. @default {the broker can only purge all events} */
+  readonly through: string | undefined;
+}
+
+/** An operator's access to one queue. */
+export class QueueOperator implements Queue {
+  readonly topic: string;
+  readonly name: string;
+  readonly #broker: Broker;
+  readonly #isExternal: boolean;
+
+  /** @param broker The broker of a process, which may route the topic to an external broker. */
+  constructor(broker: Broker, { topic, name }: Pick<Queue, "topic" | "name">) {
+    this.topic = topic;
+    this.name = name;
+    this.#broker = brokerOf(broker, topic);
+    this.#isExternal = externalBrokerOf(broker, topic) !== undefined;
+  }
+
+  async pause(): Promise<{ readonly retention?: string }> {
+    const control = await this.#open("pause");
+    const outdatedCount = await control.countOutdatedConsumers?.() ?? 0;
+    if (outdatedCount > 0) {
+      throw new MuonError(
+        "failed_precondition",
+        `The queue "${this.name}" of "${this.topic}" is not paused, because muon 0.1.0 runs ${outdatedCount} of its ` +
+          "members. Upgrade or stop those nodes first",
+        { id: "muon.broker" },
+      );
+    }
+    const retention = await control.describeRetention?.();
+    await control.setPaused!(true);
+    return retention === undefined ? {} : { retention };
+  }
+
+  async resume(): Promise<void> {
+    await (await this.#open("pause")).setPaused!(false);
+  }
+
+  async waiting(query: WaitingQuery = {}): Promise<WaitingEvents> {
+    checkOptionNames(query, { names: ["after", "limit"], of: "waiting" });
+    const { after, limit = PAGE_SIZE.usual } = query;
+    if (!Number.isInteger(limit) || limit < 1 || limit > PAGE_SIZE.most) {
+      throw new RangeError(`A page must have 1 to ${PAGE_SIZE.most} events: current value is ${limit}`);
+    }
+    // Ask for one more event, to learn whether another page follows.
+    const found = await (await this.#open("list")).list!({ after, limit: limit + 1 });
+    const page = found.slice(0, limit);
+    const bytes = page.reduce((sum, { message }) => sum + message.body.length, 0);
+    return {
+      events: page.map(({ message: { id, key, body }, state, attempts, lastError, due }) => ({
+        id,
+        ...key !== undefined && { key: redactAndShorten(key) },
+        state,
+        attempts,
+        ...lastError !== undefined && { lastError: redactAndShorten(lastError) },
+        ...due !== undefined && { due: Math.round(due) },
+        event: excerptOf(body),
+      })),
+      ...(found.length > limit || bytes >= PAGE_BYTES) && { next: page.at(-1)!.position },
+    };
+  }
+
+  /** Returns what a purge would delete now. Pass the plan to {@link purge}, so that later events stay. */
+  async planPurge(): Promise<PurgePlan> {
+    // Count after reading the position, so that no more events are deleted than were counted.
+    const through = await (await this.#open("purge")).lastPosition?.();
+    const states = await this.#broker.queues?.();
+    const count = states?.find(({ topic, queue }) => topic === this.topic && queue === this.name)?.waiting;
+    return { count, through };
+  }
+
+  async purge({ through }: Partial<PurgePlan> = {}): Promise<number> {
+    const control = await this.#open("purge");
+    return await control.purge!(through ?? await control.lastPosition?.());
+  }
+
+  async #open(ability: "pause" | "list" | "purge"): Promise<QueueControl> {
+    const { topic, name } = this;
+    const broker = this.#broker;
+    if (ability === "purge" && this.#isExternal) {
+      const detail =
+        `muon purges no queue of the external topic "${topic}", because another program may own ` +
+        `"${name}" and its events. Use the tools of ${broker.name}`;
+      throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
+    }
+    await broker.learnAbilities?.();
+    if (!broker.can[ability]) {
+      const ableBrokers = Object.keys(BROKER_ABILITIES).filter((name) => BROKER_ABILITIES[name]![ability]);
+      const detail = `The ${broker.name} broker cannot ${ability} a queue; these brokers can: ${
+        ableBrokers.join(", ")
+      }`;
+      throw new MuonError("unimplemented", detail, { id: "muon.broker" });
+    }
+    if (typeof name !== "string" || name === "") {
+      throw new TypeError(`A queue needs a name: current value is ${JSON.stringify(name)}`);
+    }
+    const control = await broker.controlQueue?.(topic, name);
+    if (control !== undefined) return control;
+    const detail = `The ${broker.name} broker keeps no queue "${name}" of "${topic}"`;
+    throw new MuonError("not_found", detail, { id: "muon.broker" });
+  }
+}
