@@ -155,6 +155,8 @@ test("metrics have the backlogs and failed jobs, and do not wait for a silent br
     'muon_job_last_success_timestamp_seconds{service="shop",method="sweep"} 0',
     'muon_queue_waiting_events{topic="t",queue="q"} 2',
     'muon_queue_oldest_event_age_seconds{topic="t",queue="q"} 4',
+    'muon_queue_age_known{topic="t",queue="q"} 1',
+    'muon_queue_paused{topic="t",queue="q"} 0',
     'muon_queue_members{topic="t",queue="q"} 1',
     'muon_scheduled_events{topic="t"} 1',
     'muon_outbox_waiting_events{outbox="kv"} 0',

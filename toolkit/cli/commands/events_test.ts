@@ -237,3 +237,57 @@ for (const broker of ["sqlite", "http"]) {
     assert.deepEqual(await left(), ["paid ledger"]);
   });
 }
+
+test("muon events pauses, lists, purges and resumes a queue, and muon doctor reports the pause", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const code = { registry: "file", registryAddress: folder };
+  const muon = (line: string) => runMuon(`${line} --timeout 30s`, { code });
+  const handled: unknown[] = [];
+  await using service = createService({ ...code, name: "mailer", log: SILENT })
+    .subscribe("order.placed", (event) => {
+      if (handled.push(event) === 1) throw new Error("the mail server is down");
+    }, { queue: "mail", retry: { backoff: 3_600_000, maxBackoff: 3_600_000 } });
+  await service.start();
+  const queue = service.queue("order.placed", "mail");
+  await service.publish("order.placed", { password: "hunter2" }, { id: "o1" });
+  await until(async () => (await queue.waiting()).events[0]?.state === "delayed");
+  assert.match(await muon("events"), /order.placed +mail +1 +1 +–/);
+
+  assert.match(await muon("events --pause mail"), /^Paused the queue mail of order.placed\n/);
+  await service.publish("order.placed", 2, { id: "o2" });
+  assert.match(await muon("events"), /mail \(paused\) +1 +2 /);
+  assert.match(
+    await muon("doctor"),
+    /2 events in the queue mail, which is paused\n +→ muon events --resume mail/,
+  );
+  assert.match(await service.metrics(), /^muon_queue_paused{topic="order.placed",queue="mail"} 1$/m);
+
+  const firstPage = await muon("events --waiting mail --first 1");
+  assert.match(firstPage, /o1 +delayed +1 +in \d+\w+ +the mail server/);
+  assert.doesNotMatch(firstPage, /hunter2|o2/);
+  const { waiting, next } = JSON.parse(await muon(`${/muon (events .*)/.exec(firstPage)![1]} --json`));
+  assert.deepEqual([waiting.map(({ id }) => id), next], [["o2"], undefined]);
+
+  for (
+    const [line, error] of [
+      ["--purge mail", /will delete 2 events of the queue mail of order.placed.*Nothing is changed/],
+      ["--purge mail --json", /would delete 2 events[^]*--yes/],
+      ["--pause post", /keeps no queue post/],
+      ["--pause mail --topic other", /keeps no queue "mail" of "other"/],
+      ["--waiting mail --after yesterday", /not a position/],
+      ["--waiting mail --first 5000", /1 to 1000 events/],
+      ["--pause mail --yes", /--yes goes with --purge/],
+      ["--pause mail --purge mail", /not both/],
+    ] as const
+  ) assert.match(await muon(`events ${line}`), error);
+  assert.match(
+    await runMuon("events --pause mail --topic a --broker http", { code }),
+    /http broker cannot pause a queue; these brokers can: sqlite, .*postgres/,
+  );
+  assert.match(await muon("events --purge mail --yes"), /^Deleted 2 events of the queue mail/);
+  assert.match(await muon("events --resume mail"), /^Resumed/);
+  await service.publish("order.placed", 3);
+  await until(() => handled.length === 2);
+  assert.equal(handled[1], 3);
+});
