@@ -259,6 +259,15 @@ groups:
           summary: "The workflow {{ $labels.workflow }} of {{ $labels.service }} has blocked runs"
           command: "muon workflows {{ $labels.service }} {{ $labels.workflow }} --state blocked"
 
+      - alert: MuonWorkflowIsPaused
+        expr: max by (job, service, workflow) (muon_workflow_paused == 1)
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A pause has held back runs of {{ $labels.service }} {{ $labels.workflow }} for an hour"
+          command: muon workflows
+
       - alert: MuonSettingIsIgnored
         expr: max by (job, config) (muon_config_ignored_changes) > 0
         for: 5m

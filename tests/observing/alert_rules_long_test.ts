@@ -262,6 +262,11 @@ for (
   ]
 ) scenario(`${series.split("{")[0]} raises ${alert}`, { [series]: values }, { 9: [], 15: [alert], 20: [] });
 
+scenario("a pause holds back runs", { [of("muon_workflow_paused")]: "1x70" }, {
+  50: [],
+  65: ["MuonWorkflowIsPaused"],
+});
+
 const memory = of("muon_process_resident_memory_bytes");
 scenario("memory leaks", { [memory]: "100e6+1e6x120" }, { 55: [], 75: ["MuonMemoryGrows"] });
 scenario("memory grows after the start, with garbage, and in one step", {
