@@ -87,3 +87,42 @@ for (const [name, broker, skip] of BROKERS) {
     assert.deepEqual([handled.length, new Set(handled).size], [151, 151]);
   });
 }
+
+test("a queue is paused, listed, purged and resumed", { skip: without("chromium") }, async () => {
+  const options = { registry: "memory", broker: "sqlite", brokerAddress: join(folder, "queues.db") };
+  const handled = [];
+  await using mailer = createService({ ...options, name: "mailer", log: SILENT });
+  await mailer.subscribe("order.placed", (event) => {
+    if (handled.push(event) === 1) throw new Error("the mail server is down");
+  }, { queue: "mail", retry: { backoff: 3_600_000, maxBackoff: 3_600_000 } }).start();
+  await mailer.publish("order.placed", { password: "hunter2" }, { id: "first" });
+  await until(() => handled.length === 1);
+  await using web = await startWeb(options);
+  await using dashboard = await openDashboard(`${web.link}#/events`);
+  const { page, shows, texts, click } = dashboard;
+
+  await shows(/Pause/, ".queues");
+  await page.focus(".queue-actions button");
+  await page.keyboard.press("Enter");
+  await shows(/mail paused[^]*Resume[^]*Paused the queue mail of order.placed/, ".queues");
+  for (let n = 0; n < 60; n++) await mailer.publish("order.placed", n);
+  await shows(/^61$/, ".queues td a");
+  await page.focus(".queues td a");
+  await page.keyboard.press("Enter");
+  await shows(/delayed\s+1 attempt\s+in [^]*the mail server is down[^]*id first/, ".waiting");
+  assert.doesNotMatch((await texts(".waiting")).join(), /hunter2/);
+  assert.equal((await texts(".waiting tbody tr")).length, 50);
+  await click("Next");
+  await page.mouse.move(0, 0);
+  await until(async () => (await texts(".waiting tbody tr")).length === 11);
+
+  await click("Purge…", 2);
+  await shows(/This will delete 61 events of the queue mail of order.placed/);
+  await mailer.publish("order.placed", "later");
+  await click("Yes, delete them", 2);
+  await shows(/Deleted 61 events/);
+  assert.equal(handled.length, 1);
+  await click("Resume");
+  await until(() => handled.length > 1);
+  assert.deepEqual(handled.slice(1), ["later"]);
+});

@@ -326,6 +326,11 @@ export class MeshMonitor implements AsyncDisposable {
     });
   }
 
+  /** Makes the monitor count the waiting events again soon, unless it is counting them now. */
+  invalidateBacklog(): void {
+    if (this.#backlog.stale < Infinity) this.#backlog = { ...this.#backlog, stale: 0 };
+  }
+
   /** Makes the monitor read the dead letters again soon, even if their number stays the same. */
   invalidateDeadLetters(): void {
     this.#deadLetters = { ...this.#deadLetters, size: NaN };

@@ -29,6 +29,7 @@ import { runInConsole } from "./console.ts";
 import { readLetterPage, redeliver } from "./dead_letters.ts";
 import type { MeshMonitor } from "./monitor.ts";
 import { pageFile } from "../../web/static/page_files.ts";
+import { operateQueue } from "./queues.ts";
 import { objectOrEmpty } from "./stats.ts";
 
 /** The largest request body, in bytes. */
@@ -65,6 +66,8 @@ type RouteHandler = (request: Request, url: URL) => Response | Promise<Response>
  * | `POST /-/call` | calls a method, and streams the events of the call, one JSON object per line |
  * | `POST /-/command` | runs a command of `muon`, and responds with its output |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
+ * | `GET /-/waiting?topic=&queue=&after=` | a page of the events that wait in a queue |
+ * | `POST /-/queue` | pauses, resumes or purges a queue: `{"action","topic","queue"}` |
  * | `GET /-/later?topic=&id=` | the next delayed events |
  * | `POST /-/deliver` | delivers a delayed event now: `{"topic","id"}` |
  * | `GET /-/workflows` | the workflows, each with its summary |
@@ -107,6 +110,14 @@ export function createDashboardHandler(
       );
       return jsonResponse({ again });
     },
+    "GET /-/waiting": async (_, url) =>
+      jsonResponse(await operateQueue(line, { ...Object.fromEntries(url.searchParams), action: "waiting" })),
+    "POST /-/queue": async (request) =>
+      jsonResponse(
+        await operateQueue(line, objectOrEmpty(await bodyOf(request))).finally(() =>
+          monitor.invalidateBacklog()
+        ),
+      ),
     "GET /-/later": async ({ signal }, url) => {
       const { topic, id } = Object.fromEntries(url.searchParams);
       const records = await recordsOf(await line.registry());

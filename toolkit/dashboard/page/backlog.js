@@ -6,6 +6,7 @@
 
 import { formatAge, formatCount, formatNumber } from "./format.js";
 import { html } from "./preact.js";
+import { QueueTable, WaitingEventList } from "./queues.js";
 import { Table } from "./table.js";
 
 /** @import { State } from "./state.js" */
@@ -23,35 +24,16 @@ export function Backlog({ state: { backlog, time } }) {
     ) ?? [],
   ];
   return html`
-    <section class="panel">
+    <section class="panel queues">
       <header><h2>Queues</h2></header>
       ${backlog === null
         ? html`<p class="empty">The broker does not show them. <code>muon events</code> says why.</p>`
         : queues.length === 0
         ? html`<p class="empty">No topic has a queue.</p>`
-        : html`
-          <${Table} columns=${[
-            "Topic",
-            "Queue",
-            ["Members", "number"],
-            ["Waiting", "number"],
-            ["Oldest", "number"],
-          ]}>
-            ${queues.map(({ topic, queue, members, waiting, oldest }) =>
-              html`
-                <tr key=${`${topic} ${queue}`}>
-                  <td><b>${topic}</b></td>
-                  <td>${queue || "–"}</td>
-                  <td class=${`number ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
-                  <td class="number">${formatNumber(waiting)}</td>
-                  <td class="number">${ageOf(oldest)}</td>
-                </tr>
-              `
-            )}
-          <//>
-        `}
+        : html`<${QueueTable} queues=${queues} now=${time} />`}
       ${notes.map((note) => html`<p class="empty" key=${note}>${note}</p>`)}
     </section>
+    <${WaitingEventList} now=${time} />
     ${outboxes.length > 0 && html`
       <section class="panel">
         <header><h2>Outboxes</h2></header>
