@@ -44,6 +44,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     postpone: true,
     // JetStream accepts only some patterns: see `mayAcceptPattern`.
     wildcard: false,
+    pause: true,
     schedule: true,
     uncounted: true,
   },
@@ -65,6 +66,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     delay: true,
     postpone: true,
     wildcard: false,
+    pause: true,
     partitioned: true,
     uncounted: true,
   },
@@ -86,6 +88,8 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     ordered: false,
     delay: true,
     wildcard: false,
+    pause: true,
+    purge: true,
     uncounted: true,
   },
   redis: DATABASE_BROKER,
@@ -98,6 +102,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     delay: true,
     postpone: true,
     wildcard: true,
+    purge: true,
     ageless: true,
   },
   memory: {

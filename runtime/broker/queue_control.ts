@@ -52,6 +52,8 @@ export interface QueueControl {
    * @throws {TypeError} If `after` is not a position of this broker.
    */
   list?(page: { readonly after: string | undefined; readonly limit: number }): Promise<WaitingMessage[]>;
+  /** Counts the messages that a purge would remove, at most. @default {`waiting` of the queue's state} */
+  count?(): Promise<number>;
   /** Returns the position of the topic's newest message. @default {`purge` takes no position} */
   lastPosition?(): Promise<string>;
   /**
@@ -78,4 +80,28 @@ export function waitingStateOf(
   if (due === null) return { state: "blocked" };
   if (due <= now) return { state: "due", due: due < 0 ? time : due };
   return isReserved ? { state: "running" } : { state: "delayed", due };
+}
+
+/**
+ * Returns the result of `describeRetention`.
+ *
+ * @param limits The age and the size at which the server deletes a topic's events. A limit that is not positive is none.
+ *   `undefined`: the account may not read them.
+ */
+export function serverRetentionText(
+  server: string,
+  limits: { readonly ms: number; readonly bytes: number; readonly events?: number } | undefined,
+): string | undefined {
+  if (limits === undefined) {
+    return `${server} may delete waiting events: this account cannot read its retention.`;
+  }
+  const { ms, bytes, events = 0 } = limits;
+  const conditions = [
+    ms > 0 && `after ${Number((ms / 3_600_000).toPrecision(4))} hours`,
+    bytes > 0 && `beyond ${bytes} bytes`,
+    events > 0 && `beyond ${events} events`,
+  ].filter(Boolean);
+  return conditions.length === 0
+    ? undefined
+    : `${server} deletes events ${conditions.join(" or ")}, also while they wait.`;
 }

@@ -5,7 +5,7 @@
  */
 
 import { BROKER_ABILITIES } from "../broker/abilities.ts";
-import type { Broker } from "../broker/broker.ts";
+import type { Broker, QueueState } from "../broker/broker.ts";
 import { PAGE_BYTES } from "../broker/pages.ts";
 import type { QueueControl } from "../broker/queue_control.ts";
 import { brokerOf, externalBrokerOf } from "../broker/routes.ts";
@@ -46,8 +46,8 @@ export class QueueOperator implements Queue {
     if (outdatedCount > 0) {
       throw new MuonError(
         "failed_precondition",
-        `The queue "${this.name}" of "${this.topic}" is not paused, because muon 0.1.0 runs ${outdatedCount} of its ` +
-          "members. Upgrade or stop those nodes first",
+        `The queue "${this.name}" of "${this.topic}" is not paused, because ${outdatedCount} of its members may ignore ` +
+          "a pause, as those of muon 0.1.0 do. Upgrade or stop them first",
         { id: "muon.broker" },
       );
     }
@@ -87,9 +87,11 @@ export class QueueOperator implements Queue {
   /** Returns what a purge would delete now. Pass the plan to {@link purge}, so that later events stay. */
   async planPurge(): Promise<PurgePlan> {
     // Count after reading the position, so that no more events are deleted than were counted.
-    const through = await (await this.#open("purge")).lastPosition?.();
-    const states = await this.#broker.queues?.();
-    const count = states?.find(({ topic, queue }) => topic === this.topic && queue === this.name)?.waiting;
+    const control = await this.#open("purge");
+    const through = await control.lastPosition?.();
+    const isThisQueue = ({ topic, queue }: QueueState): boolean =>
+      topic === this.topic && queue === this.name;
+    const count = await control.count?.() ?? (await this.#broker.queues?.())?.find(isThisQueue)?.waiting;
     return { count, through };
   }
 

@@ -40,6 +40,8 @@ const REJOIN_ERROR_PATTERN =
 
 /** Options of {@link GroupMember}. */
 export interface GroupMemberOptions {
+  /** Whether the consumer can read the pause of its queue. The member tells operators so when it joins. */
+  readonly obeysPause: boolean;
   /** The name of the consumer group. */
   readonly group: string;
   /**
@@ -317,6 +319,7 @@ export class GroupMember implements PartitionOwner {
     const joinRequest = {
       claims,
       draining: this.#isDraining,
+      obeysPause: this.#options.obeysPause,
       late: this.#lateSuccesses.slice(-MAX_LATE_SUCCESSES),
     };
     const reportedCount = this.#lateSuccesses.length;

@@ -33,6 +33,7 @@ import { GroupMember } from "./group.ts";
 import { KafkaDeadLetters } from "./dead_letters.ts";
 import { KafkaConsumer } from "./member.ts";
 import { KafkaNames } from "./names.ts";
+import { controlKafkaQueue, PauseFlag } from "./pause.ts";
 import { AccessTokens } from "./oauth.ts";
 import { SoleOwner } from "./owner.ts";
 import { listQueues } from "./queue_states.ts";
@@ -262,6 +263,8 @@ function createKafkaDriver(
       : await queues.open({ topic, queue }, eventTopic, from === "new" && !asksForNew ? undefined : from);
     const startOffsets = openedQueue?.start ?? await startOffsetsOf(cluster, eventTopic, from);
     const readerId = queue ?? uuid(entropy);
+    const readPause = () => queueOrigins.isPaused(queue!, eventTopic);
+    const isPaused = queue === undefined ? undefined : await readPause();
     let groupMember: GroupMember | undefined;
     const consumer = new KafkaConsumer(cluster, {
       topic,
@@ -270,6 +273,9 @@ function createKafkaDriver(
       topics,
       pollTopics: () => topicsOf(topic, queue),
       check,
+      pause: isPaused === undefined
+        ? undefined
+        : new PauseFlag({ isSet: isPaused, read: readPause, clock: cluster.clock }),
       createOwner: (notify) => {
         if (queue === undefined) return new SoleOwner(eventTopic, startOffsets);
         return groupMember = new GroupMember(cluster, {
@@ -277,6 +283,7 @@ function createKafkaDriver(
           topics,
           ...openedQueue!,
           lease,
+          obeysPause: isPaused !== undefined,
           notify,
         });
       },
@@ -325,6 +332,19 @@ function createKafkaDriver(
     },
     queues: () => listQueues(cluster, names, queueOrigins),
     deleteQueue: (topic, queue) => queues.delete({ topic, queue }),
+    async controlQueue(topic, queue) {
+      const eventTopic = await cluster.withRetries(() => cluster.find(names.topic(topic), { fresh: true }));
+      // A group that only other clients use has no origin.
+      if (eventTopic === undefined || await queueOrigins.get(queue, eventTopic) === undefined) {
+        return undefined;
+      }
+      return controlKafkaQueue(cluster, {
+        queueId: { topic, queue },
+        topic: eventTopic,
+        names,
+        origins: queueOrigins,
+      });
+    },
     [Symbol.asyncDispose]() {
       cluster.close();
       return Promise.resolve();

@@ -9,13 +9,14 @@ import { type DeadLetter, RefusedMessage } from "../../../runtime/broker/broker.
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
-import type { Timer } from "../../../runtime/system/clock.ts";
+import { sleep, type Timer } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { isRefusal } from "./connections.ts";
 import { PartitionFetcher } from "./feed.ts";
 import type { PartitionOwner } from "./owner.ts";
 import type { Partition, PartitionEntry } from "./partition.ts";
+import { PAUSE_CHECK_INTERVAL, type PauseFlag } from "./pause.ts";
 import { messageOfRecord } from "./records.ts";
 
 /** The maximum time between two polls for new partitions and topics, in ms. */
@@ -41,6 +42,8 @@ export interface KafkaConsumerOptions {
   readonly check: () => Promise<readonly string[]>;
   /** Creates the owner of the consumer's partitions. The owner calls `notify` when the partitions change. */
   readonly createOwner: (notify: () => void) => PartitionOwner;
+  /** Whether an operator has paused the queue. @default {the consumer cannot be paused} */
+  readonly pause?: PauseFlag | undefined;
   /** Stores a dead letter. `source` identifies the event, and is the same for each of its deliveries. */
   readonly storeDeadLetter: (source: string, deadLetter: DeadLetter) => Promise<void>;
 }
@@ -120,10 +123,23 @@ export class KafkaConsumer implements InternalMember {
     if (this.#watchedSignal !== signal) {
       (this.#watchedSignal = signal).addEventListener("abort", () => partitionOwner.drain());
     }
+    const { pause } = this.#options;
+    if (pause?.isSet) {
+      if (this.#drainEndOffsets !== undefined) return [];
+      await sleep(clock, PAUSE_CHECK_INTERVAL / 4, { signal }).then(() => pause.refresh(), () => {});
+      return [];
+    }
     for (let hasWaited = false; !signal.aborted; hasWaited = true) {
       const seenChangeCount = this.#changeNotifier.count;
       const pickedEntries = partitionOwner.paused ? [] : this.#takeReadyEntries(count);
-      if (pickedEntries.length > 0) return await this.#reserveEntries(pickedEntries, signal);
+      if (pickedEntries.length > 0) {
+        const pendingRefresh = pause?.refresh();
+        const reservations = await this.#reserveEntries(pickedEntries, signal);
+        if (pendingRefresh !== undefined) await pendingRefresh;
+        if (!pause?.isSet) return reservations;
+        for (const reservation of reservations) void reservation.release({ begun: false });
+        return [];
+      }
       const problem = partitionOwner.problem ?? this.#fetcher.problem;
       if (problem !== undefined) throw problem;
       const endOffsets = this.#drainEndOffsets;

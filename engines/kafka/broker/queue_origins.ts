@@ -78,6 +78,24 @@ export class QueueOrigins {
     if (await this.#table.get(key).catch(ignoreAccessDenied) === undefined) return;
     await this.#table.put({ key: deletedQueueKeyOf(topic), header: {}, body: utf8("deleted") });
     await this.#table.put({ key, header: {}, body: undefined });
+    if (await this.isPaused(queue, topic)) await this.setPaused(queue, topic, false);
+  }
+
+  /** Whether an operator has paused a queue. `undefined` if the account may not read the origins. */
+  async isPaused(queue: string, topic: Pick<KafkaTopic, "name">): Promise<boolean | undefined> {
+    const keys = await this.#table.keys().catch((error) =>
+      isRefusal(error) ? undefined : Promise.reject(error)
+    );
+    return keys?.includes(pauseKeyOf(queue, topic));
+  }
+
+  /** Stores or deletes the pause of a queue. */
+  setPaused(queue: string, topic: Pick<KafkaTopic, "name">, isPaused: boolean): Promise<void> {
+    return this.#table.put({
+      key: pauseKeyOf(queue, topic),
+      header: {},
+      body: isPaused ? utf8("paused") : undefined,
+    });
   }
 
   /** Whether muon has taken over a group from another client. */
@@ -135,6 +153,11 @@ function deletedQueueKeyOf({ name, id }: KafkaTopic): string {
 /** Returns the key that records a takeover. It has no space, unlike the key of an origin, and begins unlike a topic. */
 function takeoverKeyOf(group: string): string {
   return `/${encodeURIComponent(group.toWellFormed())}`;
+}
+
+/** Returns the key that records a pause. It has no space, unlike the key of an origin. */
+function pauseKeyOf(queue: string, { name }: Pick<KafkaTopic, "name">): string {
+  return `${name}/paused/${encodeURIComponent(queue.toWellFormed())}`;
 }
 
 function keyOf(queue: string, { name, id }: Pick<KafkaTopic, "name" | "id">): string {

@@ -11,7 +11,7 @@ import type { KafkaCluster } from "./cluster.ts";
 import { type OffsetCommit, readCommitsAtCoordinator } from "./commits.ts";
 import { ignoreAccessDenied, type KafkaNode } from "./connections.ts";
 import type { KafkaNames, KafkaQueueId } from "./names.ts";
-import { isProgressMetadata, readProgress } from "./progress.ts";
+import { isProgressMetadata, type OffsetRange, readProgress, UNDELIVERED_STATE } from "./progress.ts";
 import { fetchPartition } from "./records.ts";
 
 /**
@@ -19,6 +19,8 @@ import { fetchPartition } from "./records.ts";
  * requests.
  */
 const MAX_CONCURRENT_QUEUES = 8;
+/** The maximum number of fetches with which a partition is searched for an event that is due. */
+const MAX_AGE_FETCHES = 8;
 
 /** A queue, with the coordinator and the commits of its group. */
 interface FoundQueue {
@@ -38,7 +40,7 @@ export function listQueues(
     const states: (QueueState | undefined)[] = [];
     while (foundQueues.length > 0) {
       const pendingStates = foundQueues.splice(0, MAX_CONCURRENT_QUEUES).map((queue) =>
-        readQueueState(cluster, names, queue).catch(ignoreAccessDenied)
+        readQueueState(cluster, { ...queue, names, origins }).catch(ignoreAccessDenied)
       );
       states.push(...await Promise.all(pendingStates));
     }
@@ -81,25 +83,32 @@ async function findQueues(
   return foundQueues;
 }
 
-async function readQueueState(
-  cluster: KafkaCluster,
-  names: KafkaNames,
-  { queueId, node, commitsByTopic }: FoundQueue,
-): Promise<QueueState> {
-  const { kafka, readConnections } = cluster;
-  const group = names.group(queueId);
-  const name = names.topic(queueId.topic);
-  const redriveTopic = names.redrive(queueId);
+/** Returns the metadata of a group's members that read a topic. It is empty during a rebalance. */
+export async function describeMembers(
+  { kafka, readConnections }: KafkaCluster,
+  { node, group, topic }: { readonly node: KafkaNode; readonly group: string; readonly topic: string },
+): Promise<Parameters<KafkaCluster["kafka"]["decodeConsumerProtocolSubscription"]>[0][]> {
   const { groups } = await readConnections.send(
     node,
     (connection) => kafka.describeGroupsV5.api.async(connection, [group], false),
   );
   readConnections.check(groups[0]!.errorCode, `describe the group "${group}"`);
   // Also count members without metadata, because Kafka does not report the members' topics during a rebalance.
-  const members = groups[0]!.members.filter(({ memberMetadata }) =>
-    memberMetadata.length === 0 ||
-    kafka.decodeConsumerProtocolSubscription(memberMetadata).topics.includes(name)
+  return groups[0]!.members.map(({ memberMetadata }) => memberMetadata).filter((metadata) =>
+    metadata.length === 0 || kafka.decodeConsumerProtocolSubscription(metadata).topics.includes(topic)
   );
+}
+
+async function readQueueState(
+  cluster: KafkaCluster,
+  { queueId, node, commitsByTopic, names, origins }: FoundQueue & {
+    readonly names: KafkaNames;
+    readonly origins: QueueOrigins;
+  },
+): Promise<QueueState> {
+  const name = names.topic(queueId.topic);
+  const redriveTopic = names.redrive(queueId);
+  const members = await describeMembers(cluster, { node, group: names.group(queueId), topic: name });
   const backlogs = [
     ...await backlogOf(cluster, name, commitsByTopic.get(name)!),
     ...await backlogOf(cluster, redriveTopic, commitsByTopic.get(redriveTopic) ?? []).catch(
@@ -112,10 +121,11 @@ async function readQueueState(
     members: members.length,
     waiting: backlogs.reduce((sum, { waiting }) => sum + waiting, 0),
     oldest: oldest === Infinity ? undefined : oldest,
+    ...await origins.isPaused(queueId.queue, { name }) && { paused: true },
   };
 }
 
-/** Returns, for each partition, the number of waiting events and the time of the oldest waiting event. */
+/** Returns, for each partition, the number of waiting events and since when the oldest has been due. */
 async function backlogOf(
   cluster: KafkaCluster,
   name: string,
@@ -137,7 +147,37 @@ async function backlogOf(
         (sum, { from, to }) => sum + Math.max(0, to - Math.max(from, nextOffset)),
         0,
       );
-    const { records } = await fetchPartition(cluster, { topic, index, next: nextOffset });
-    return { waiting: end - nextOffset - finishedCount, oldest: records[0]?.time ?? Infinity };
+    const unstarted = { from: ranges.at(-1)?.to ?? nextOffset, to: end, open: UNDELIVERED_STATE };
+    const oldest = await oldestDueTimeOf(cluster, { topic, index, next: nextOffset }, [...ranges, unstarted]);
+    return { waiting: end - nextOffset - finishedCount, oldest };
   }));
+}
+
+/**
+ * Returns since when the oldest event of a partition has been due, or `Infinity`. A retry is due from its time, and the
+ * later events with its key are not due.
+ */
+async function oldestDueTimeOf(
+  cluster: KafkaCluster,
+  cursor: Parameters<typeof fetchPartition>[1],
+  ranges: readonly OffsetRange[],
+): Promise<number> {
+  const blockedKeys = new Set<string | undefined>();
+  let oldest = Infinity;
+  for (let { next } = cursor, fetchCount = 0; fetchCount < MAX_AGE_FETCHES; fetchCount++) {
+    const nextRange = ranges.find(({ from, to, open }) => open !== undefined && to > Math.max(from, next));
+    if (nextRange === undefined) break;
+    const fetched = await fetchPartition(cluster, { ...cursor, next: Math.max(next, nextRange.from) });
+    for (const { offset, key, time } of fetched.records) {
+      const state = ranges.find(({ to }) => offset < to)?.open;
+      if (state === undefined || (key !== undefined && blockedKeys.has(key))) continue;
+      if (state.due === 0 && state.attempts <= Number(state.interrupted)) return Math.min(oldest, time);
+      if (state.due > 0 && state.due <= cluster.clock.wall()) {
+        oldest = Math.min(oldest, Math.max(time, state.due));
+      }
+      blockedKeys.add(key);
+    }
+    next = fetched.next;
+  }
+  return oldest;
 }

@@ -100,7 +100,8 @@ async function describeTopic(
   return { ...topic, configs: configs ?? {} };
 }
 
-async function configsOf(cluster: KafkaCluster, resourceName: string): Promise<TopicConfigs> {
+/** Returns the cleanup policy and the retention settings of a topic. */
+export async function configsOf(cluster: KafkaCluster, resourceName: string): Promise<TopicConfigs> {
   const configurationKeys = ["cleanup.policy", ...RETENTION_SETTINGS];
   const { results } = await cluster.sendToAnyNode((connection) =>
     cluster.kafka.describeConfigsV4.api.async(

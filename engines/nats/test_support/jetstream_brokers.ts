@@ -44,6 +44,7 @@ export async function jetStreamHarness(
     there,
     other,
     counts: false,
+    backlog: "undeliveredAge",
     minute: realLimit(4_500),
     tooLarge: 1_048_576,
     empty,

@@ -19,6 +19,8 @@ export interface LookupOptions {
   readonly fetch: typeof globalThis.fetch;
   /** The clock for timeouts. */
   readonly clock: Clock;
+  /** Which port of each nsqd to return. @default {"tcp_port"} */
+  readonly portField?: "tcp_port" | "http_port";
 }
 
 /**
@@ -65,7 +67,7 @@ export async function lookUpAllNsqd(options: LookupOptions): Promise<readonly Se
 async function queryLookupd(
   server: Server,
   topic: string | undefined,
-  { fetch, clock }: LookupOptions,
+  { fetch, clock, portField = "tcp_port" }: LookupOptions,
 ): Promise<readonly Server[]> {
   using timeout = abortAfter(clock, LOOKUP_TIMEOUT, "it does not respond");
   const path = topic === undefined ? "nodes" : `lookup?topic=${topic}`;
@@ -76,6 +78,6 @@ async function queryLookupd(
   if (!Array.isArray(producers)) {
     throw new Error(`it responds with status ${response.status}, and no producers`);
   }
-  return producers.map(({ broadcast_address: host, tcp_port: port }) => ({ host, port, secure: false }))
+  return producers.map(({ broadcast_address: host, [portField]: port }) => ({ host, port, secure: false }))
     .filter(({ host, port }) => typeof host === "string" && host !== "" && port > 0 && port < 65_536);
 }

@@ -27,6 +27,7 @@ import {
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
+import { importApart } from "../../../runtime/system/async_context.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
@@ -54,6 +55,7 @@ const ADDRESS_FORMAT: AddressFormat = {
   schemes: { nsq: { secure: false } },
   options: {
     lookupd: TEXT_VALUE,
+    http: TEXT_VALUE,
     tls: BOOLEAN_VALUE,
     format: /^(micro|raw)$/,
     envelope: ENVELOPE_RULE_PATTERN,
@@ -69,11 +71,13 @@ const LOOKUPD_ADDRESS_FORMAT: AddressFormat = {
   urls: true,
 };
 
+const HTTP_ADDRESS_FORMAT: AddressFormat = { ...LOOKUPD_ADDRESS_FORMAT, engine: "nsqd", port: 4151 };
+
 /** Options of {@link createNsqBroker}. */
 export interface NsqBrokerOptions {
   /**
    * The nsqd servers to publish to: `host:port`, or `nsq://:secret@host:port,host:port`. Options after `?`: `lookupd`,
-   * `tls`, `format`, `envelope`, `max_msg_size`. With `lookupd`, the nsqd servers can be omitted.
+   * `http`, `tls`, `format`, `envelope`, `max_msg_size`. With `lookupd`, the nsqd servers can be omitted.
    *
    * @default {"127.0.0.1:4150"}
    */
@@ -173,6 +177,8 @@ function createNsqDriver(
   }
   const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
   const encodeEvent = address.options.get("format") === "raw" ? encodeAsRawBody : encodeAsEnvelope;
+  const httpAddress = address.options.get("http");
+  const httpServers = httpAddress === undefined ? [] : parseAddress(httpAddress, HTTP_ADDRESS_FORMAT).servers;
   const deadLetters = new NsqDeadLetters(connectOptions, { writer: createWriter(connectOptions), prefix });
   return {
     name: "nsq",
@@ -203,6 +209,12 @@ function createNsqDriver(
       });
       await consumer.start();
       return consumer;
+    },
+
+    async controlQueue(topic, queue) {
+      checkName("queue", queue);
+      const { controlNsqQueue } = await importApart(() => import("./queue_control.ts"));
+      return await controlNsqQueue({ ...lookup, httpServers, topic: prefix + topic, channel: queue });
     },
 
     async [Symbol.asyncDispose]() {

@@ -39,7 +39,7 @@ async function harness({ attempts }) {
   await post(server, `/channel/create?topic=${TOPIC}&channel=first`);
   const options = { lease: 1_500, retry: { attempts, backoff: 40, maxBackoff: 200 } };
   const [here, there, other, reader] = await Promise.all(
-    [1, 2, 3, 4].map(() => open(server.address, options)),
+    [1, 2, 3, 4].map(() => open(`${server.address}?http=127.0.0.1:${server.setup.ports[1]}`, options)),
   );
   const [letters, started] = [[], []];
   await reader.subscribe("muon.dead", ({ message }) => {

@@ -7,7 +7,9 @@
 
 import type { Message as AmqpMessage } from "amqplib";
 import type { QueueState } from "../../../runtime/broker/broker.ts";
+import type { QueueControl } from "../../../runtime/broker/queue_control.ts";
 import type { ExternalQueueState } from "../../../runtime/broker/routes.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
 import { EMPTY } from "../../../runtime/util/bytes.ts";
 import type { BrowseOptions, QueueBrowser } from "./browser.ts";
 import { copyOf } from "./message.ts";
@@ -118,6 +120,37 @@ export class QueueDirectory {
     ) => [...RETRY_QUEUE_DELAYS.map((step) => names.retries(name, step)), name]);
     for (const name of namesToDelete) await rabbit.use((channel) => channel.deleteQueue(name));
     await this.#scanEntries((entry) => !matchesQueue(entry) && !namesToDelete.includes(entry.name));
+  }
+
+  /**
+   * Returns the operations on a queue, or `undefined` if it is not listed. A purge empties the queue and its retry queues.
+   *
+   * @throws {MuonError} `failed_precondition`, if the address lets the queue belong to other topics or programs.
+   */
+  async control(topic: string, queue: string): Promise<QueueControl | undefined> {
+    const { rabbit, names, leavesBindings } = this.#context;
+    const name = names.queue(topic, queue);
+    if (names.sharesQueues || leavesBindings) {
+      const detail =
+        `muon does not purge "${name}", because with this address it may hold the events of other ` +
+        "topics or programs. Use the tools of RabbitMQ";
+      throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
+    }
+    if (!(await this.list()).some((state) => state.topic === topic && state.queue === queue)) {
+      return undefined;
+    }
+    // Take the retry queues first, because their events move to the queue.
+    const serverNames = [...RETRY_QUEUE_DELAYS.map((step) => names.retries(name, step)), name];
+    const sumOfCounts = async (method: "checkQueue" | "purgeQueue"): Promise<number> => {
+      let total = 0;
+      for (const serverName of serverNames) {
+        const reply = await rabbit.find<{ messageCount: number }>((channel) => channel[method](serverName))
+          .catch((error) => Promise.reject(rabbit.error(`purge the queue "${serverName}"`, error)));
+        total += reply?.messageCount ?? 0;
+      }
+      return total;
+    };
+    return { count: () => sumOfCounts("checkQueue"), purge: () => sumOfCounts("purgeQueue") };
   }
 
   /**

@@ -253,6 +253,7 @@ function createRabbitDriver(
 
     queues: () => directory.list(),
     deleteQueue: (topic, queue) => directory.delete(topic, queue),
+    controlQueue: (topic, queue) => directory.control(topic, queue),
 
     async [Symbol.asyncDispose]() {
       await maintenance[Symbol.asyncDispose]();

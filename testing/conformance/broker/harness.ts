@@ -33,9 +33,10 @@ export interface BrokerHarness extends AsyncDisposable {
   readonly counts?: boolean | "any";
   /**
    * Which events `queues` counts as waiting. With `"ready"`, it counts only the events that no consumer is handling,
-   * and does not report the oldest event. @default {"all"}
+   * and does not report the oldest event. With `"undeliveredAge"`, it counts all events, but reports the oldest of those
+   * that were never delivered. @default {"all"}
    */
-  readonly backlog?: "all" | "ready";
+  readonly backlog?: "all" | "ready" | "undeliveredAge";
   /**
    * Whether the server accepts an acknowledgement from a process that has lost its reservation of the event. With
    * `"keyless"`, the server accepts it, but that does not stop the retry of an event with a key, because such a retry

@@ -24,7 +24,7 @@ export function testQueueControl(run: Run): void {
     await there.subscribe(TOPIC, handle, { queue: QUEUE, ...optionsOf(here) });
     const otherQueueDeliveries = await subscribe(there, { queue: "archive" });
     await here.publish(TOPIC, { ...messageOf("0"), key: "a" });
-    await until(harness, () => deliveries.length === 1);
+    await until(harness, () => deliveries.length === 1, 30_000);
 
     await queue.pause().catch((error) => {
       firstAttempt.resolve({ retry: 0 });
@@ -32,7 +32,8 @@ export function testQueueControl(run: Run): void {
       throw error;
     });
     await queue.pause();
-    await harness.advance(300);
+    // A broker that lists events reads the pause with each request. Others may need up to two seconds.
+    await harness.advance(here.can.list ? 0 : 2_000);
     assert.equal(deliveries[0]!.signal.aborted, false);
     firstAttempt.resolve({ retry: 10 });
     await other.subscribe(TOPIC, handle, { queue: QUEUE, ...optionsOf(here) });
@@ -44,7 +45,7 @@ export function testQueueControl(run: Run): void {
     if (here.queues !== undefined) assert.equal((await stateOf(here)).paused, true);
 
     await queue.resume();
-    await until(harness, () => deliveries.length === 6);
+    await until(harness, () => deliveries.length === 6, 30_000);
     const attempts = deliveries.slice(1).map(({ message, attempt }) => `${message.id}:${attempt}`);
     assert.deepEqual(sorted(attempts), ["0:2", "1:1", "2:1", "3:1", "4:1"]);
     if (here.can.ordered) {
@@ -86,11 +87,36 @@ export function testQueueControl(run: Run): void {
     finish();
   });
 
+  run("a purge empties a queue that has a member, and later events arrive", async (harness) => {
+    const { here, there } = harness;
+    const queue = operatorOf(here, "purge");
+    const deliveries: Delivery[] = [];
+    const finished = Promise.withResolvers<void>();
+    const handle = (delivery: Delivery) =>
+      deliveries.push(delivery) === 1 ? { retry: HOUR / 2 } : finished.promise;
+    await there.subscribe(TOPIC, handle, { queue: QUEUE, concurrency: 1, ...optionsOf(here) });
+    for (const [index, id] of ["retry", "running"].entries()) {
+      await here.publish(TOPIC, messageOf(id));
+      await until(harness, () => deliveries.length > index);
+    }
+    for (const id of ["1", "2", "3"]) await here.publish(TOPIC, messageOf(id));
+    await harness.advance(200);
+    // Servers differ in whether they count and remove the running event.
+    assert.ok([4, 5].includes((await queue.planPurge()).count!));
+    assert.ok([4, 5].includes(await queue.purge()));
+    finished.resolve();
+    await here.publish(TOPIC, messageOf("later"));
+    await until(harness, () => deliveries.length === 3);
+    assert.deepEqual(messageIdsOf(deliveries), ["retry", "running", "later"]);
+    for (let i = 0; i < 1_000 && (await queue.planPurge()).count! > 0; i++) await harness.advance(10);
+    assert.equal((await queue.planPurge()).count, 0);
+  });
+
   run(
     "a purge deletes retries too, and spares running events, later events and other queues",
     async (harness) => {
       const { here, there } = harness;
-      const queue = operatorOf(here, "purge");
+      const queue = operatorOf(here, "purge", "list");
       await (await there.subscribe(TOPIC, () => {}, { queue: "archive", ...optionsOf(here) })).drain();
       const { deliveries, finish } = await fillQueue(harness);
       const plan = await queue.planPurge();
@@ -119,7 +145,7 @@ export function testQueueControl(run: Run): void {
 
   run("a purge removes thousands of retries and blocked events from a paused queue", async (harness) => {
     const { here, there } = harness;
-    const queue = operatorOf(here, "purge");
+    const queue = operatorOf(here, "purge", "list");
     let deliveryCount = 0;
     await there.subscribe(TOPIC, () => ++deliveryCount > 0 ? { retry: HOUR } : undefined, {
       queue: QUEUE,
@@ -183,8 +209,10 @@ export function testQueueControl(run: Run): void {
 }
 
 /** Returns the operator of the queue under test. Skips the test if the broker lacks the ability. */
-function operatorOf(broker: Broker, ability: "pause" | "list" | "purge"): QueueOperator {
-  if (!broker.can[ability]) notApplicable(`the broker cannot ${ability} a queue`);
+function operatorOf(broker: Broker, ...abilities: ("pause" | "list" | "purge")[]): QueueOperator {
+  for (const ability of abilities) {
+    if (!broker.can[ability]) notApplicable(`the broker cannot ${ability} a queue`);
+  }
   return new QueueOperator(broker, { topic: TOPIC, name: QUEUE });
 }
 

@@ -42,12 +42,14 @@ export function testQueues(run: Run): void {
         (await here.queues!()).toSorted((a, b) => a.queue < b.queue ? -1 : 1);
       const queues = await listQueues();
       assert.deepEqual(queues.map(({ oldest: _, ...rest }) => rest), [
-        { topic: TOPIC, queue: busyQueue, members: 2, waiting: backlog === "all" ? 7 : 5 },
+        { topic: TOPIC, queue: busyQueue, members: 2, waiting: backlog === "ready" ? 5 : 7 },
         { topic: TOPIC, queue: oldQueue, members: 0, waiting: 7 },
       ]);
-      for (const { oldest } of queues) {
+      for (const { queue, oldest } of queues) {
         if (backlog === "ready") assert.equal(oldest, undefined);
-        else assert.ok(oldest! >= timeBefore - 1 && oldest! <= timeAfter + 1, `${oldest}`);
+        else if (backlog === "undeliveredAge" && queue === busyQueue) {
+          assert.ok(oldest! > timeAfter && oldest! <= wall() + 1, `${oldest}`);
+        } else assert.ok(oldest! >= timeBefore - 1 && oldest! <= timeAfter + 1, `${oldest}`);
       }
 
       await assert.rejects(here.deleteQueue!(TOPIC, busyQueue), { status: "failed_precondition" });

@@ -24,6 +24,7 @@ import { timeToSend } from "../../../../runtime/engine_support/silence.ts";
 import { isPattern } from "../../../../runtime/model/definition.ts";
 import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../../runtime/plugin/plugin.ts";
+import { importApart } from "../../../../runtime/system/async_context.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../../runtime/system/log.ts";
 import { checkOptionNames } from "../../../../runtime/util/unknown_options.ts";
@@ -354,6 +355,16 @@ function createJetStreamDriver(
     storedId: () => storedIdOf(jetstream, streams).catch(throwAsFailureOf("read the stream of dead letters")),
     queues: () => listQueueStates(jetstream).catch(throwAsFailureOf("list the queues")),
     deleteQueue: (topic, queue) => deleteQueue(topic, queue).catch(throwAsFailureOf("delete the queue")),
+    async controlQueue(topic, queue) {
+      checkNameLength(prefix + topic, queue);
+      const { controlJetStreamQueue } = await importApart(() => import("./queue_control.ts"));
+      try {
+        if (await streams.find(topic) === undefined) return undefined;
+        return await controlJetStreamQueue(jetstream, { ...await locationOf(topic, queue), nats });
+      } catch (error) {
+        throw nats.error("find the queue", error);
+      }
+    },
     async isFirstQueue(topic, queue) {
       if (isExternal) return false;
       checkNameLength(prefix + topic, queue);

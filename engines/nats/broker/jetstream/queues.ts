@@ -284,7 +284,8 @@ export async function listQueueStates(jetstream: JetStream): Promise<QueueState[
       if (!subject.startsWith(prefix)) return [];
       const oldestTimes = await Promise.all(
         [consumerInfo, redeliveryConsumer].map(async (consumer) =>
-          await oldestUnhandledTimeOf(jetstream, consumer) ?? Infinity
+          // Leave out the delivered events, because the server does not say which of them wait for a retry.
+          await oldestUnhandledTimeOf(jetstream, { ...consumer, num_ack_pending: 0 }) ?? Infinity
         ),
       );
       return [{
@@ -294,6 +295,7 @@ export async function listQueueStates(jetstream: JetStream): Promise<QueueState[
         waiting: consumerInfo.num_pending + consumerInfo.num_ack_pending + redeliveryConsumer.num_pending +
           redeliveryConsumer.num_ack_pending,
         oldest: oldestTimes.some(Number.isFinite) ? Math.min(...oldestTimes) : undefined,
+        ...consumerInfo.paused && { paused: true },
       }];
     }),
   );
@@ -309,7 +311,8 @@ async function subjectOf({ manager }: JetStream, { config, stream_name }: Consum
     (await manager.streams.info(stream_name)).config.subjects?.[0] || "";
 }
 
-function nullIfMissing(error: unknown): null {
+/** Returns `null` if an error says that a stream, consumer or message does not exist. Rethrows any other error. */
+export function nullIfMissing(error: unknown): null {
   if (isMissing(error)) return null;
   throw error;
 }
