@@ -4,8 +4,6 @@
  * @module
  */
 
-import type { Message } from "./broker.ts";
-
 /**
  * The smallest id of a consumer that obeys a pause, on brokers whose consumers have numbers as ids. Consumers of 0.1.0
  * draw smaller ids.
@@ -22,8 +20,8 @@ export type WaitingState = "due" | "running" | "delayed" | "blocked";
 export interface WaitingMessage {
   /** Position in its topic, in the broker's own format. */
   readonly position: string;
-  /** The message. */
-  readonly message: Message;
+  /** The message. Its headers are not needed. */
+  readonly message: { readonly id: string; readonly key?: string | undefined; readonly body: Uint8Array };
   /** Why it is still in the queue. */
   readonly state: WaitingState;
   /** Number of attempts that have begun. */

@@ -198,7 +198,7 @@ describe("the first screen of the dashboard", { skip: without("chromium", "nginx
     await shop.shows("dead_letter", FINDINGS, ["1 dead letter[^]*the bank is away[^]*muon events"]);
     isBroken = false;
     await shop.page.evaluate(() => location.hash = "/events");
-    await (await shop.page.waitForSelector("main tbody button")).press("Enter");
+    await (await shop.page.waitForSelector(".dead tbody button")).press("Enter");
     await handled.promise;
   });
 

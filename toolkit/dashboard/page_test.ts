@@ -168,10 +168,10 @@ describe("the page of muon web", { skip }, () => {
   test("delivers a dead letter again, and shows it if it fails again", async () => {
     await open("/events");
     await page.waitForFunction(() =>
-      /Oldest\s+order\.placed\s+mailer\s+1\s+\d/i.test(document.body.innerText)
+      /Oldest\s+Actions\s+order\.placed\s+mailer\s+1\s+\d/i.test(document.body.innerText)
     );
     await shows("there is no template for 9 items");
-    await press("td button");
+    await press(".dead td button");
     await shows("On its way");
     await page.focus("main");
     await shows("Deliver again");

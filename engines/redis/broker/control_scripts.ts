@@ -77,14 +77,14 @@ return { now(), after, events }`),
    * ARGV: group, the last position to skip. Returns the queue's positions before and after.
    */
   muonSkip: queueScript(`
-${requirePermissions("XCLAIM", "ZADD", "SADD")}
+${requirePermissions("XCLAIM", "ZADD", "SADD", "XGROUP SETID")}
 local at, before, through = now(), lastDelivered(), ARGV[2]
 local newest = call('XREVRANGE', EVENTS, '+', '-', 'COUNT', 1)[1]
 if newest and isAfter(through, newest[1]) then through = newest[1] end
-if newest and isAfter(through, before) then call('XGROUP', 'SETID', EVENTS, group, through) else through = before end
 for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at)) do
   while call('XPENDING', EVENTS, group, '-', '+', 1, dead)[1] do free(group, dead, at) end
 end
+if newest and isAfter(through, before) then call('XGROUP', 'SETID', EVENTS, group, through) else through = before end
 return { before, through }`),
 
   /**

@@ -191,7 +191,7 @@ return at`,
     numberOfKeys: QUEUE_KEY_COUNT + 2,
     lua: `${LUA_PRELUDE}${SIZE_OF_LUA}
 local group, member, count, share, lease, ttl, last, named, prefersNew, retries = unpack(ARGV)
-local at = now()
+local at, paused = now(), call('HGET', NOTES, 'paused')
 ${requirePermissions("XACK", "HSETNX", "ZADD", "XCLAIM", "XPENDING", "ZRANGE", "HSET")}
 for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at, 'LIMIT', 0, 10)) do
   if dead ~= member then
@@ -206,7 +206,6 @@ end
 local others = call('ZCARD', MEMBERS) - 1
 count, retries = tonumber(count), tonumber(retries)
 if others > 0 then count = math.min(count, tonumber(share)) end
-local paused = call('HGET', NOTES, 'paused')
 if paused then count = 0 end
 
 local taken = { others, -1, call('XLEN', KEYS[9]), 0, 0 }

@@ -28,6 +28,7 @@ const SAMPLE_ARGUMENTS = {
   XDEL: "KEYS[1], '0'",
   "XGROUP DELCONSUMER": "KEYS[1], '', ''",
   "XGROUP DESTROY": "KEYS[1], ''",
+  "XGROUP SETID": "KEYS[1], '', '0'",
   XLEN: "KEYS[1]",
   XPENDING: "KEYS[1], ''",
   XREADGROUP: "'GROUP', '', '', 'STREAMS', KEYS[1], '>'",

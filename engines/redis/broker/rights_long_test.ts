@@ -11,7 +11,16 @@ import { Keyspace } from "./keys.ts";
 import { BROKER_SCRIPTS } from "./scripts.ts";
 import { RedisStore } from "./store.ts";
 
-const READERS = ["muonCount", "muonLetters", "muonRead", "muonState", "muonLaterFind", "muonLaterNext"];
+const READERS = [
+  "muonCount",
+  "muonLetters",
+  "muonRead",
+  "muonState",
+  "muonLaterFind",
+  "muonLaterNext",
+  "muonMembers",
+  "muonWaiting",
+];
 const COMMANDS = new Set(
   Object.values(BROKER_SCRIPTS).flatMap(({ lua }) => lua.match(/(?<=call\(')[A-Z]+/g)),
 );
@@ -34,13 +43,21 @@ async function useQueue(space, admin) {
   await store.renew(first, -1);
   const [interrupted, onlyOfItsKey] = await take(second);
   await store.count(second, interrupted);
-  await store.retry(second, interrupted, { delay: 0, uncounted: false });
+  await store.retry(second, interrupted, { delay: 0, uncounted: false, reason: "bad" });
   await store.done(second, interrupted);
   await store.done(second, onlyOfItsKey);
   for (const claim of await take(second)) await store.bury(second, claim, "bad");
   for (const { id, letter } of await Array.fromAsync(store.list())) await store.redrive(id, letter);
   await take(second);
   await take(second);
+  await store.publish([..."eee"].map((key, n) => ({ topic: "t", message: { ...messageOf(`${n}`), key } })));
+  await take(second);
+  await store.publish([{ topic: "t", message: messageOf("unread") }]);
+  await store.renew(second, -1);
+  const control = (script, ...args) => space.call(script, [...space.groupKeys("t", "q"), "q", ...args]);
+  for (const flag of [1, 0]) await control("muonPause", flag);
+  const [, last] = await control("muonSkip", "9999999999999-0");
+  for (const which of ["blocked", "all"]) await control("muonPurge", "0-0", last, which);
   await store.leave(second);
   await store.leave(alone, await store.retire(alone));
   await space.call("muonSweep", [events, queues, lone, space.key("deleted"), "t", -1_000, 0, 0, 0]);

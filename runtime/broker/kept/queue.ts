@@ -8,6 +8,7 @@ import type { Clock } from "../../system/clock.ts";
 import { type HeapTimer, TimerHeap } from "../../util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
 import { ChangeNotifier } from "../changes.ts";
+import { countToReachBytes, PAGE_BYTES } from "../pages.ts";
 import { type WaitingMessage, waitingStateOf } from "../queue_control.ts";
 import type { RetryShare } from "../retry_share.ts";
 
@@ -156,7 +157,8 @@ export class StoredMemoryQueue {
   list(after: number, limit: number): WaitingMessage[] {
     const entries = [...this.#entries].filter(({ position }) => Number(position) > after)
       .sort((a, b) => Number(a.position) - Number(b.position));
-    return entries.slice(0, limit).map((
+    const count = countToReachBytes(entries.map(({ message }) => message.body.length), PAGE_BYTES);
+    return entries.slice(0, Math.min(limit, count)).map((
       { position, message, time, attempts, lastError, due, isRunning },
     ) => ({
       position,

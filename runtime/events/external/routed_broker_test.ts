@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { routesOf } from "../../broker/routes.ts";
+import { QueueOperator } from "../queue_operator.ts";
 import { routeTopics } from "./routed_broker.ts";
 
 const state = (topic, queue, members = 0) => ({ topic, queue, members, waiting: 1 });
@@ -62,4 +63,21 @@ test("the dead letters are those of the listed topics and of their queues, each 
   const local = [["mail", "mailer"], ["order.paid", "before"]];
   assert.deepEqual(await lettersWith(server("sqlite", "events.db", { letters: local })), [...local, ...ours]);
   assert.deepEqual(await lettersWith(company), [["stray", "billing"], ...theirs, ["order.paid", "billing"]]);
+});
+
+test("a purge reaches the own broker, and never the broker of an external topic", async () => {
+  const purged = [];
+  const purging = (name, address) => ({
+    ...server(name, address, {}),
+    can: { durable: true, purge: true },
+    controlQueue: (topic) =>
+      Promise.resolve({ purge: () => Promise.resolve(purged.push(`${name} ${topic}`)) }),
+  });
+  const broker = route(purging("sqlite", "events.db"), purging("rabbitmq", "mq:5672"));
+  await assert.rejects(new QueueOperator(broker, { topic: "order.paid", name: "billing" }).purge(), {
+    status: "failed_precondition",
+    message: /purges no queue of the external topic/,
+  });
+  await new QueueOperator(broker, { topic: "mail", name: "mailer" }).purge();
+  assert.deepEqual(purged, ["sqlite mail"]);
 });

@@ -6,6 +6,7 @@
 
 import assert from "node:assert/strict";
 import type { Broker, Delivery, QueueState } from "../../../runtime/broker/broker.ts";
+import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
 import { QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import { notApplicable } from "../not_applicable.ts";
 import { type BrokerHarness, messageIdsOf, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
@@ -86,6 +87,22 @@ export function testQueueControl(run: Run): void {
     await assert.rejects(queue.waiting({ limit: 0 }), RangeError);
     finish();
   });
+
+  run(
+    "a page of large events is short, and the next page has the rest",
+    async ({ here, there, tooLarge = Infinity }) => {
+      const queue = operatorOf(here, "list");
+      await (await there.subscribe(TOPIC, () => {}, { queue: QUEUE, ...optionsOf(here) })).drain();
+      const body = new Uint8Array(Math.min(900_000, Math.floor(tooLarge * 0.9))).fill(0xff);
+      const pageSize = Math.ceil(PAGE_BYTES / body.length);
+      if (pageSize >= 1_000) notApplicable("the broker takes only small events");
+      for (let n = 0; n < pageSize + 2; n++) await here.publish(TOPIC, { ...messageOf(`${n}`), body });
+      const firstPage = await queue.waiting({ limit: 1_000 });
+      const { events, next } = await queue.waiting({ after: firstPage.next });
+      assert.equal(firstPage.events.length, pageSize);
+      assert.deepEqual([events.map(({ id }) => id), next], [[`${pageSize}`, `${pageSize + 1}`], undefined]);
+    },
+  );
 
   run("a purge empties a queue that has a member, and later events arrive", async (harness) => {
     const { here, there } = harness;
