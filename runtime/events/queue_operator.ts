@@ -110,13 +110,7 @@ export class QueueOperator implements Queue {
       throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
     }
     await broker.learnAbilities?.();
-    if (!broker.can[ability]) {
-      const ableBrokers = Object.keys(BROKER_ABILITIES).filter((name) => BROKER_ABILITIES[name]![ability]);
-      const detail = `The ${broker.name} broker cannot ${ability} a queue; these brokers can: ${
-        ableBrokers.join(", ")
-      }`;
-      throw new MuonError("unimplemented", detail, { id: "muon.broker" });
-    }
+    checkQueueAbility(broker, ability);
     if (typeof name !== "string" || name === "") {
       throw new TypeError(`A queue needs a name: current value is ${JSON.stringify(name)}`);
     }
@@ -125,4 +119,14 @@ export class QueueOperator implements Queue {
     const detail = `The ${broker.name} broker keeps no queue "${name}" of "${topic}"`;
     throw new MuonError("not_found", detail, { id: "muon.broker" });
   }
+}
+
+/** @throws {MuonError} `unimplemented`, if the broker lacks the ability. The error names the brokers that have it. */
+export function checkQueueAbility(broker: Broker, ability: "pause" | "list" | "purge"): void {
+  if (broker.can[ability]) return;
+  const ableBrokers = Object.keys(BROKER_ABILITIES).filter((name) => BROKER_ABILITIES[name]![ability]);
+  const detail = `The ${broker.name} broker cannot ${ability} a queue; these brokers can: ${
+    ableBrokers.join(", ")
+  }`;
+  throw new MuonError("unimplemented", detail, { id: "muon.broker" });
 }

@@ -6,7 +6,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { connect, SILENT } from "../../mod.ts";
+import { createPostgresBroker } from "../../engines/postgres/broker/postgres.ts";
+import { createRedisBroker } from "../../engines/redis/broker/redis.ts";
+import { connect, createService, SILENT, system } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { releaseIn } from "../releases/stored/release.ts";
@@ -92,4 +94,24 @@ for (const [name, broker, skip] of BROKERS) {
       assert.deepEqual(handled().toSorted(), [3, 4, 5]);
     },
   );
+
+  // sqlite sweeps only every few minutes.
+  if (name === "sqlite") continue;
+  test(`on ${name}, retention deletes no event of a paused queue`, { skip }, async () => {
+    const handled = [];
+    const createBroker = name === "postgres" ? createPostgresBroker : createRedisBroker;
+    await using forgetful = await createBroker({ system: await system(), address: broker, retention: 200 });
+    await using service = createService({ ...code, broker: forgetful, name: "short", log: SILENT });
+    await service.subscribe("short", (n) => void handled.push(n), { queue: "short" }).start();
+    const queue = service.queue("short", "short");
+    await queue.pause();
+    for (const n of [3, 4]) await service.publish("short", n);
+    // Wait until a sweep has deleted a newer event, which no queue needs.
+    await service.publish("unheard", 5);
+    await until(async () => (await Array.fromAsync(service.read("unheard"))).length === 0, {
+      despiteErrors: true,
+    });
+    await queue.resume();
+    await until(() => handled.length === 2);
+  });
 }

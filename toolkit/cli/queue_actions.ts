@@ -6,7 +6,7 @@
 
 import type { QueueState } from "../../runtime/broker/broker.ts";
 import { brokersForTopic } from "../../runtime/broker/routes.ts";
-import { QueueOperator } from "../../runtime/events/queue_operator.ts";
+import { checkQueueAbility, QueueOperator } from "../../runtime/events/queue_operator.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { shell } from "../shell.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
@@ -141,6 +141,7 @@ async function findQueue(
 ): Promise<QueueState> {
   const broker = await commandLine.broker();
   if (broker.queues === undefined && flag !== "delete_queue") {
+    checkQueueAbility(broker, flag === "waiting" ? "list" : flag === "purge" ? "purge" : "pause");
     throw wrongUse(`The ${broker.name} broker does not list its queues`, "add --topic");
   }
   // Query every broker that `--topic` does not rule out, and fail if one is unreachable: that broker may also have a

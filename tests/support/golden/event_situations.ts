@@ -78,7 +78,7 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
       deleteQueue: () => true,
     });
   },
-  "the broker lists no queues": (run) => useStoringBroker(run, { queues: undefined }),
+  "the broker lists no queues": (run) => useStoringBroker(run, { queues: undefined, can: { pause: true } }),
   "a relay is stalled": (run) =>
     startSeller(run, { stalled: "the broker does not take the events of order.placed: connection refused" }),
   "events are stranded": (run) =>

@@ -282,7 +282,7 @@ test("muon events pauses, lists, purges and resumes a queue, and muon doctor rep
     ] as const
   ) assert.match(await muon(`events ${line}`), error);
   assert.match(
-    await runMuon("events --pause mail --topic a --broker http", { code }),
+    await runMuon("events --pause mail --broker http", { code }),
     /http broker cannot pause a queue; these brokers can: sqlite, .*postgres/,
   );
   assert.match(await muon("events --purge mail --yes"), /^Deleted 2 events of the queue mail/);
