@@ -7,7 +7,7 @@
 
 import { scan } from "./decorators/scan.ts";
 import { checkUnusedDecorators } from "./decorators/unused_decorators.ts";
-import { BUILT_IN, system } from "./preset.ts";
+import { BUILT_IN, OPTIONAL_PARTS, system } from "./preset.ts";
 import type { BuiltIn, PluginLoader } from "./runtime/config/plugin_catalog.ts";
 import type { PluginDefinition } from "./runtime/plugin/plugin.ts";
 import file from "./runtime/registry/file/file.ts";
@@ -42,8 +42,10 @@ const builtIn: BuiltIn = {
 /** The default assembler. It creates each component on first use, so importing muon opens no connection and no port. */
 export const assembler: Assembler = {
   builtIn,
+  optional: OPTIONAL_PARTS,
   system,
-  assemble: (options, context) => assembleComponents(options, { ...context, builtIn }),
+  assemble: (options, context) =>
+    assembleComponents(options, { ...context, builtIn, optional: OPTIONAL_PARTS }),
   scan,
   checkUnusedDecorators,
 };

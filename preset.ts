@@ -9,6 +9,7 @@ import { failedFirstImport } from "./runtime/system/deno_permissions.ts";
 import { loadOnce } from "./runtime/util/async.ts";
 import { checkNode } from "./adapters/node/version.ts";
 import type { BuiltIn } from "./runtime/config/plugin_catalog.ts";
+import type { OptionalParts } from "./runtime/mesh/optional_parts.ts";
 import { STRATEGY_NAMES } from "./runtime/selector/strategies.ts";
 import type { System } from "./runtime/system/platform.ts";
 
@@ -75,6 +76,28 @@ export const BUILT_IN: BuiltIn = {
   strategies: STRATEGY_NAMES,
   defaults: { registry: "file", broker: "sqlite", transport: "ws", selector: "random" },
   sharedPort: ["ws", "http", "mucp", "grpc"],
+};
+
+/** The parts outside of the core that the core loads when a program needs them. */
+export const OPTIONAL_PARTS: OptionalParts = {
+  codecs: {
+    msgpack: async (limits) => (await import("./runtime/codec/msgpack.ts")).createMsgpackCodec(limits),
+    bson: async (limits) => (await import("./runtime/codec/bson.ts")).createBsonCodec(limits),
+    bsonrpc: async (limits) => (await import("./runtime/codec/bson_rpc.ts")).createBsonRpcCodec(limits),
+  },
+  protobuf: () => import("./runtime/protobuf/protobuf.ts"),
+  fieldNumbers: () => import("./runtime/protobuf/derive.ts"),
+  protoFiles: () => import("./runtime/protobuf/print.ts"),
+  worker: () => import("./runtime/service/worker/settings.ts"),
+  refusal: () => import("./runtime/rest/unavailable.ts"),
+  clients: () =>
+    Promise.allSettled([
+      import("./runtime/mesh/resolved_name.ts"),
+      import("./runtime/transport/grpc/dial.ts"),
+      import("./runtime/transport/grpc/mucp_tunnel.ts"),
+      import("./runtime/transport/memory/memory.ts"),
+      import("./runtime/transport/mucp/connection.ts"),
+    ]),
 };
 
 const runtime = globalThis as {

@@ -82,8 +82,17 @@ export type { DenoKvRegistryOptions } from "../runtime/registry/denokv/store.ts"
 export type { RecordHub } from "../runtime/registry/hub.ts";
 export type { Zlib } from "../runtime/registry/mdns/payload.ts";
 export type { ExpiredRecords, RegisterOptions } from "../runtime/registry/registry.ts";
-export type { Arrival } from "../runtime/rest/entry_checks.ts";
-export type { EdgeArrival, LocalDoor, LocalDoorOptions, Upgrade, Web } from "../runtime/rest/web.ts";
+export type {
+  Arrival,
+  EdgeArrival,
+  LocalDoor,
+  LocalDoorOptions,
+  RouteProcess,
+  SiteEntryPoint,
+  SiteEntryPointOptions,
+  Upgrade,
+  Web,
+} from "../runtime/rest/web.ts";
 export type { EjectionPolicy } from "../runtime/selector/ejection.ts";
 export type { Outcome, Pick, Selector } from "../runtime/selector/selector.ts";
 export type { Description, LatencyCounts, Stats, Traffic } from "../runtime/server/debug.ts";
@@ -139,7 +148,6 @@ export type {
   ValueCodec,
 } from "../runtime/model/span.ts";
 export type { RegistryEvent, WatchOptions } from "../runtime/registry/registry.ts";
-export type { RouteProcess, SiteEntryPoint, SiteEntryPointOptions } from "../runtime/rest/web.ts";
 export type { Outgoing, Parent } from "../runtime/server/server_call.ts";
 export type { Clock, Timer } from "../runtime/system/clock.ts";
 export type { NativeConnection, NativeOptions, SocketAcceptance } from "../runtime/system/native_server.ts";

@@ -6,8 +6,7 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import type { OsBroker } from "../../runtime/edge/os_client.ts";
-import type { EventPublishOutput } from "../../runtime/edge/system_broker.ts";
+import type { EventPublishOutput, OsBroker } from "../../runtime/edge/push_wire.ts";
 import type { Client, Receipt } from "../../runtime/model/call.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";

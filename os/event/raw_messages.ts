@@ -5,8 +5,7 @@
  */
 
 import { type Broker, RefusedMessage } from "../../runtime/broker/broker.ts";
-import type { OsBroker } from "../../runtime/edge/os_client.ts";
-import type { EventPublishOutput } from "../../runtime/edge/system_broker.ts";
+import type { EventPublishOutput, OsBroker } from "../../runtime/edge/push_wire.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { checkTopicName, isPattern } from "../../runtime/model/definition.ts";
 import type { MuonError } from "../../runtime/model/errors.ts";

@@ -47,7 +47,6 @@ import { type PreparedEvent, prepareEvent } from "./prepare_event.ts";
 import { Relays } from "./relay/relays.ts";
 import { ClientTrial } from "./sql/client_trial.ts";
 import { laneIdOf } from "./sql/rows.ts";
-import { SqliteOutbox } from "./sqlite_outbox.ts";
 import {
   type CapturedEvent,
   captureEvent,
@@ -372,7 +371,7 @@ class DatabaseOutboxImpl {
     if (!Array.isArray(events) || events.some((item) => !("options" in Object(item)))) {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
-    const isSynchronous = this.store instanceof SqliteOutbox;
+    const isSynchronous = this.store.isSynchronous === true;
     const { codecs, context } = this.#dependencies;
     const capturedEvents = events.map((event) => captureEvent(event, { codecs, context }));
     if (this.#dependencies.isOpenedLate && events.some(({ topic }) => !topic?.name?.startsWith("muon."))) {
@@ -457,7 +456,7 @@ class DatabaseOutboxImpl {
     change: (events: readonly PreparedEvent[]) => T | Promise<T>,
   ): T | Promise<T> {
     // For SQLite, no preparation is a promise.
-    return this.store instanceof SqliteOutbox
+    return this.store.isSynchronous === true
       ? change(preparations as readonly PreparedEvent[])
       : Promise.all(preparations).then(change);
   }

@@ -191,6 +191,8 @@ export interface RelaySource {
 
 /** The part of an outbox that stores the events. */
 export interface OutboxStore extends RelaySource, AsyncDisposable, ScheduledMessages {
+  /** Whether its writes return at once, because the program's transactions cannot await. @default {false} */
+  readonly isSynchronous?: boolean;
   /** Counts the events of all lanes. */
   backlog(): Promise<Backlog>;
   /**

@@ -111,6 +111,8 @@ type PreparedStatement = (values: readonly unknown[]) => readonly Row[];
 
 /** Stores the events of an outbox in SQLite. */
 export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
+  /** The transactions of SQLite cannot await. */
+  readonly isSynchronous: boolean = true;
   /** Always `undefined`: the outbox shares the program's connection, so it never waits for a pool. */
   readonly wait: undefined;
   readonly #database: SqliteClient;

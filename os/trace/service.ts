@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MAX_SPANS_PER_CALL, type SentSpan } from "../../runtime/edge/span_sender.ts";
+import { MAX_SPANS_PER_CALL, type SentSpan } from "../../runtime/model/span.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import type { Resource } from "../../runtime/model/resource.ts";

@@ -5,7 +5,7 @@
  */
 
 import { cbor, type CborMarshal } from "./cbor/cbor.ts";
-import type { Codec, CodecName } from "./codec.ts";
+import type { Codec } from "./codec.ts";
 import { Codecs, type Packer } from "./codecs.ts";
 import { json } from "./json.ts";
 import { raw } from "./raw.ts";
@@ -27,19 +27,4 @@ export function createCodecs(
     [cborCodec, json({ maxDepth }), raw(), raw("application/protobuf"), ...customCodecs],
     createPacker?.(cborCodec.bind()),
   );
-}
-
-/**
- * Loads a codec by its name.
- *
- * @throws {StartError} If the codec's package is not installed.
- */
-export async function loadCodec(
-  name: CodecName,
-  { maxDepth }: { readonly maxDepth: number },
-): Promise<Codec> {
-  if (name === "bsonrpc") return (await import("./bson_rpc.ts")).createBsonRpcCodec({ maxDepth });
-  return name === "msgpack"
-    ? await (await import("./msgpack.ts")).createMsgpackCodec({ maxDepth })
-    : await (await import("./bson.ts")).createBsonCodec({ maxDepth });
 }

@@ -11,7 +11,7 @@ import { asRequestPeer } from "../server/request_peer.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { type AnyResource, RELAY_DUE } from "../model/resource.ts";
-import { createServerWith, type Server } from "../server/server.ts";
+import { createServer, type Server } from "../server/server.ts";
 import { checkGuards } from "../server/guard_rules.ts";
 import { guardResourcesOf } from "../server/guards.ts";
 import { prepareInterceptors } from "../server/interceptor_needs.ts";
@@ -143,23 +143,21 @@ export class EdgeCore {
     };
     this.#outgoing = outgoingOf(invocationOf);
     const interceptors = [keepMeshOpenInterceptor(invocationOf), ...options.interceptors ?? []];
-    this.#server = createServerWith(
-      {
-        clock,
-        entropy,
-        platform,
-        codecs,
-        maxMessage: limitsOf(options.limits).maxMessage,
-        bodyTimeout: limitsOf(options.limits).bodyTimeout,
-        log,
-        recorder,
-        debug: debugOptions,
-        interceptors,
-        outgoing: this.#outgoing,
-      },
-      coreOptions.loaders.protobuf ??
+    this.#server = createServer({
+      clock,
+      entropy,
+      platform,
+      codecs,
+      maxMessage: limitsOf(options.limits).maxMessage,
+      bodyTimeout: limitsOf(options.limits).bodyTimeout,
+      log,
+      recorder,
+      debug: debugOptions,
+      interceptors,
+      outgoing: this.#outgoing,
+      loadProtobuf: coreOptions.loaders.protobuf ??
         (() => Promise.reject(missingPartError("This call needs protobuf", "withProtobuf"))),
-    );
+    });
     checkGuards(coreOptions.services.map(({ definition }) => definition), options);
     const usedResources = [...options.uses ?? []];
     for (const { definition, implementation } of coreOptions.services) {

@@ -6,13 +6,13 @@
  * @module
  */
 
-import type { BrokerAbilities } from "../broker/broker.ts";
 import type { CallOptions, Credentials } from "../model/call.ts";
 import type { Caller } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { type Channel, channelOf } from "../registry/muon/channel.ts";
 import type { Registry } from "../registry/registry.ts";
+import type { OsBroker } from "./push_wire.ts";
 import { abortAfter, type Clock } from "../system/clock.ts";
 
 /** A placeholder address in service records, which stands for the URL of the registry. */
@@ -27,16 +27,6 @@ const PROBE_TIMEOUT = 2_000;
  * not.
  */
 const BROKER_CACHE_TTL = { found: 60_000, missing: 5_000 };
-
-/** The description of the broker of `muon os`, which is the output of `Event.Abilities`. */
-export interface OsBroker {
-  /** The name of the broker's plugin. */
-  readonly name: string;
-  /** The name and address of the broker, in the format that outboxes store. */
-  readonly place: string;
-  /** The abilities of the broker. */
-  readonly can: BrokerAbilities;
-}
 
 /** Options of {@link EdgeOsClient}. */
 export interface EdgeOsClientOptions {

@@ -7,7 +7,7 @@
 
 import { MuonError } from "../model/errors.ts";
 import type { Web } from "../rest/web.ts";
-import type { LoadProtobuf } from "../server/endpoint_lookup.ts";
+import type { LoadProtobuf } from "../server/server_options.ts";
 import type { EdgeBuiltIn } from "./settings.ts";
 
 /** An optional feature that can be passed to `leanEdge`, such as `withRoutes`. */

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { SubscribeOptions } from "../broker/broker.ts";
+import type { BrokerAbilities, Receipt, SubscribeOptions } from "../broker/broker.ts";
 import type { EdgeKey } from "../system/edge_key.ts";
 
 /**
@@ -136,3 +136,19 @@ export async function verifiedAnnouncement(
   // Restore `Infinity`, which JSON writes as `null`.
   return JSON.parse(announcementJson, (_, value) => value ?? Infinity);
 }
+
+/** The description of the broker of `muon os`, which is the output of `Event.Abilities`. */
+export interface OsBroker {
+  /** The name of the broker's plugin. */
+  readonly name: string;
+  /** The name and address of the broker, in the format that outboxes store. */
+  readonly place: string;
+  /** The abilities of the broker. */
+  readonly can: BrokerAbilities;
+}
+
+/**
+ * The output of `Event.Publish`. A refused message is returned as a value, because a thrown error would lose its class
+ * on the way to the caller.
+ */
+export type EventPublishOutput = Receipt | { readonly refused: string };

@@ -5,24 +5,18 @@
  * @module
  */
 
-import type { Span } from "../model/span.ts";
+import { MAX_SPANS_PER_CALL, type SentSpan } from "../model/span.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { EdgeOsClient } from "./os_client.ts";
 
-/** The maximum number of spans that are sent in one call. */
-export const MAX_SPANS_PER_CALL = 500;
-
 const TRACE_SERVICE = "muon.trace";
 /** The timeout of the call that sends the spans, in ms. */
 const SEND_TIMEOUT = 2_000;
 /** How long spans are dropped instead of sent after a failure, in ms. */
 const PAUSE_AFTER_FAILURE = 30_000;
-
-/** A span as it is sent to `muon.trace`: without the details of how its node was selected, its payload and its account. */
-export type SentSpan = Omit<Span, "attempts" | "decision" | "payload" | "account">;
 
 /** Options of {@link SpanSender}. */
 export interface SpanSenderOptions {

@@ -23,13 +23,8 @@ import { definePlugin, type PluginContext } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
 import { MESH_INTERNALS } from "../mesh/mesh_internals.ts";
 import { LOOKUP_REFRESH_INTERVAL } from "./lookups.ts";
-import { type EdgeOsClient, EVENT_SERVICE, type OsBroker } from "./os_client.ts";
-
-/**
- * The output of `Event.Publish`. A refused message is returned as a value, because a thrown error would lose its class
- * on the way to the caller.
- */
-export type EventPublishOutput = Receipt | { readonly refused: string };
+import { type EdgeOsClient, EVENT_SERVICE } from "./os_client.ts";
+import type { EventPublishOutput, OsBroker } from "./push_wire.ts";
 
 /** The maximum number of registered services that are sampled to find out which brokers are in use. */
 const MAX_SAMPLED_SERVICES = 16;

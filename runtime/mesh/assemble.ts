@@ -11,7 +11,7 @@ import { allBrokersOf, EXTERNAL_MARKER_KEY, type ExternalMarker } from "../broke
 import { BalancedAddresses } from "../client/balanced_addresses.ts";
 import { Compatibility } from "../client/compatibility.ts";
 import type { Codec } from "../codec/codec.ts";
-import { createCodecs, loadCodec } from "../codec/default_codecs.ts";
+import { createCodecs } from "../codec/default_codecs.ts";
 import { createPacker } from "../codec/packed/packed.ts";
 import { type BuiltIn, loadPlugin } from "../config/plugin_catalog.ts";
 import type { MeshOptions } from "../config/options.ts";
@@ -30,7 +30,7 @@ import { loadOnce } from "../util/async.ts";
 import { sharedBy } from "../util/shared.ts";
 import { normalizedServerName } from "../events/broker_name.ts";
 import { createOtherBrokerFinder } from "../events/other_brokers.ts";
-import type { Components } from "./components.ts";
+import type { Assembler, Components } from "./components.ts";
 import { Neighbours } from "./neighbours.ts";
 import { InProcessServices } from "./own_services.ts";
 import { ComponentFactory, type PartOptions } from "./part_factory.ts";
@@ -52,7 +52,7 @@ const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
  */
 export async function assembleComponents(
   options: MeshOptions,
-  context: PartOptions & { readonly builtIn: BuiltIn },
+  context: PartOptions & Pick<Assembler, "builtIn" | "optional">,
 ): Promise<Components> {
   const { system, builtIn, withScope } = context;
   // Treat any value other than `true` or `1` as off and not as an error, because a program may have its own setting
@@ -66,9 +66,9 @@ export async function assembleComponents(
     const registry = await factory.create("registry", options.registry);
     const codecs: Codec[] = [];
     for (const codec of options.codecs ?? []) {
-      codecs.push(
-        await factory.create("codec", typeof codec === "string" ? await loadCodec(codec, limits) : codec),
-      );
+      const { maxDepth } = limits;
+      const chosen = typeof codec === "string" ? await context.optional.codecs[codec]({ maxDepth }) : codec;
+      codecs.push(await factory.create("codec", chosen));
     }
     const balancingOptions = {
       system,

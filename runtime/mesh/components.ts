@@ -25,6 +25,7 @@ import type { Neighbours } from "./neighbours.ts";
 import type { MeshOptions } from "../config/options.ts";
 import type { BuiltIn } from "../config/plugin_catalog.ts";
 import type { ResourceSettings } from "../config/resource_settings.ts";
+import type { OptionalParts } from "./optional_parts.ts";
 import type { PartOptions } from "./part_factory.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import type { UnsharedFiles } from "../system/unshared_files.ts";
@@ -86,6 +87,8 @@ export interface Components {
 export interface Assembler {
   /** muon's own implementations, and the defaults among them. */
   readonly builtIn: BuiltIn;
+  /** The other parts that are loaded only when a program needs them. */
+  readonly optional: OptionalParts;
   /** Clock, random numbers and machine of this runtime. */
   system(): Promise<System>;
   /**

@@ -272,3 +272,9 @@ export interface Recent {
   /** The latest 300 requests to the process's site, if it records payloads and the reader asks for them. @default {none} */
   readonly requests?: readonly RecordedRequest[];
 }
+
+/** The maximum number of spans that the edge sends to `muon.trace` in one call. */
+export const MAX_SPANS_PER_CALL = 500;
+
+/** A span as it is sent to `muon.trace`: without the details of how its node was selected, its payload and its account. */
+export type SentSpan = Omit<Span, "attempts" | "decision" | "payload" | "account">;

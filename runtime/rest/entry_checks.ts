@@ -7,9 +7,10 @@
 
 import { MuonError } from "../model/errors.ts";
 import { type Cors, type Page, pageHeaders } from "../system/cors.ts";
-import type { BareAnswer, BareRequest, Peer, ProxyAnswer } from "../system/host.ts";
+import type { BareAnswer, BareRequest, ProxyAnswer } from "../system/host.ts";
 import { pathOfUrl, withoutQuery } from "../system/request_path.ts";
 import { refuseRestRequest, type RestTarget } from "./rest_server.ts";
+import type { Arrival } from "./web.ts";
 
 /** The rules by which an entry point checks the host and the origin of requests. */
 export interface EntryPointPolicy {
@@ -22,17 +23,6 @@ export interface EntryPointPolicy {
    * @default {requests for every host are served}
    */
   readonly hosts?: { readonly setting: string; has(host: string): boolean } | undefined;
-}
-
-/** The context of a request: what the code in front of an entry point, such as the HTTP server, knows about the request. */
-export interface Arrival {
-  /** Who has sent the request. */
-  readonly peer: Peer;
-  /**
-   * A second CORS policy, which decides about a page that the entry point's own policy does not allow.
-   * @default {such a page is foreign}
-   */
-  readonly cors?: Cors | undefined;
 }
 
 /** A request that has passed the checks of its host and its origin. */

@@ -12,14 +12,13 @@ import type { SiteStats } from "../model/site_stats.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import type { Outgoing } from "../server/server_call.ts";
 import type { Clock } from "../system/clock.ts";
-import type { CorsOptions } from "../system/cors.ts";
-import type { MessageSocket, RequestHead } from "../system/host.ts";
+import type { Cors, CorsOptions } from "../system/cors.ts";
+import type { MessageSocket, Peer, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { SiteProtocol } from "../system/protocol_router.ts";
 import type { RequestRecorder } from "../tracing/requests.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
-import type { Arrival } from "./entry_checks.ts";
 
 /** The key of the function with which a {@link Web} creates its entry point. */
 export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
@@ -90,6 +89,17 @@ export interface SiteEntryPointOptions extends LocalDoorOptions {
   readonly stats?: SiteStats | undefined;
   /** Returns whether the process is ready, for `/readyz` at its port. @default {`/readyz` is not served} */
   readonly isReady?: (() => boolean) | undefined;
+}
+
+/** The context of a request: what the code in front of an entry point, such as the HTTP server, knows about the request. */
+export interface Arrival {
+  /** Who has sent the request. */
+  readonly peer: Peer;
+  /**
+   * A second CORS policy, which decides about a page that the entry point's own policy does not allow.
+   * @default {such a page is foreign}
+   */
+  readonly cors?: Cors | undefined;
 }
 
 /** The context of a request on the edge. */

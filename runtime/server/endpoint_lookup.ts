@@ -13,16 +13,12 @@ import { MuonError } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
 import { packageOf } from "../model/proto_file.ts";
-import type { ProtobufServices } from "../protobuf/protobuf.ts";
 import type { Clock } from "../system/clock.ts";
 import type { IncomingCall, RequestHeader } from "../transport/transport.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { debugEntries, type DebugInfo } from "./debug.ts";
-import type { ServerOptions } from "./server_options.ts";
+import type { LoadProtobuf, ProtobufServices, ServerOptions } from "./server_options.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
-
-/** Loads the code for protobuf. */
-export type LoadProtobuf = () => Promise<{ readonly ProtobufServices: typeof ProtobufServices }>;
 
 /** An endpoint, and the codec for its input and output. */
 export interface FoundEndpoint {

@@ -13,7 +13,7 @@ import { Admission } from "./admission.ts";
 import { CallOutcomes } from "./call_outcomes.ts";
 import { CallRunner } from "./call_runner.ts";
 import type { DebugInfo } from "./debug.ts";
-import { EndpointLookup, type LoadProtobuf } from "./endpoint_lookup.ts";
+import { EndpointLookup } from "./endpoint_lookup.ts";
 import { asksForOptions } from "./method_options.ts";
 import type { ServerOptions } from "./server_options.ts";
 import { type ServiceEntry, serviceEntry } from "./table.ts";
@@ -53,13 +53,8 @@ export interface Server {
  * ```
  */
 export function createServer(options: ServerOptions): Server {
-  return createServerWith(options, () => import("../protobuf/protobuf.ts"));
-}
-
-/** As {@link createServer}, for a bundle that may leave out protobuf. */
-export function createServerWith(options: ServerOptions, loadProtobuf: LoadProtobuf): Server {
   const { clock, platform = {}, inScope } = options;
-  const endpoints = new EndpointLookup(options, () => importApart(loadProtobuf, clock));
+  const endpoints = new EndpointLookup(options, () => importApart(options.loadProtobuf, clock));
   const outcomes = new CallOutcomes(endpoints, options);
   const runner = new CallRunner(options, outcomes);
   const admission = new Admission(options, { endpoints, outcomes, runner });

@@ -4,6 +4,10 @@
  * @module
  */
 
+import type { Marshal } from "../codec/codec.ts";
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { Endpoint } from "../model/endpoint.ts";
+import type { Clock } from "../system/clock.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { SpanRecorder } from "../model/span.ts";
@@ -15,12 +19,33 @@ import type { CallQueue } from "./overload/call_queue.ts";
 import type { RunningStreams } from "./running_streams.ts";
 import type { ServerCallHost } from "./server_call.ts";
 
+/** The protobuf view of one server's services. */
+export interface ProtobufServices {
+  /** gRPC's standard services: reflection and health checks. */
+  readonly standard: readonly { readonly definition: ServiceDefinition; readonly implementation: object }[];
+  /** Returns the codecs that are derived from the schemas of an endpoint. */
+  marshals(
+    service: ServiceDefinition,
+    endpoint: Endpoint,
+  ): { readonly input?: Marshal; readonly output?: Marshal };
+}
+
+/** Imports the class that creates {@link ProtobufServices}. */
+export type LoadProtobuf = () => Promise<{
+  readonly ProtobufServices: new (
+    definitions: readonly ServiceDefinition[],
+    options: { readonly clock: Clock; health(): string; isReady(): Promise<boolean> },
+  ) => ProtobufServices;
+}>;
+
 /** Options of `createServer`. */
 export interface ServerOptions extends Pick<ServerCallHost, "clock" | "outgoing" | "log"> {
   /** Captures async contexts. Calls run in the async context in which the server was created. @default {none} */
   readonly platform?: Pick<Platform, "captureContext">;
   /** The codecs that decode inputs and encode outputs. */
   readonly codecs: Codecs;
+  /** Imports protobuf, when the first call needs it. */
+  readonly loadProtobuf: LoadProtobuf;
   /** The largest output, or item of an output stream, in bytes. @default {no limit} */
   readonly maxMessage?: number;
   /** The longest pause of an upload, in ms. @default {LIMITS.bodyTimeout} */

@@ -44,7 +44,7 @@ export async function connectMesh(assembler: Assembler, connectOptions: ConnectO
     code: options,
   });
   if (options.worker !== undefined) {
-    const { settingsForWorker } = await import("./worker/settings.ts");
+    const { settingsForWorker } = await assembler.optional.worker();
     settings = await settingsForWorker(options.worker, { settings, code: options, system });
   }
   const setup = { system, options: withSettings(options, settings), settings };

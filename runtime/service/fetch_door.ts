@@ -4,10 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
+import type { Unavailable } from "../mesh/optional_parts.ts";
 import { until } from "../mesh/phases.ts";
-import { asRetryEventResponse, isEventSource } from "../rest/reconnect.ts";
-import { refuseRestRequest } from "../rest/rest_server.ts";
 import type { LocalDoor } from "../rest/web.ts";
 import { asRequestPeer } from "../server/request_peer.ts";
 import type { RunInContext } from "../system/async_context.ts";
@@ -15,7 +13,6 @@ import type { Peer, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { failed, toResponse } from "../system/protocol_router.ts";
 import { pathOfUrl } from "../system/request_path.ts";
-import { responseOf } from "../system/response.ts";
 import { scoped } from "../system/scopes.ts";
 import { type ContextPlatform, respondInOwnContext } from "./request_context.ts";
 import type { FetchOptions } from "./service.ts";
@@ -24,6 +21,8 @@ import type { FetchOptions } from "./service.ts";
 export interface FetchDoorOptions {
   /** The entry point of the option `web`. */
   readonly site: LocalDoor;
+  /** Responds while the service stops. */
+  readonly unavailable: Unavailable;
   /** The logger. */
   readonly log: Logger;
   /**
@@ -52,7 +51,7 @@ export class FetchDoor {
 
   /** Responds to a request. */
   async fetch(request: Request, options: FetchOptions | undefined): Promise<Response> {
-    if (this.#options.stopping.aborted) return unavailable(request, "this node stops");
+    if (this.#options.stopping.aborted) return this.#options.unavailable(request, "this node stops");
     const peer = asRequestPeer({ address: options?.clientAddress ?? "" });
     this.#pendingRequestCount++;
     try {
@@ -77,14 +76,4 @@ export class FetchDoor {
       await until(signal, (this.#whenIdle ??= Promise.withResolvers()).promise).catch(() => {});
     }
   }
-}
-
-/**
- * Returns the response for a service that is not running. An `EventSource` gets a response that tells it to retry: the
- * other server is still up, and the `EventSource` would treat its 503 as final.
- */
-export function unavailable(request: Request, reason: string): Response {
-  const error = new MuonError("unavailable", reason, { id: "muon.service", notProcessed: true });
-  const response = refuseRestRequest(request, error, { headers: { "retry-after": "1" } });
-  return responseOf(isEventSource(request) ? asRetryEventResponse(response) : response);
 }

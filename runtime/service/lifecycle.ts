@@ -162,6 +162,7 @@ export class Lifecycle {
       runtime = new ServiceRuntime({
         ...partsOptions,
         system,
+        optional: assembler.optional,
         components: { ...components, resources: settings.resources },
         health: () => this.#state === "running" ? "ok" : this.#state,
       });

@@ -235,12 +235,15 @@ export class Ports {
   }
 
   async #openFetchDoor(): Promise<FetchDoor> {
-    const { stopping, how: { system: { platform }, components: { log, inScope } } } = this.#options;
+    const { stopping, how: { system: { platform }, components: { log, inScope }, optional } } = this.#options;
     keepContextForImports(platform);
-    const { FetchDoor } = await import("./fetch_door.ts");
+    const [{ FetchDoor }, { unavailable }] = await Promise.all([
+      import("./fetch_door.ts"),
+      optional.refusal(),
+    ]);
     // Serve no `/readyz`, because the other server has its own.
     const site = this.#site ?? this.#openSite(undefined);
-    return new FetchDoor({ site, log, platform, stopping, inScope: inScope?.here });
+    return new FetchDoor({ site, unavailable, log, platform, stopping, inScope: inScope?.here });
   }
 
   #openSite(isReady: SiteEntryPointOptions["isReady"]): SiteEntryPoint {

@@ -107,7 +107,10 @@ export class ServiceCore implements Service {
     const life = service.#life;
     const fetch = async (request: Request, options?: FetchOptions): Promise<Response> =>
       await life.parts?.fetchDoor?.fetch(request, options) ??
-        (await importApart(() => import("./fetch_door.ts"))).unavailable(request, service.#notOpen().detail);
+        (await importApart(service.#assembler.optional.refusal)).unavailable(
+          request,
+          service.#notOpen().detail,
+        );
     const idle = async (): Promise<void> => await life.parts?.mesh.waited(new AbortController().signal);
     return Object.assign(fetch, { idle });
   }
@@ -283,7 +286,7 @@ export class ServiceCore implements Service {
       return platform.exit(0);
     }
     if (asksForProto(platform.args)) {
-      const { protoSources } = await import("../protobuf/print.ts");
+      const { protoSources } = await this.#assembler.optional.protoFiles();
       platform.write(`${JSON.stringify(protoSources(this.#handled.map(({ definition }) => definition)))}\n`);
       return platform.exit(0);
     }

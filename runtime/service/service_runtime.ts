@@ -150,6 +150,7 @@ export class ServiceRuntime implements ServiceParts {
       entropy: system.entropy,
       recorder,
       debug: debugInfoOf(this),
+      loadProtobuf: how.optional.protobuf,
     });
     for (const { definition, implementation } of handled) this.server.handle(definition, implementation);
     const shared = {
@@ -245,7 +246,7 @@ export class ServiceRuntime implements ServiceParts {
   async start(signal: AbortSignal): Promise<void> {
     const phases = new Phases({ clock: this.how.system.clock, log: this.components.log });
     if (this.how.options.grpc === true) {
-      (await import("../protobuf/derive.ts")).checkFieldNumbers(
+      (await this.how.optional.fieldNumbers()).checkFieldNumbers(
         this.how.handled.map(({ definition }) => definition),
       );
     }
@@ -300,15 +301,14 @@ export class ServiceRuntime implements ServiceParts {
   }
 
   #loadClientsSoon(): void {
-    const { clock, platform } = this.how.system;
+    const { system: { clock, platform }, optional } = this.how;
     const { loadDialers } = platform as ModuleLoading;
     if (loadDialers === undefined || this.ports.hosts.length === 0 || this.how.onlySite !== undefined) return;
     let loading: Promise<unknown> | undefined;
     let timer = clock.after(LOAD_CLIENTS, function load(): void {
       const dialers = loadDialers();
       if (dialers === "later") return void (timer = clock.after(LOAD_CLIENTS, load, { routine: true }));
-      const clients = import("./load_clients.ts").then(({ loadClients }) => loadClients());
-      loading = Promise.allSettled([dialers, clients]);
+      loading = Promise.allSettled([dialers, optional.clients()]);
     });
     this.#closing.push({
       async [Symbol.asyncDispose](): Promise<void> {

@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { OptionalParts } from "../mesh/optional_parts.ts";
 import { type HostPort, parseAddress } from "../system/host_port.ts";
 import { type Settings, withSettings } from "../config/flags.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
@@ -32,6 +33,8 @@ export interface OnlySite {
 
 /** Options of the parts of a service. */
 export interface ServiceRuntimeOptions extends Pick<ServiceDeclarations, "handled" | "routes"> {
+  /** The parts outside of the core. */
+  readonly optional: OptionalParts;
   /** Clock, random numbers and platform. */
   readonly system: System;
   /**
@@ -78,7 +81,7 @@ export interface ServiceDeclarations {
 /** The validated options that a service starts with. */
 export interface StartOptions {
   /** The options for the runtime parts of the service. */
-  readonly runtimeOptions: Omit<ServiceRuntimeOptions, "system" | "components" | "health">;
+  readonly runtimeOptions: Omit<ServiceRuntimeOptions, "system" | "optional" | "components" | "health">;
   /** Problems of the keys and certificates that do not prevent the start. */
   readonly warnings: readonly string[];
 }

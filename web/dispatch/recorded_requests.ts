@@ -8,7 +8,7 @@ import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { isRequestPeer } from "../../runtime/server/request_peer.ts";
 import type { BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import type { Arrival } from "../../runtime/rest/entry_checks.ts";
+import type { Arrival } from "../../runtime/rest/web.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import type { Admission } from "../access/admission.ts";
 import type { Passed } from "../routing/handler.ts";

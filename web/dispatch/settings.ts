@@ -6,7 +6,8 @@
 
 import type { MuonError } from "../../runtime/model/errors.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
-import type { Arrival, EntryPointPolicy, ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
+import type { Arrival } from "../../runtime/rest/web.ts";
+import type { EntryPointPolicy, ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
 import type { RestServerOptions } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
 import type { Logger } from "../../runtime/system/log.ts";

@@ -1,7 +1,5 @@
 /** `muon sql` */
 import { createOutboxTablesSql, type Dialect } from "../../../os/outbox/sql/tables.ts";
-import { CREATE_FILE_TABLES_SQL as SQLITE_STORE } from "../../../os/store/drivers/sqlite/table.ts";
-import { EVENTS_FILE_SQL as SQLITE_BROKER } from "../../../runtime/broker/sqlite/schema.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 
@@ -122,7 +120,9 @@ async function sqlOf(
       return storeSql(tableOf(namespace));
     }
     case "sqlite":
-      return componentName === "store" ? SQLITE_STORE : SQLITE_BROKER;
+      return componentName === "store"
+        ? (await import("../../../os/store/drivers/sqlite/table.ts")).CREATE_FILE_TABLES_SQL
+        : (await import("../../../runtime/broker/sqlite/schema.ts")).EVENTS_FILE_SQL;
   }
 }
 
