@@ -141,3 +141,4 @@ export type { ResourceFact, ResourceReport } from "./runtime/model/resource.ts";
 
 // Users' declaration files need these names for inferred types.
 export type { DriverBase } from "./runtime/broker/driver.ts";
+export type { Upload } from "./runtime/model/upload.ts";

@@ -18,6 +18,7 @@ export type { OutputOf, Received, Signals, TaskType } from "./workflow/flow.ts";
 export type { RecordedLine, RecordedValues, Span, SpanKind } from "../runtime/model/span.ts";
 export type { RewriteOptions, RewriteProgress } from "./db/rewrite.ts";
 export type { Transaction, TransactionBucket } from "./kv/transaction.ts";
+export type { PerKey } from "./limits/numbers.ts";
 export type { ChangeQuery, ChangeReport } from "./store/change_reads.ts";
 export type { LiveStore, SnapshotPage } from "./store/live_store.ts";
 export type { RecentWrites, RecentWritesQuery } from "./store/written_since.ts";

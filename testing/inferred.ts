@@ -15,3 +15,4 @@ export type {
 export type { EventLoop } from "./event_loop.ts";
 export type { Channel, NetworkFaults } from "./network_faults.ts";
 export type { VirtualLink } from "./virtual_link.ts";
+export type { Upload } from "../runtime/model/upload.ts";

@@ -22,3 +22,4 @@ export type { Called } from "./access/authorize.ts";
 export type { GatewayCatalog, Passed } from "./routing/handler.ts";
 export type { ExposedMethod, RouteConflict, Routes } from "./routing/routes.ts";
 export type { Catalog, CatalogOptions } from "./gateway/catalog.ts";
+export type { Upload } from "../runtime/model/upload.ts";

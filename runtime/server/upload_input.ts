@@ -19,10 +19,10 @@ import {
   type UploadHeader,
   uploadOf,
 } from "../model/upload.ts";
+import type { Clock } from "../system/clock.ts";
 import type { HttpCall } from "../transport/http/inbound.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import { stopCall } from "./rechecks.ts";
-import type { ServerOptions } from "./server_options.ts";
 
 /** The upload of a method that this process serves. */
 export interface ServedUpload extends Upload {
@@ -39,7 +39,11 @@ export function servedUploadOf({ metadata, input }: EndpointDefinition): ServedU
 }
 
 /** Options of {@link readUploadInput}. */
-export interface UploadInputOptions extends Pick<ServerOptions, "clock" | "bodyTimeout"> {
+export interface UploadInputOptions {
+  /** Times the pauses. */
+  readonly clock: Clock;
+  /** The longest pause, in ms. @default {LIMITS.bodyTimeout} */
+  readonly bodyTimeout?: number | undefined;
   /** What the method takes. */
   readonly upload: ServedUpload;
   /** Decodes the fields of the input. */

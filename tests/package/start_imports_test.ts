@@ -66,7 +66,7 @@ test("importing the OS loads only the decorator and the client of workflows, and
   const loaded = [...await loadedWith(["mod.ts", "os/mod.ts", "testing.ts"])];
   assert.deepEqual(
     loaded.filter((file) => file.startsWith("os/workflow/")).sort(),
-    ["client", "contract", "endpoints", "flow", "options", "schemas", "workflow"].map((name) =>
+    ["client", "contract", "endpoints", "flow", "options", "progress", "schemas", "workflow"].map((name) =>
       `os/workflow/${name}.ts`
     ),
   );
