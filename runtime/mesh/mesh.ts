@@ -5,7 +5,7 @@
  */
 
 import type { DeadLetters } from "../broker/broker.ts";
-import type { Caller } from "../model/context.ts";
+import type { Caller, Topic } from "../model/context.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Queue } from "./queue.ts";
 
@@ -42,7 +42,7 @@ export interface Mesh extends Caller, AsyncDisposable {
    * await mesh.queue("order.placed", "mailer").pause();
    * ```
    */
-  queue(topic: string, name: string): Queue;
+  queue(topic: string | Pick<Topic, "name">, name: string): Queue;
   /**
    * Returns metrics of the calls and events that this process sends, in Prometheus' text format. Use it to serve
    * `/metrics` in a program that is not a service.

@@ -195,9 +195,9 @@ export class MeshCore implements Mesh, Outgoing {
     );
   }
 
-  queue(topic: string, name: string): Queue {
+  queue(topic: string | Pick<Topic, "name">, name: string): Queue {
     const { broker, system: { clock } } = this.#components;
-    return queueOf({ broker, clock }, { topic, name });
+    return queueOf({ broker, clock }, { topic: typeof topic === "string" ? topic : topic?.name, name });
   }
 
   client<T>(service: string | ServiceDefinition<T>, options?: ClientOptions): Client<T> {

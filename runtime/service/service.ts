@@ -149,7 +149,7 @@ export interface Service extends Mesh {
    *
    * @throws {MuonError} `failed_precondition` if the service is not running.
    */
-  queue(topic: string, name: string): Queue;
+  queue(topic: string | Pick<Topic, "name">, name: string): Queue;
 }
 
 /** What the server in front of a {@link FetchHandler} knows about a request. */

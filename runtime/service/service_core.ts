@@ -187,7 +187,7 @@ export class ServiceCore implements Service {
     return (this.#life.parts ?? this.#parts()).mesh.deadLetters;
   }
 
-  queue(topic: string, name: string): Queue {
+  queue(topic: string | Pick<Topic, "name">, name: string): Queue {
     return this.#parts().mesh.queue(topic, name);
   }
 
