@@ -13,9 +13,9 @@ import type { PluginDefinition } from "./runtime/plugin/plugin.ts";
 import file from "./runtime/registry/file/file.ts";
 import { assembleComponents } from "./runtime/mesh/assemble.ts";
 import type { Assembler } from "./runtime/mesh/components.ts";
-import grpc from "./runtime/transport/grpc/grpc.ts";
+import grpc from "./interop/grpc/grpc.ts";
 import http from "./runtime/transport/http/http.ts";
-import mucp from "./runtime/transport/mucp/mucp.ts";
+import mucp from "./interop/go_micro/mucp/mucp.ts";
 import ws from "./runtime/transport/ws/ws.ts";
 
 const loaderOf = (plugin: PluginDefinition): PluginLoader => () => Promise.resolve({ default: plugin });

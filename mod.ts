@@ -25,11 +25,11 @@
 import { Service as serviceDecorator } from "./decorators/service.ts";
 import type { Runnable } from "./decorators/types.ts";
 import { assembler } from "./assembler.ts";
-import type { System } from "./runtime/system/platform.ts";
+import type { System } from "./runtime/base/system/platform.ts";
 import { connectMesh } from "./runtime/service/connect.ts";
 import type { Mesh } from "./runtime/mesh/mesh.ts";
 import type { ConnectOptions, ServiceOptions } from "./runtime/config/options.ts";
-import type { OwnFlags } from "./runtime/model/custom_flags.ts";
+import type { OwnFlags } from "./runtime/base/model/custom_flags.ts";
 import type { FetchHandler, Service as ServiceInterface } from "./runtime/service/service.ts";
 import { ServiceCore } from "./runtime/service/service_core.ts";
 
@@ -170,9 +170,15 @@ export type {
   StreamCall,
   UnaryCall,
   UntypedCall,
-} from "./runtime/model/call.ts";
-export { type Caller, type Context, type Topic, type ValueKey, valueKey } from "./runtime/model/context.ts";
-export { lastEventIdOf } from "./runtime/model/resume.ts";
+} from "./runtime/base/model/call.ts";
+export {
+  type Caller,
+  type Context,
+  type Topic,
+  type ValueKey,
+  valueKey,
+} from "./runtime/base/model/context.ts";
+export { lastEventIdOf } from "./runtime/base/model/resume.ts";
 export {
   type ErrorDeclaration,
   type ErrorDeclarations,
@@ -180,31 +186,31 @@ export {
   safe,
   type SafeResult,
   type Throws,
-} from "./runtime/model/declared_errors.ts";
-export type { Edition } from "./runtime/model/edition.ts";
-export type { ServiceDefinition } from "./runtime/model/definition.ts";
-export { type ErrorDetail, MuonError, type Status } from "./runtime/model/errors.ts";
-export type { ReadOptions, RecordOptions, StoredEvent } from "./runtime/model/event.ts";
-export { bytesOfText, textOfBytes } from "./runtime/util/binary_text.ts";
-export type { Input } from "./runtime/model/schema/input.ts";
-export type { Handler, Interceptor, Invocation } from "./runtime/model/interceptor.ts";
-export type { Resource } from "./runtime/model/resource.ts";
-export { bind } from "./runtime/model/bind.ts";
+} from "./runtime/base/model/declared_errors.ts";
+export type { Edition } from "./runtime/base/model/edition.ts";
+export type { ServiceDefinition } from "./runtime/base/model/definition.ts";
+export { type ErrorDetail, MuonError, type Status } from "./runtime/base/model/errors.ts";
+export type { ReadOptions, RecordOptions, StoredEvent } from "./runtime/base/model/event.ts";
+export { bytesOfText, textOfBytes } from "./runtime/base/util/binary_text.ts";
+export type { Input } from "./runtime/base/schema/input.ts";
+export type { Handler, Interceptor, Invocation } from "./runtime/base/model/interceptor.ts";
+export type { Resource } from "./runtime/base/model/resource.ts";
+export { bind } from "./runtime/base/model/bind.ts";
 export { declared } from "./runtime/server/declared_error.ts";
 export { recheck } from "./runtime/server/rechecks.ts";
-export { Metadata } from "./runtime/model/metadata.ts";
+export { Metadata } from "./runtime/base/model/metadata.ts";
 export { httpStatusOf as httpStatus } from "./runtime/transport/http/errors.ts";
 
 export type { MeshOptions, ServiceOptions } from "./runtime/config/options.ts";
 export type { Mesh } from "./runtime/mesh/mesh.ts";
 export type { Queue, WaitingEvents } from "./runtime/mesh/queue.ts";
-export type { Peer } from "./runtime/system/host.ts";
-export { jsonLogger, type LogFields, type Logger, SILENT } from "./runtime/system/log.ts";
+export type { Peer } from "./runtime/base/http/host.ts";
+export { jsonLogger, type LogFields, type Logger, SILENT } from "./runtime/base/log/log.ts";
 export type { Registry } from "./runtime/registry/registry.ts";
 export { byLabel, byVersion } from "./runtime/selector/filters.ts";
 export type { Decision, Filter } from "./runtime/selector/selector.ts";
 
-export { ipOf } from "./runtime/system/peer_address.ts";
+export { ipOf } from "./runtime/base/http/peer_address.ts";
 
 // Loads the names that declaration files need for inferred types.
 export type {} from "./decorators/inferred.ts";

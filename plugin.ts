@@ -25,7 +25,7 @@ export {
   type PluginKinds,
   type PluginSettings,
 } from "./runtime/plugin/plugin.ts";
-export type { OwnFlag, OwnFlags, OwnFlagValues } from "./runtime/model/custom_flags.ts";
+export type { OwnFlag, OwnFlags, OwnFlagValues } from "./runtime/base/model/custom_flags.ts";
 export type { MeshTls } from "./runtime/config/options.ts";
 
 // Registries, and the records that they hold.
@@ -48,8 +48,8 @@ export {
   parseRecord,
   type ServiceRecord,
   type ValueRecord,
-} from "./runtime/model/record/record.ts";
-export { mergeRecords } from "./runtime/model/record/record_set.ts";
+} from "./runtime/base/model/record/record.ts";
+export { mergeRecords } from "./runtime/base/model/record/record_set.ts";
 
 // Brokers.
 export type { ScheduledMessage, ScheduledMessages, ScheduledQuery } from "./runtime/broker/scheduled.ts";
@@ -88,7 +88,7 @@ export type {
 export type { Member, Reserved } from "./runtime/broker/member.ts";
 export type { ScheduleStore } from "./runtime/broker/scheduler.ts";
 export type { LetterStore, StoredLetter } from "./runtime/broker/stored_letters.ts";
-export type { Receipt } from "./runtime/model/call.ts";
+export type { Receipt } from "./runtime/base/model/call.ts";
 
 // Selectors.
 export type {
@@ -122,23 +122,28 @@ export type {
 } from "./runtime/transport/sockets/socket_transport.ts";
 export { transportOverSockets } from "./runtime/transport/sockets/sockets.ts";
 export type { Transport } from "./runtime/transport/transport.ts";
-export type { Peer } from "./runtime/system/host.ts";
+export type { Peer } from "./runtime/base/http/host.ts";
 
 // What the endpoints `Debug.Describe`, `Debug.Health` and `Debug.Stats` of every service return.
 export type { Description, EndpointDescription, Health, Stats } from "./runtime/server/debug.ts";
-export { type BreakingChange, breakingChanges } from "./runtime/model/schema/breaking_changes.ts";
+export { type BreakingChange, breakingChanges } from "./runtime/base/schema/breaking_changes.ts";
 
 // What plugins of every kind use.
-export { type Clock, sleep, type Timer, type TimerOptions } from "./runtime/system/clock.ts";
-export { type ErrorDetail, MuonError, type MuonErrorOptions, type Status } from "./runtime/model/errors.ts";
-export type { LogFields, Logger } from "./runtime/system/log.ts";
-export { Metadata, type MetadataInit } from "./runtime/model/metadata.ts";
-export type { Files, Platform, System } from "./runtime/system/platform.ts";
-export type { CallPolicy, Limits } from "./runtime/model/policy.ts";
-export type { PolicyProvider } from "./runtime/model/policy_provider.ts";
-export type { AnySchema, StandardSchemaV1 } from "./runtime/model/schema/schema.ts";
-export type { ResourceFact, ResourceReport } from "./runtime/model/resource.ts";
+export { type Clock, sleep, type Timer, type TimerOptions } from "./runtime/base/system/clock.ts";
+export {
+  type ErrorDetail,
+  MuonError,
+  type MuonErrorOptions,
+  type Status,
+} from "./runtime/base/model/errors.ts";
+export type { LogFields, Logger } from "./runtime/base/log/log.ts";
+export { Metadata, type MetadataInit } from "./runtime/base/model/metadata.ts";
+export type { Files, Platform, System } from "./runtime/base/system/platform.ts";
+export type { CallPolicy, Limits } from "./runtime/base/model/policy.ts";
+export type { PolicyProvider } from "./runtime/base/model/policy_provider.ts";
+export type { AnySchema, StandardSchemaV1 } from "./runtime/base/schema/schema.ts";
+export type { ResourceFact, ResourceReport } from "./runtime/base/model/resource.ts";
 
 // Users' declaration files need these names for inferred types.
 export type { DriverBase } from "./runtime/broker/driver.ts";
-export type { Upload } from "./runtime/model/upload.ts";
+export type { Upload } from "./runtime/base/model/upload.ts";

@@ -5,13 +5,13 @@
  * @module
  */
 
-import { failedFirstImport } from "./runtime/system/deno_permissions.ts";
-import { loadOnce } from "./runtime/util/async.ts";
+import { failedFirstImport } from "./runtime/base/system/deno_permissions.ts";
+import { loadOnce } from "./runtime/base/util/async.ts";
 import { checkNode } from "./adapters/node/version.ts";
 import type { BuiltIn } from "./runtime/config/plugin_catalog.ts";
 import type { OptionalParts } from "./runtime/mesh/optional_parts.ts";
 import { STRATEGY_NAMES } from "./runtime/selector/strategies.ts";
-import type { System } from "./runtime/system/platform.ts";
+import type { System } from "./runtime/base/system/platform.ts";
 
 /**
  * muon's own implementations. The default export of each module is a plugin; a module is loaded when its name is chosen.
@@ -23,18 +23,18 @@ export const BUILT_IN: BuiltIn = {
       file: () => import("./runtime/registry/file/file.ts"),
       consul: () => import("./engines/consul/registry/consul.ts"),
       denokv: () => import("./runtime/registry/denokv/denokv.ts"),
-      dns: () => import("./runtime/registry/dns/dns.ts"),
+      dns: () => import("./engines/dns/registry/dns.ts"),
       etcd: () => import("./engines/etcd/registry/etcd.ts"),
       gossip: () => import("./runtime/registry/gossip/gossip.ts"),
       kubernetes: () => import("./engines/kubernetes/registry/kubernetes.ts"),
-      mdns: () => import("./runtime/registry/mdns/mdns.ts"),
+      mdns: () => import("./interop/go_micro/mdns/mdns.ts"),
       muon: () => import("./runtime/registry/muon/muon.ts"),
       nats: () => import("./engines/nats/registry/nats.ts"),
       zookeeper: () => import("./engines/zookeeper/registry/zookeeper.ts"),
       memory: () => import("./runtime/registry/memory.ts"),
     },
     broker: {
-      sqlite: () => import("./runtime/broker/sqlite/sqlite.ts"),
+      sqlite: () => import("./engines/sqlite/broker/sqlite.ts"),
       http: () => import("./runtime/broker/http/http.ts"),
       jetstream: () => import("./engines/nats/broker/jetstream/jetstream.ts"),
       nats: () => import("./engines/nats/broker/nats.ts"),
@@ -47,9 +47,9 @@ export const BUILT_IN: BuiltIn = {
       memory: () => import("./runtime/broker/memory.ts"),
     },
     transport: {
-      grpc: () => import("./runtime/transport/grpc/grpc.ts"),
+      grpc: () => import("./interop/grpc/grpc.ts"),
       http: () => import("./runtime/transport/http/http.ts"),
-      mucp: () => import("./runtime/transport/mucp/mucp.ts"),
+      mucp: () => import("./interop/go_micro/mucp/mucp.ts"),
       nats: () => import("./engines/nats/transport/nats.ts"),
       rabbitmq: () => import("./engines/rabbitmq/transport/rabbitmq.ts"),
       ws: () => import("./runtime/transport/ws/ws.ts"),
@@ -83,20 +83,21 @@ export const OPTIONAL_PARTS: OptionalParts = {
   codecs: {
     msgpack: async (limits) => (await import("./runtime/codec/msgpack.ts")).createMsgpackCodec(limits),
     bson: async (limits) => (await import("./runtime/codec/bson.ts")).createBsonCodec(limits),
-    bsonrpc: async (limits) => (await import("./runtime/codec/bson_rpc.ts")).createBsonRpcCodec(limits),
+    bsonrpc: async (limits) =>
+      (await import("./interop/go_micro/bson_rpc_codec.ts")).createBsonRpcCodec(limits),
   },
-  protobuf: () => import("./runtime/protobuf/protobuf.ts"),
-  fieldNumbers: () => import("./runtime/protobuf/derive.ts"),
-  protoFiles: () => import("./runtime/protobuf/print.ts"),
-  worker: () => import("./runtime/service/worker/settings.ts"),
-  refusal: () => import("./runtime/rest/unavailable.ts"),
+  protobuf: () => import("./interop/grpc/services/protobuf_services.ts"),
+  fieldNumbers: () => import("./interop/protobuf/derived/derive.ts"),
+  protoFiles: () => import("./interop/protobuf/derived/print.ts"),
+  worker: () => import("./edge/cloudflare/remote/settings.ts"),
+  refusal: () => import("./web/rest/unavailable.ts"),
   clients: () =>
     Promise.allSettled([
       import("./runtime/mesh/resolved_name.ts"),
-      import("./runtime/transport/grpc/dial.ts"),
-      import("./runtime/transport/grpc/mucp_tunnel.ts"),
+      import("./interop/grpc/dial.ts"),
+      import("./interop/go_micro/mucp/grpc_tunnel.ts"),
       import("./runtime/transport/memory/memory.ts"),
-      import("./runtime/transport/mucp/connection.ts"),
+      import("./interop/go_micro/mucp/connection.ts"),
     ]),
 };
 

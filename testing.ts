@@ -22,16 +22,16 @@
 import "./runtime/registry/file/file.ts";
 import "./runtime/registry/gossip/gossip.ts";
 import "./runtime/registry/memory.ts";
-import "./runtime/registry/mdns/mdns.ts";
+import "./interop/go_micro/mdns/mdns.ts";
 import "./runtime/broker/http/http.ts";
 import "./runtime/broker/memory.ts";
-import "./runtime/broker/sqlite/sqlite.ts";
-import "./runtime/transport/grpc/grpc.ts";
+import "./engines/sqlite/broker/sqlite.ts";
+import "./interop/grpc/grpc.ts";
 import "./runtime/transport/http/http.ts";
 import "./runtime/transport/memory/memory.ts";
-import "./runtime/transport/mucp/connection.ts";
-import "./runtime/transport/mucp/mucp.ts";
-import "./runtime/transport/mucp/server.ts";
+import "./interop/go_micro/mucp/connection.ts";
+import "./interop/go_micro/mucp/mucp.ts";
+import "./interop/go_micro/mucp/server.ts";
 import "./runtime/transport/ws/ws.ts";
 
 export { inMemory, type InMemoryOptions } from "./testing/in_memory.ts";
@@ -40,7 +40,7 @@ export type { FakeEvent } from "./testing/fake_events.ts";
 export { type FakeOutbox, fakeOutbox } from "./testing/fake_outbox.ts";
 export { type Fake, replace } from "./testing/replace.ts";
 export { replay } from "./testing/replay.ts";
-export type { ExportedJournal } from "./runtime/model/workflow.ts";
+export type { ExportedJournal } from "./runtime/base/model/workflow.ts";
 export { simulate, type SimulateOptions, SimulationError } from "./testing/simulate.ts";
 export type {
   SimulatedProcess,
@@ -59,9 +59,9 @@ export {
   type VirtualSystemOptions,
 } from "./testing/virtual_platform.ts";
 export { VirtualNetwork } from "./testing/virtual_network.ts";
-export { type Random, seeded } from "./runtime/system/random.ts";
-export { type BreakingChange, breakingChanges } from "./runtime/model/schema/breaking_changes.ts";
-export { type DataChange, type DataChanges, dataChanges } from "./runtime/model/schema/data_changes.ts";
+export { type Random, seeded } from "./runtime/base/system/random.ts";
+export { type BreakingChange, breakingChanges } from "./runtime/base/schema/breaking_changes.ts";
+export { type DataChange, type DataChanges, dataChanges } from "./runtime/base/schema/data_changes.ts";
 export type { Description } from "./runtime/server/debug.ts";
 
 // Loads the names that declaration files need for inferred types.

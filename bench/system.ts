@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { System } from "../runtime/system/platform.ts";
+import type { System } from "../runtime/base/system/platform.ts";
 
 /** The system of this runtime. */
 export async function system(): Promise<System> {

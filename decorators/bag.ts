@@ -5,14 +5,14 @@
  * @module
  */
 
-import { valueText } from "../runtime/model/errors.ts";
-import type { RecordOptions } from "../runtime/model/event.ts";
-import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
-import type { Interceptor } from "../runtime/model/interceptor.ts";
-import type { JobDefinition } from "../runtime/model/job.ts";
-import type { AnySchema } from "../runtime/model/schema/schema.ts";
-import type { WorkflowContract } from "../runtime/model/workflow.ts";
-import { didYouMean } from "../runtime/util/suggest.ts";
+import { valueText } from "../runtime/base/model/errors.ts";
+import type { RecordOptions } from "../runtime/base/model/event.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../runtime/base/model/definition.ts";
+import type { Interceptor } from "../runtime/base/model/interceptor.ts";
+import type { JobDefinition } from "../runtime/base/model/job.ts";
+import type { AnySchema } from "../runtime/base/schema/schema.ts";
+import type { WorkflowContract } from "../runtime/base/model/workflow.ts";
+import { didYouMean } from "../runtime/base/util/suggest.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
 
 // Bun and Node do not have `Symbol.metadata` yet. Compiled code reads it when a decorated class is evaluated, which is

@@ -18,8 +18,8 @@ import {
   handlerOf,
   pascalCase,
   type ServiceDefinition,
-} from "../runtime/model/definition.ts";
-import { checkNames } from "../runtime/model/policy.ts";
+} from "../runtime/base/model/definition.ts";
+import { checkNames } from "../runtime/base/model/policy.ts";
 import type {
   CheckedMethods,
   Contract,
@@ -32,7 +32,7 @@ import { CALL_OPTIONS, checkCallable, checkEndpointNames, readMethod } from "./e
 import { missingFieldFinder } from "./missing_fields.ts";
 import { Problems } from "./problems.ts";
 
-export type { WorkflowContract } from "../runtime/model/workflow.ts";
+export type { WorkflowContract } from "../runtime/base/model/workflow.ts";
 export type { Calls, Contract, ContractOptions, MethodContract } from "./contract_types.ts";
 
 const RENAME_HINT = `the option name: "…"`;

@@ -5,12 +5,12 @@
  * @module
  */
 
-import { DEFAULT_VERSION, type ServiceDefinition } from "../runtime/model/definition.ts";
-import { errorsProblem } from "../runtime/model/error_options.ts";
-import { valueText } from "../runtime/model/errors.ts";
-import { checkNames } from "../runtime/model/policy.ts";
-import { schemaProblem } from "../runtime/model/schema/schema.ts";
-import { WORKFLOW_CONTRACT_OPTIONS } from "../runtime/model/workflow.ts";
+import { DEFAULT_VERSION, type ServiceDefinition } from "../runtime/base/model/definition.ts";
+import { errorsProblem } from "../runtime/base/model/error_options.ts";
+import { valueText } from "../runtime/base/model/errors.ts";
+import { checkNames } from "../runtime/base/model/policy.ts";
+import { schemaProblem } from "../runtime/base/schema/schema.ts";
+import { WORKFLOW_CONTRACT_OPTIONS } from "../runtime/base/model/workflow.ts";
 import type { MethodContracts, WorkflowContracts } from "./contract_types.ts";
 import type { MissingFieldFinder } from "./missing_fields.ts";
 import type { Problems } from "./problems.ts";

@@ -5,12 +5,12 @@
  * @module
  */
 
-import type { Context } from "../runtime/model/context.ts";
-import type { DataOf, Throws } from "../runtime/model/declared_errors.ts";
-import type { ServiceDefinition } from "../runtime/model/definition.ts";
-import type { Arrived } from "../runtime/model/schema/arrived.ts";
-import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
-import type { WorkflowContract } from "../runtime/model/workflow.ts";
+import type { Context } from "../runtime/base/model/context.ts";
+import type { DataOf, Throws } from "../runtime/base/model/declared_errors.ts";
+import type { ServiceDefinition } from "../runtime/base/model/definition.ts";
+import type { Arrived } from "../runtime/base/schema/arrived.ts";
+import type { StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
+import type { WorkflowContract } from "../runtime/base/model/workflow.ts";
 import type { MethodOptions } from "./options.ts";
 import type { RouteFit } from "./route_types.ts";
 import type { Misfit, Parsed, Wire } from "./types.ts";

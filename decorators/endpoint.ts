@@ -4,17 +4,17 @@
  * @module
  */
 
-import { RESERVED_MEMBERS } from "../runtime/model/call.ts";
+import { RESERVED_MEMBERS } from "../runtime/base/model/call.ts";
 import {
   checkMethodName,
   type EndpointDefinition,
   pascalCase,
   timeoutProblem,
-} from "../runtime/model/definition.ts";
-import { errorsProblem } from "../runtime/model/error_options.ts";
-import { parseHttpRoute, withHttpOptions } from "../runtime/model/http_route.ts";
-import { type Interceptor, interceptorsProblem } from "../runtime/model/interceptor.ts";
-import { schemaProblem } from "../runtime/model/schema/schema.ts";
+} from "../runtime/base/model/definition.ts";
+import { errorsProblem } from "../runtime/base/model/error_options.ts";
+import { parseHttpRoute, withHttpOptions } from "../runtime/base/model/http_route.ts";
+import { type Interceptor, interceptorsProblem } from "../runtime/base/model/interceptor.ts";
+import { schemaProblem } from "../runtime/base/schema/schema.ts";
 import type { MethodOptions } from "./options.ts";
 import { type At, checkStrings, type Problems } from "./problems.ts";
 import { withStreamOptions } from "./stream_options.ts";

@@ -8,9 +8,9 @@ import {
   DEFAULT_VERSION,
   type EndpointDefinition,
   type ServiceDefinition,
-} from "../runtime/model/definition.ts";
-import { type Interceptor, interceptorsProblem } from "../runtime/model/interceptor.ts";
-import { WORKFLOW_CONTRACT_OPTIONS, type WorkflowContract } from "../runtime/model/workflow.ts";
+} from "../runtime/base/model/definition.ts";
+import { type Interceptor, interceptorsProblem } from "../runtime/base/model/interceptor.ts";
+import { WORKFLOW_CONTRACT_OPTIONS, type WorkflowContract } from "../runtime/base/model/workflow.ts";
 import type { Problems } from "./problems.ts";
 
 /** What the members of an implementing class declare. It does not include the options of `@Service`. */

@@ -52,24 +52,24 @@ export type {
   ServiceTls,
 } from "../runtime/config/options.ts";
 export type { Mesh } from "../runtime/mesh/mesh.ts";
-export type { Mistakes } from "../runtime/model/call_stats.ts";
-export type { OwnFlag, OwnFlags, OwnFlagValues } from "../runtime/model/custom_flags.ts";
-export type { DataOf } from "../runtime/model/declared_errors.ts";
-export type { ImplementedBy } from "../runtime/model/definition.ts";
-export type { ScheduledQuery, UntypedEvent } from "../runtime/model/event.ts";
-export type { GuardCredential, GuardDescription } from "../runtime/model/guard_description.ts";
-export type { Job } from "../runtime/model/job.ts";
-export type { CallPolicy } from "../runtime/model/policy.ts";
-export type { PolicyProvider } from "../runtime/model/policy_provider.ts";
-export type { BucketDescription, DeclaredBucket } from "../runtime/model/schema/declared_buckets.ts";
-export type { EndpointDescription, ErrorDescription } from "../runtime/model/schema/description.ts";
-export type { Share } from "../runtime/model/senders.ts";
+export type { Mistakes } from "../runtime/base/model/call_stats.ts";
+export type { OwnFlag, OwnFlags, OwnFlagValues } from "../runtime/base/model/custom_flags.ts";
+export type { DataOf } from "../runtime/base/model/declared_errors.ts";
+export type { ImplementedBy } from "../runtime/base/model/definition.ts";
+export type { ScheduledQuery, UntypedEvent } from "../runtime/base/model/event.ts";
+export type { GuardCredential, GuardDescription } from "../runtime/base/model/guard_description.ts";
+export type { Job } from "../runtime/base/model/job.ts";
+export type { CallPolicy } from "../runtime/base/model/policy.ts";
+export type { PolicyProvider } from "../runtime/base/model/policy_provider.ts";
+export type { BucketDescription, DeclaredBucket } from "../runtime/base/schema/declared_buckets.ts";
+export type { EndpointDescription, ErrorDescription } from "../runtime/base/schema/description.ts";
+export type { Share } from "../runtime/base/model/senders.ts";
 export type {
   ExportedJournal,
   WorkflowContract,
   WorkflowDescription,
   WorkflowMethod,
-} from "../runtime/model/workflow.ts";
+} from "../runtime/base/model/workflow.ts";
 export type {
   Advertised,
   ConfiguredPlugin,
@@ -80,7 +80,7 @@ export type {
 } from "../runtime/plugin/plugin.ts";
 export type { DenoKvRegistryOptions } from "../runtime/registry/denokv/store.ts";
 export type { RecordHub } from "../runtime/registry/hub.ts";
-export type { Zlib } from "../runtime/registry/mdns/payload.ts";
+export type { Zlib } from "../interop/go_micro/mdns/payload.ts";
 export type { ExpiredRecords, RegisterOptions } from "../runtime/registry/registry.ts";
 export type {
   Arrival,
@@ -92,15 +92,15 @@ export type {
   SiteEntryPointOptions,
   Upgrade,
   Web,
-} from "../runtime/rest/web.ts";
+} from "../runtime/service/web.ts";
 export type { EjectionPolicy } from "../runtime/selector/ejection.ts";
 export type { Outcome, Pick, Selector } from "../runtime/selector/selector.ts";
 export type { Description, LatencyCounts, Stats, Traffic } from "../runtime/server/debug.ts";
 export type { App, FetchApp, RouteEnv, Routes } from "../runtime/service/routes.ts";
 export type { Service, SubscribeToOptions } from "../runtime/service/service.ts";
-export type { Cors, CorsOptions, Page, PageHeaders } from "../runtime/system/cors.ts";
-export type { LogFormat } from "../runtime/system/logger.ts";
-export type { PackageName, Packages } from "../runtime/system/packages.ts";
+export type { Cors, CorsOptions, Page, PageHeaders } from "../runtime/base/http/cors.ts";
+export type { LogFormat } from "../runtime/base/log/logger.ts";
+export type { PackageName, Packages } from "../runtime/base/system/packages.ts";
 export type { RequestRecorder } from "../runtime/tracing/requests.ts";
 export type { MuonOptions } from "../runtime/transport/muon_v1/connections.ts";
 export type { WireOptions } from "../runtime/transport/muon_v1/limits.ts";
@@ -127,13 +127,13 @@ export type { CallParent } from "../runtime/client/client_core.ts";
 export type { Detachment, DetachmentOptions } from "../runtime/client/detachment.ts";
 export type { SignalCalls } from "../runtime/client/signal_calls.ts";
 export type { Codec, Marshal } from "../runtime/codec/codec.ts";
-export type { Values } from "../runtime/model/context.ts";
-export type { Attempt, MuonErrorOptions, Where } from "../runtime/model/errors.ts";
-export type { MetadataInit } from "../runtime/model/metadata.ts";
-export type { RecentTotals } from "../runtime/model/recent_counts.ts";
-export type { EndpointRecord, Node, ServiceRecord } from "../runtime/model/record/record.ts";
-export type { Candidate, PickContext, Strategy, Weight } from "../runtime/model/selection.ts";
-export type { SiteReport, SiteStats } from "../runtime/model/site_stats.ts";
+export type { Values } from "../runtime/base/model/context.ts";
+export type { Attempt, MuonErrorOptions, Where } from "../runtime/base/model/errors.ts";
+export type { MetadataInit } from "../runtime/base/model/metadata.ts";
+export type { RecentTotals } from "../runtime/base/model/recent_counts.ts";
+export type { EndpointRecord, Node, ServiceRecord } from "../runtime/base/model/record/record.ts";
+export type { Candidate, PickContext, Strategy, Weight } from "../runtime/base/model/selection.ts";
+export type { SiteReport, SiteStats } from "../runtime/base/model/site_stats.ts";
 export type {
   OpenSpan,
   OverGrpc,
@@ -146,11 +146,15 @@ export type {
   SpanRecorder,
   SpanStart,
   ValueCodec,
-} from "../runtime/model/span.ts";
+} from "../runtime/base/model/span.ts";
 export type { RegistryEvent, WatchOptions } from "../runtime/registry/registry.ts";
 export type { Outgoing, Parent } from "../runtime/server/server_call.ts";
-export type { Clock, Timer } from "../runtime/system/clock.ts";
-export type { NativeConnection, NativeOptions, SocketAcceptance } from "../runtime/system/native_server.ts";
-export type { System } from "../runtime/system/platform.ts";
-export type { SiteNeeds, SiteProtocol } from "../runtime/system/protocol_router.ts";
+export type { Clock, Timer } from "../runtime/base/system/clock.ts";
+export type {
+  NativeConnection,
+  NativeOptions,
+  SocketAcceptance,
+} from "../runtime/base/http/native_server.ts";
+export type { System } from "../runtime/base/system/platform.ts";
+export type { SiteNeeds, SiteProtocol } from "../runtime/base/http/protocol_router.ts";
 export type { CallRepeater } from "../runtime/client/client_core.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Interceptor } from "../runtime/model/interceptor.ts";
+import type { Interceptor } from "../runtime/base/model/interceptor.ts";
 import type { MemberNote } from "./bag.ts";
 
 /**

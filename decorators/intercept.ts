@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Interceptor } from "../runtime/model/interceptor.ts";
+import type { Interceptor } from "../runtime/base/model/interceptor.ts";
 import { isStandard, noteMember } from "./bag.ts";
 import type { AnyMethod, InstanceSide, PublicMember } from "./types.ts";
 

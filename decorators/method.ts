@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { ErrorDeclarations } from "../runtime/model/declared_errors.ts";
-import type { Kind } from "../runtime/model/endpoint.ts";
+import type { ErrorDeclarations } from "../runtime/base/model/declared_errors.ts";
+import type { Kind } from "../runtime/base/model/endpoint.ts";
 import { given, type MethodNote, noteMember, optionsProblem, unknownOptionProblems } from "./bag.ts";
 import type { MethodOptions } from "./options.ts";
 import type { RouteFit } from "./route_types.ts";

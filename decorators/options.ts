@@ -4,16 +4,16 @@
  * @module
  */
 
-import type { ErrorDeclarations } from "../runtime/model/declared_errors.ts";
-import type { Edition } from "../runtime/model/edition.ts";
-import type { Kind } from "../runtime/model/endpoint.ts";
-import type { Status } from "../runtime/model/errors.ts";
-import type { ReadFrom } from "../runtime/model/event.ts";
-import type { HttpOptions } from "../runtime/model/http_route.ts";
-import type { Interceptor } from "../runtime/model/interceptor.ts";
-import type { RetryPolicy } from "../runtime/model/policy.ts";
-import type { AnyResource } from "../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
+import type { ErrorDeclarations } from "../runtime/base/model/declared_errors.ts";
+import type { Edition } from "../runtime/base/model/edition.ts";
+import type { Kind } from "../runtime/base/model/endpoint.ts";
+import type { Status } from "../runtime/base/model/errors.ts";
+import type { ReadFrom } from "../runtime/base/model/event.ts";
+import type { HttpOptions } from "../runtime/base/model/http_route.ts";
+import type { Interceptor } from "../runtime/base/model/interceptor.ts";
+import type { RetryPolicy } from "../runtime/base/model/policy.ts";
+import type { AnyResource } from "../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
 import type { MaybeSchema } from "./types.ts";
 
 /** Options of `@Service`. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isValue } from "../runtime/model/metadata.ts";
+import { isValue } from "../runtime/base/model/metadata.ts";
 
 /** A list of mistakes. */
 export class Problems {

@@ -8,9 +8,9 @@ import type {
   EndpointDefinition,
   ServiceDefinition,
   SubscriptionDefinition,
-} from "../runtime/model/definition.ts";
-import type { Interceptor } from "../runtime/model/interceptor.ts";
-import type { AnySchema } from "../runtime/model/schema/schema.ts";
+} from "../runtime/base/model/definition.ts";
+import type { Interceptor } from "../runtime/base/model/interceptor.ts";
+import type { AnySchema } from "../runtime/base/schema/schema.ts";
 
 /**
  * Freezes a definition. `JSON.stringify` and `console.log`, on Deno, Bun and Node, then show the name of a schema's

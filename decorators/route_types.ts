@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { HttpMethod } from "../runtime/model/http_route.ts";
+import type { HttpMethod } from "../runtime/base/model/http_route.ts";
 import type { Misfit, Wire } from "./types.ts";
 
 /**

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { editionProblem } from "../runtime/model/edition.ts";
-import { messageOf, valueText } from "../runtime/model/errors.ts";
+import { editionProblem } from "../runtime/base/model/edition.ts";
+import { messageOf, valueText } from "../runtime/base/model/errors.ts";
 import {
   checkHandlerName,
   checkServiceName,
@@ -21,20 +21,20 @@ import {
   type ServiceDefinition,
   type SubscriptionDefinition,
   timeoutProblem,
-} from "../runtime/model/definition.ts";
-import { passOnProblem } from "../runtime/model/error_options.ts";
-import { type Interceptor, interceptorsProblem } from "../runtime/model/interceptor.ts";
-import type { JobDefinition } from "../runtime/model/job.ts";
-import { isKey } from "../runtime/model/metadata.ts";
-import { type AnyResource, usesProblem } from "../runtime/model/resource.ts";
-import type { WorkflowContract } from "../runtime/model/workflow.ts";
+} from "../runtime/base/model/definition.ts";
+import { passOnProblem } from "../runtime/base/model/error_options.ts";
+import { type Interceptor, interceptorsProblem } from "../runtime/base/model/interceptor.ts";
+import type { JobDefinition } from "../runtime/base/model/job.ts";
+import { isKey } from "../runtime/base/model/metadata.ts";
+import { type AnyResource, usesProblem } from "../runtime/base/model/resource.ts";
+import type { WorkflowContract } from "../runtime/base/model/workflow.ts";
 import { checkCallable, checkEndpointNames, compact, readInterceptors, readMethod } from "./endpoint.ts";
 import { checkImplementation, implemented } from "./implemented.ts";
 import { withInheritedInterceptors } from "./inherited_interceptors.ts";
 import { type At, checkStrings, Problems } from "./problems.ts";
 import { type Class, descriptorOf, lineage, nameOf } from "./reflect.ts";
 import { readable } from "./readable.ts";
-import { schemaProblem } from "../runtime/model/schema/schema.ts";
+import { schemaProblem } from "../runtime/base/schema/schema.ts";
 import { type MemberNote, ownNotes, type ServiceNote, type SubscribeNote } from "./bag.ts";
 import type { ServiceOf } from "./types.ts";
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { inspect } from "node:util";
 import { z } from "zod";
-import type { Context } from "../runtime/model/context.ts";
+import type { Context } from "../runtime/base/model/context.ts";
 import { Method } from "./method.ts";
 import { definitionOf, scan } from "./scan.ts";
 import { Service } from "./service.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { ImplementedBy, ServiceDefinition } from "../runtime/model/definition.ts";
-import { valueText } from "../runtime/model/errors.ts";
+import type { ImplementedBy, ServiceDefinition } from "../runtime/base/model/definition.ts";
+import { valueText } from "../runtime/base/model/errors.ts";
 import {
   given,
   isStandard,

@@ -4,12 +4,12 @@
  * @module
  */
 
-import { ENDLESS } from "../runtime/model/endless.ts";
-import { valueText } from "../runtime/model/errors.ts";
-import { HTTP_EVENTS, UPLOAD_MAX_SIZE } from "../runtime/model/http_route.ts";
-import { RESUME_BY } from "../runtime/model/resume.ts";
-import { Shape } from "../runtime/model/schema/json_shape.ts";
-import { jsonSchema } from "../runtime/model/schema/schema.ts";
+import { ENDLESS } from "../runtime/base/model/endless.ts";
+import { valueText } from "../runtime/base/model/errors.ts";
+import { HTTP_EVENTS, UPLOAD_MAX_SIZE } from "../runtime/base/model/http_route.ts";
+import { RESUME_BY } from "../runtime/base/model/resume.ts";
+import { Shape } from "../runtime/base/schema/json_shape.ts";
+import { jsonSchema } from "../runtime/base/schema/schema.ts";
 import type { MethodOptions } from "./options.ts";
 
 const ID_TYPES: readonly string[] = ["string", "number", "integer", "bigint"];

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Topic } from "../runtime/model/context.ts";
-import type { OrTombstone, RecordOptions, UntypedEvent } from "../runtime/model/event.ts";
-import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
+import type { Topic } from "../runtime/base/model/context.ts";
+import type { OrTombstone, RecordOptions, UntypedEvent } from "../runtime/base/model/event.ts";
+import type { AnySchema, StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
 import {
   given,
   isStandard,

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Topic } from "../runtime/model/context.ts";
-import { checkTopicName } from "../runtime/model/definition.ts";
-import { isSchema, type StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
+import type { Topic } from "../runtime/base/model/context.ts";
+import { checkTopicName } from "../runtime/base/model/definition.ts";
+import { isSchema, type StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
 
 /**
  * Creates a topic with a schema for its events. `@Subscribe` and `publish` are checked against it.

@@ -6,11 +6,11 @@
  */
 
 import type { DeliveryResult } from "../runtime/broker/broker.ts";
-import type { Context } from "../runtime/model/context.ts";
-import type { DataOf, DeclaredBy } from "../runtime/model/declared_errors.ts";
-import type { Kind } from "../runtime/model/endpoint.ts";
-import type { Returned, Sendable, Settled } from "../runtime/model/schema/input.ts";
-import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
+import type { Context } from "../runtime/base/model/context.ts";
+import type { DataOf, DeclaredBy } from "../runtime/base/model/declared_errors.ts";
+import type { Kind } from "../runtime/base/model/endpoint.ts";
+import type { Returned, Sendable, Settled } from "../runtime/base/schema/input.ts";
+import type { AnySchema, StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
 
 /** A unary method. */
 export type UnaryHandler<I, O> = (input: I, ctx: Context) => O | Promise<O>;

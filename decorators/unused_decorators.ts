@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../runtime/model/definition.ts";
+import type { ServiceDefinition } from "../runtime/base/model/definition.ts";
 import { type Notes, ownNotes } from "./bag.ts";
 import { lineage, nameOf } from "./reflect.ts";
 

@@ -69,7 +69,7 @@ export type {
 export { accountOf, allow, allowAnyone } from "./auth/allow.ts";
 export { allowPublic } from "./auth/allow_public.ts";
 export { describeGuard } from "./auth/describe_guard.ts";
-export type { GuardCredential, GuardDescription } from "../runtime/model/guard_description.ts";
+export type { GuardCredential, GuardDescription } from "../runtime/base/model/guard_description.ts";
 export { clearTokenCookie, setTokenCookie, tokenOf } from "./auth/token_cookie.ts";
 export type {
   Account,
@@ -84,7 +84,7 @@ export { type Auth, auth } from "./auth/authenticator.ts";
 export { osCredentials, serviceToken, type ServiceTokenOptions } from "./auth/credentials.ts";
 export { type EndAllOptions, type ExtendOptions, type Sessions, sessions } from "./auth/sessions.ts";
 export { authChanged } from "./auth/layout.ts";
-export type { AuthorOptions, RecordedChange } from "./changes.ts";
+export type { AuthorOptions, RecordedChange } from "./shared/changes.ts";
 export type { Rule } from "./auth/rules.ts";
 export { type Config, config, type ConfigOptions } from "./config/config.ts";
 export { livePolicy } from "./config/policy.ts";
@@ -120,11 +120,11 @@ export type {
   ServiceHealth,
 } from "./monitor/monitor.ts";
 export { monitor, nodeChanged } from "./monitor/service.ts";
-export type { NodeName } from "./nodes/registered_nodes.ts";
-export type { UnreadNode } from "./nodes/recordings.ts";
+export type { NodeName } from "./shared/registered_nodes.ts";
+export type { UnreadNode } from "./shared/recordings.ts";
 export { cached, type CacheOptions } from "./responses/cached.ts";
 export { once, type OnceOptions } from "./responses/once.ts";
-export { limit, type LimitOptions, type SharedLimitOptions } from "./router/limit.ts";
+export { limit, type LimitOptions, type SharedLimitOptions } from "./limits/limit.ts";
 export { routed } from "./router/routed.ts";
 export type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router/router.ts";
 export { router } from "./router/service.ts";

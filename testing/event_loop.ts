@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Clock, outsideOfTime, sleep, type Timer } from "../runtime/system/clock.ts";
+import { type Clock, outsideOfTime, sleep, type Timer } from "../runtime/base/system/clock.ts";
 
 /** The event loop for one run of a simulated process, from its start to its crash. It is also the clock of that process. */
 export class EventLoop implements Clock {

@@ -5,16 +5,16 @@
  */
 
 import { uniqueIdOf } from "../runtime/broker/event_identity.ts";
-import type { PublishOptions } from "../runtime/model/call.ts";
-import { type Context, type Resource, Values } from "../runtime/model/context.ts";
-import { DECLARED_ERROR_DETAIL } from "../runtime/model/declared_detail.ts";
-import { MuonError } from "../runtime/model/errors.ts";
-import { Metadata, type MetadataInit, withHeaders } from "../runtime/model/metadata.ts";
-import { isOnlyBound } from "../runtime/model/resource.ts";
-import { BEARER, tokenScheme } from "../runtime/model/token_scheme.ts";
-import { TRACEPARENT } from "../runtime/model/trace.ts";
-import { SILENT } from "../runtime/system/logger.ts";
-import { checkOptionNames } from "../runtime/util/unknown_options.ts";
+import type { PublishOptions } from "../runtime/base/model/call.ts";
+import { type Context, type Resource, Values } from "../runtime/base/model/context.ts";
+import { DECLARED_ERROR_DETAIL } from "../runtime/base/model/declared_detail.ts";
+import { MuonError } from "../runtime/base/model/errors.ts";
+import { Metadata, type MetadataInit, withHeaders } from "../runtime/base/model/metadata.ts";
+import { isOnlyBound } from "../runtime/base/model/resource.ts";
+import { BEARER, tokenScheme } from "../runtime/base/model/token_scheme.ts";
+import { TRACEPARENT } from "../runtime/base/model/trace.ts";
+import { SILENT } from "../runtime/base/log/logger.ts";
+import { checkOptionNames } from "../runtime/base/util/unknown_options.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 
 /** Options of {@link fakeContext}. Any member of a `Context` that you pass replaces the fake's default for that member. */

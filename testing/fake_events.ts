@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { PublishOptions } from "../runtime/model/call.ts";
-import type { Topic } from "../runtime/model/context.ts";
+import type { PublishOptions } from "../runtime/base/model/call.ts";
+import type { Topic } from "../runtime/base/model/context.ts";
 
 /** A topic, or its name. */
 export type TopicOrName = Pick<Topic, "name"> | string;

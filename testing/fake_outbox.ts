@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { PublishOptions } from "../runtime/model/call.ts";
-import { valueText } from "../runtime/model/errors.ts";
-import { checkNames } from "../runtime/model/policy.ts";
+import type { PublishOptions } from "../runtime/base/model/call.ts";
+import { valueText } from "../runtime/base/model/errors.ts";
+import { checkNames } from "../runtime/base/model/policy.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 
 type SyncOrAsyncResult<T, Sync extends boolean> = Sync extends true ? T : Promise<T>;

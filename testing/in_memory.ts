@@ -6,12 +6,12 @@
 
 import { eventKeeping } from "../runtime/broker/kept/driver.ts";
 import type { MeshOptions } from "../runtime/config/options.ts";
-import { valueText } from "../runtime/model/errors.ts";
-import { checkNames } from "../runtime/model/policy.ts";
-import type { Clock } from "../runtime/system/clock.ts";
-import { uuid } from "../runtime/system/entropy.ts";
-import type { Platform, System } from "../runtime/system/platform.ts";
-import { sharedBy } from "../runtime/util/shared.ts";
+import { valueText } from "../runtime/base/model/errors.ts";
+import { checkNames } from "../runtime/base/model/policy.ts";
+import type { Clock } from "../runtime/base/system/clock.ts";
+import { uuid } from "../runtime/base/system/entropy.ts";
+import type { Platform, System } from "../runtime/base/system/platform.ts";
+import { sharedBy } from "../runtime/base/util/shared.ts";
 
 /** Options of {@link inMemory}. */
 export interface InMemoryOptions {

@@ -8,7 +8,7 @@ import { z } from "zod";
 import { connect, createService, jsonLogger, type Mesh, type MeshOptions, SILENT, system } from "../mod.ts";
 import { databases } from "../os/db/databases.ts";
 import { kv } from "../os/mod.ts";
-import { UserKey } from "../runtime/system/user_key.ts";
+import { UserKey } from "../runtime/base/system/user_key.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../testing.ts";
 import { spawnOn } from "../tests/support/processes.ts";
 import { currentRuntime } from "../tools/runtimes.ts";

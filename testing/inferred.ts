@@ -5,14 +5,14 @@
  * @module
  */
 
-export type { Http2ServerOptions } from "../runtime/http2/server.ts";
+export type { Http2ServerOptions } from "../runtime/base/http/http2/server.ts";
 export type {
   FetchProtocol,
   ProtocolRouter,
   Refusal,
   SocketProtocol,
-} from "../runtime/system/protocol_router.ts";
+} from "../runtime/base/http/protocol_router.ts";
 export type { EventLoop } from "./event_loop.ts";
 export type { Channel, NetworkFaults } from "./network_faults.ts";
 export type { VirtualLink } from "./virtual_link.ts";
-export type { Upload } from "../runtime/model/upload.ts";
+export type { Upload } from "../runtime/base/model/upload.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Clock } from "../runtime/system/clock.ts";
-import type { Random } from "../runtime/system/random.ts";
+import type { Clock } from "../runtime/base/system/clock.ts";
+import type { Random } from "../runtime/base/system/random.ts";
 import type { EventLoop } from "./event_loop.ts";
 
 /** The quality of a simulated network. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MAX_DELAY } from "../runtime/system/clock.ts";
+import { MAX_DELAY } from "../runtime/base/system/clock.ts";
 
 // Capture the real timer functions at import time, because a test may replace them later.
 // deno-lint-ignore muon/globals

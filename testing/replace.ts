@@ -4,7 +4,7 @@
  * @module
  */
 
-import { REPLACES, type Resource, resourceProblem } from "../runtime/model/resource.ts";
+import { REPLACES, type Resource, resourceProblem } from "../runtime/base/model/resource.ts";
 
 /** The type of a fake for a `T`: an object with some of the public members of `T`. */
 export type Fake<T> = T extends Promise<infer Opened> ? Promise<Fake<Opened>>

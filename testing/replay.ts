@@ -5,8 +5,8 @@
  */
 
 import { scan } from "../decorators/scan.ts";
-import { storedNameOf } from "../runtime/model/job.ts";
-import type { ExportedJournal } from "../runtime/model/workflow.ts";
+import { storedNameOf } from "../runtime/base/model/job.ts";
+import type { ExportedJournal } from "../runtime/base/model/workflow.ts";
 import { memberOf } from "../runtime/server/table.ts";
 import { realTurn } from "./turns.ts";
 

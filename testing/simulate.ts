@@ -5,9 +5,9 @@
  */
 
 import { system } from "../preset.ts";
-import { messageOf } from "../runtime/model/errors.ts";
-import { sleep } from "../runtime/system/clock.ts";
-import { checkOptionNames } from "../runtime/util/unknown_options.ts";
+import { messageOf } from "../runtime/base/model/errors.ts";
+import { sleep } from "../runtime/base/system/clock.ts";
+import { checkOptionNames } from "../runtime/base/util/unknown_options.ts";
 import { Simulation, type SimulationResult, type World } from "./simulation.ts";
 
 /** Options of {@link simulate}. */

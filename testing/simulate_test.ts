@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { System } from "../plugin.ts";
 import { simulate, type Simulation, SimulationError, VirtualClock, type World } from "../testing.ts";
-import { below, seeded } from "../runtime/system/random.ts";
+import { below, seeded } from "../runtime/base/system/random.ts";
 
 const once = (world: World) => simulate(world, { seeds: 1, verify: false });
 

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { type Clock, sleep } from "../runtime/system/clock.ts";
-import type { SqlDatabase } from "../runtime/system/database.ts";
-import { uuid } from "../runtime/system/entropy.ts";
-import type { Files, System } from "../runtime/system/platform.ts";
-import type { Random } from "../runtime/system/random.ts";
+import { type Clock, sleep } from "../runtime/base/system/clock.ts";
+import type { SqlDatabase } from "../runtime/base/system/database.ts";
+import { uuid } from "../runtime/base/system/entropy.ts";
+import type { Files, System } from "../runtime/base/system/platform.ts";
+import type { Random } from "../runtime/base/system/random.ts";
 import type { EventLoop } from "./event_loop.ts";
 import { VirtualFiles } from "./virtual_platform.ts";
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { type Clock, sleep } from "../runtime/system/clock.ts";
-import type { StopSignal, System } from "../runtime/system/platform.ts";
-import { below, type Random, seeded } from "../runtime/system/random.ts";
+import { type Clock, sleep } from "../runtime/base/system/clock.ts";
+import type { StopSignal, System } from "../runtime/base/system/platform.ts";
+import { below, type Random, seeded } from "../runtime/base/system/random.ts";
 import { EventLoop } from "./event_loop.ts";
 import { type NetworkConditions, NetworkFaults } from "./network_faults.ts";
 import { SimulatedDisk } from "./simulated_disk.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Clock, Timer, TimerOptions } from "../runtime/system/clock.ts";
-import { type HeapTimer, TimerHeap } from "../runtime/util/timer_heap.ts";
-import { checkOptionNames } from "../runtime/util/unknown_options.ts";
+import type { Clock, Timer, TimerOptions } from "../runtime/base/system/clock.ts";
+import { type HeapTimer, TimerHeap } from "../runtime/base/util/timer_heap.ts";
+import { checkOptionNames } from "../runtime/base/util/unknown_options.ts";
 import { RealWork } from "./real_work.ts";
 import { realTurn } from "./turns.ts";
 

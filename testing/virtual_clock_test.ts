@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sleep } from "../runtime/system/clock.ts";
+import { sleep } from "../runtime/base/system/clock.ts";
 import { VirtualClock } from "./virtual_clock.ts";
 
 test("a virtual clock does not move until it is advanced", async () => {

@@ -28,7 +28,7 @@ import {
   Workflow,
   workflows,
 } from "../os/mod.ts";
-import { sleep } from "../runtime/system/clock.ts";
+import { sleep } from "../runtime/base/system/clock.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../testing.ts";
 
 const DAY = 86_400_000;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { untilAborted } from "../runtime/util/async.ts";
+import { untilAborted } from "../runtime/base/util/async.ts";
 import type { Channel } from "./network_faults.ts";
 import type { Route } from "./virtual_ports.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { DatagramOptions, DatagramSocket } from "../runtime/system/platform.ts";
+import type { DatagramOptions, DatagramSocket } from "../runtime/base/system/platform.ts";
 import type { EventLoop } from "./event_loop.ts";
 import type { NetworkFaults } from "./network_faults.ts";
 import type { Turns } from "./turns.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError, withReason } from "../runtime/model/errors.ts";
-import { Http2Server, type Http2ServerOptions } from "../runtime/http2/server.ts";
+import { MuonError, withReason } from "../runtime/base/model/errors.ts";
+import { Http2Server, type Http2ServerOptions } from "../runtime/base/http/http2/server.ts";
 import type {
   ByteSocket,
   Host,
@@ -14,12 +14,12 @@ import type {
   Peer,
   Protocol,
   RequestHead,
-} from "../runtime/system/host.ts";
-import { draining, failed, ProtocolRouter, toResponse } from "../runtime/system/protocol_router.ts";
-import type { DialSocketOptions, DialWebSocketOptions } from "../runtime/system/platform.ts";
-import { LIMITS } from "../runtime/model/policy.ts";
-import { StartError } from "../runtime/system/start_error.ts";
-import { untilAborted } from "../runtime/util/async.ts";
+} from "../runtime/base/http/host.ts";
+import { draining, failed, ProtocolRouter, toResponse } from "../runtime/base/http/protocol_router.ts";
+import type { DialSocketOptions, DialWebSocketOptions } from "../runtime/base/system/platform.ts";
+import { LIMITS } from "../runtime/base/model/policy.ts";
+import { StartError } from "../runtime/base/system/start_error.ts";
+import { untilAborted } from "../runtime/base/util/async.ts";
 import type { EventLoop } from "./event_loop.ts";
 import type { NetworkFaults } from "./network_faults.ts";
 import { MicrotaskTurns } from "./turns.ts";

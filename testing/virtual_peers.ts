@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isLoopback } from "../runtime/system/host_port.ts";
+import { isLoopback } from "../runtime/base/system/host_port.ts";
 import {
   type Cipher,
   formatPeer,
@@ -14,7 +14,7 @@ import {
   type PeerPort,
   type PeerPortOptions,
   type Peers,
-} from "../runtime/system/peers.ts";
+} from "../runtime/base/system/peers.ts";
 import type { EventLoop } from "./event_loop.ts";
 import type { Channel } from "./network_faults.ts";
 import type { VirtualLink } from "./virtual_link.ts";

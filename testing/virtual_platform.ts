@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Clock } from "../runtime/system/clock.ts";
-import type { Entropy } from "../runtime/system/entropy.ts";
-import type { ByteSocket, Host, HostOptions, MessageSocket } from "../runtime/system/host.ts";
+import type { Clock } from "../runtime/base/system/clock.ts";
+import type { Entropy } from "../runtime/base/system/entropy.ts";
+import type { ByteSocket, Host, HostOptions, MessageSocket } from "../runtime/base/http/host.ts";
 import type {
   Datagrams,
   DialSocketOptions,
@@ -16,9 +16,9 @@ import type {
   Platform,
   StopSignal,
   System,
-} from "../runtime/system/platform.ts";
-import { type Random, seeded } from "../runtime/system/random.ts";
-import { checkOptionNames } from "../runtime/util/unknown_options.ts";
+} from "../runtime/base/system/platform.ts";
+import { type Random, seeded } from "../runtime/base/system/random.ts";
+import { checkOptionNames } from "../runtime/base/util/unknown_options.ts";
 import { EventLoop } from "./event_loop.ts";
 import { VirtualClock } from "./virtual_clock.ts";
 import { MicrotaskTurns } from "./turns.ts";

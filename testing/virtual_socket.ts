@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ByteSocket, MessageSocket, MessageSocketEvents } from "../runtime/system/host.ts";
+import type { ByteSocket, MessageSocket, MessageSocketEvents } from "../runtime/base/http/host.ts";
 import type { Channel } from "./network_faults.ts";
 import type { Turns } from "./turns.ts";
 import type { Route } from "./virtual_ports.ts";

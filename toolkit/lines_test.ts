@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { below, seeded } from "../runtime/system/random.ts";
+import { below, seeded } from "../runtime/base/system/random.ts";
 import { linesOf } from "./lines.ts";
 
 test("the lines are the same wherever the chunks end, with a byte order mark and with CRLF", async () => {

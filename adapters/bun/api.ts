@@ -7,7 +7,7 @@
  * @module
  */
 
-import type { NodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
+import type { NodeTlsOptions } from "../../runtime/base/system/tls_options.ts";
 
 /** A WebSocket that `Bun.serve` accepted. */
 export interface BunServerSocket<Data> {

@@ -6,7 +6,7 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 
 /** How long an origin is avoided, in ms. If Bun keeps a dead connection for longer, the origin is avoided again. */
 const AVOID_DURATION = 360_000;

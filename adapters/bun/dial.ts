@@ -4,11 +4,11 @@
  * @module
  */
 
-import { nodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { MessageSocket } from "../../runtime/system/host.ts";
-import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
+import { nodeTlsOptions } from "../../runtime/base/system/tls_options.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { MessageSocket } from "../../runtime/base/http/host.ts";
+import type { DialWebSocketOptions } from "../../runtime/base/system/platform.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 import { isBunBefore } from "../machine/old_bun.ts";
 import { badAnswer, noConnection, noSubprotocol } from "../web/dial_error.ts";

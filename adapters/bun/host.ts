@@ -5,9 +5,9 @@
  */
 
 import process from "node:process";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { isPromise } from "../../runtime/util/async.ts";
-import { looseText, utf8 } from "../../runtime/util/bytes.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
+import { looseText, utf8 } from "../../runtime/base/util/bytes.ts";
 import type {
   BareAnswer,
   BareSignal,
@@ -17,16 +17,16 @@ import type {
   Peer,
   Protocol,
   RequestHead,
-} from "../../runtime/system/host.ts";
+} from "../../runtime/base/http/host.ts";
 import {
   asksForSocket,
   draining,
   ProtocolRouter,
   type SocketProtocol,
   toResponse,
-} from "../../runtime/system/protocol_router.ts";
-import { responseOf } from "../../runtime/system/response.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
+} from "../../runtime/base/http/protocol_router.ts";
+import { responseOf } from "../../runtime/base/http/response.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { isBunBefore } from "../machine/old_bun.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { EventSocket } from "../web/event_socket.ts";

@@ -7,7 +7,7 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import { LINGER } from "../web/bounds.ts";
 
 /**

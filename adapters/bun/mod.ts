@@ -5,9 +5,9 @@
  */
 
 import process from "node:process";
-import type { HostOptions } from "../../runtime/system/host.ts";
-import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
-import type { DialTlsOptions, RunInContext, System } from "../../runtime/system/platform.ts";
+import type { HostOptions } from "../../runtime/base/http/host.ts";
+import type { SiteHostOptions } from "../../runtime/base/http/native_server.ts";
+import type { DialTlsOptions, RunInContext, System } from "../../runtime/base/system/platform.ts";
 import { machineClock } from "../machine/clock.ts";
 import { machineFiles } from "../machine/files.ts";
 import {

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { LIMITS } from "../../runtime/model/policy.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { NativeConnection, SiteHostOptions } from "../../runtime/system/native_server.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { NativeConnection, SiteHostOptions } from "../../runtime/base/http/native_server.ts";
 import { hostPort } from "../web/address.ts";
 import { GracefulStop } from "../web/graceful_stop.ts";
 import { NativeHost } from "../web/native_host.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { SocketAcceptance } from "../../runtime/system/native_server.ts";
+import type { SocketAcceptance } from "../../runtime/base/http/native_server.ts";
 import type { BunServerSocket, BunSocketHandler } from "./api.ts";
 import { BunSocket } from "./host.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { RunInContext } from "../../runtime/system/platform.ts";
+import type { RunInContext } from "../../runtime/base/system/platform.ts";
 import { captureContext as captureWithNode } from "../machine/async_context.ts";
 
 /** The functions with which Deno's own modules switch contexts. */

@@ -8,8 +8,8 @@
 
 import process from "node:process";
 import { setImmediate } from "node:timers";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { Platform } from "../../runtime/system/platform.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { Platform } from "../../runtime/base/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 
 /** A chain of event loop turns is measured in stretches of this length, in ms. A backlog is paused after each stretch. */

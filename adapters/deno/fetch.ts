@@ -4,9 +4,9 @@
  * @module
  */
 
-import { isError } from "../../runtime/model/errors.ts";
-import { keepAbortable } from "../../runtime/system/fetch.ts";
-import type { DialTlsOptions } from "../../runtime/system/platform.ts";
+import { isError } from "../../runtime/base/model/errors.ts";
+import { keepAbortable } from "../../runtime/base/http/fetch.ts";
+import type { DialTlsOptions } from "../../runtime/base/system/platform.ts";
 
 /** Cached by certificates, so that connections are reused. */
 const pools = new Map<string, Pool>();

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { FileInfo, Files, FollowsLinks } from "../../runtime/system/platform.ts";
+import type { FileInfo, Files, FollowsLinks } from "../../runtime/base/system/platform.ts";
 import { absolute, unlessExists, unlessMissing, watchPath } from "../machine/paths.ts";
 
 /** The machine's file system on Deno. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
-import { isPromise } from "../../runtime/util/async.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
 import type {
   BareAnswer,
   Host,
@@ -13,15 +13,15 @@ import type {
   Peer,
   Protocol,
   RequestHead,
-} from "../../runtime/system/host.ts";
+} from "../../runtime/base/http/host.ts";
 import {
   asksForSocket,
   draining,
   type FetchProtocol,
   ProtocolRouter,
   toResponse,
-} from "../../runtime/system/protocol_router.ts";
-import { responseOf } from "../../runtime/system/response.ts";
+} from "../../runtime/base/http/protocol_router.ts";
+import { responseOf } from "../../runtime/base/http/response.ts";
 import { hostPort } from "../web/address.ts";
 import { lateRequests } from "../web/late_requests.ts";
 import { broken, type Report, reporter } from "../web/report.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { DenoKvStore } from "../../runtime/system/kv_store.ts";
+import type { DenoKvStore } from "../../runtime/base/system/kv_store.ts";
 import { openNpmKv } from "../machine/kv.ts";
 
 /**

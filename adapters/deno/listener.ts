@@ -4,12 +4,12 @@
  * @module
  */
 
-import { LIMITS } from "../../runtime/model/policy.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { HostOptions, MessageSocket } from "../../runtime/system/host.ts";
-import { hasTelemetry } from "../../runtime/system/packages.ts";
-import { DENO_IDLE_TIMEOUT } from "../../runtime/system/pings.ts";
-import { StartError } from "../../runtime/system/start_error.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { HostOptions, MessageSocket } from "../../runtime/base/http/host.ts";
+import { hasTelemetry } from "../../runtime/base/system/packages.ts";
+import { DENO_IDLE_TIMEOUT } from "../../runtime/base/http/pings.ts";
+import { StartError } from "../../runtime/base/system/start_error.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { BACKLOG } from "../web/bounds.ts";

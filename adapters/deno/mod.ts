@@ -4,11 +4,11 @@
  * @module
  */
 
-import { messageOf } from "../../runtime/model/errors.ts";
-import { type Clock, leftoversOf } from "../../runtime/system/clock.ts";
-import type { Host } from "../../runtime/system/host.ts";
-import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
+import { type Clock, leftoversOf } from "../../runtime/base/system/clock.ts";
+import type { Host } from "../../runtime/base/http/host.ts";
+import type { SiteHostOptions } from "../../runtime/base/http/native_server.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import { captureContext, contextResetter, contextValues } from "./async_context.ts";
 import { machineClock } from "../machine/clock.ts";
 import {

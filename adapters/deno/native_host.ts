@@ -4,10 +4,10 @@
  * @module
  */
 
-import { LIMITS } from "../../runtime/model/policy.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { HostOptions } from "../../runtime/system/host.ts";
-import type { SocketAcceptance } from "../../runtime/system/native_server.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { HostOptions } from "../../runtime/base/http/host.ts";
+import type { SocketAcceptance } from "../../runtime/base/http/native_server.ts";
 import { GracefulStop } from "../web/graceful_stop.ts";
 import { NativeHost } from "../web/native_host.ts";
 import { DenoListener, type Info } from "./listener.ts";

@@ -5,7 +5,7 @@
  */
 
 import process from "node:process";
-import { loadOnce } from "../../runtime/util/async.ts";
+import { loadOnce } from "../../runtime/base/util/async.ts";
 
 /** Variables that `ws` reads when it is loaded. They disable its optional native packages. */
 const WS_ENV_VARIABLES = ["WS_NO_BUFFER_UTIL", "WS_NO_UTF_8_VALIDATE"];

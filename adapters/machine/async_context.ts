@@ -6,7 +6,7 @@
 
 import type { AsyncResource } from "node:async_hooks";
 import process from "node:process";
-import type { RunInContext } from "../../runtime/system/platform.ts";
+import type { RunInContext } from "../../runtime/base/system/platform.ts";
 
 let asyncHooks: typeof import("node:async_hooks") | undefined;
 let enterWithChangesResource: boolean | undefined;

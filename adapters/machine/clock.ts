@@ -5,7 +5,7 @@
  */
 
 import { clearTimeout, setTimeout } from "node:timers";
-import { type Clock, LEFTOVERS, MAX_DELAY, type Timer } from "../../runtime/system/clock.ts";
+import { type Clock, LEFTOVERS, MAX_DELAY, type Timer } from "../../runtime/base/system/clock.ts";
 
 // The global, as `node:perf_hooks` is slow to load. It is kept, as the fake timers of test runners replace it.
 const { performance } = globalThis;

@@ -5,7 +5,7 @@
  */
 
 import process from "node:process";
-import type { FileInfo, Files, FollowsLinks } from "../../runtime/system/platform.ts";
+import type { FileInfo, Files, FollowsLinks } from "../../runtime/base/system/platform.ts";
 import { absolute, unlessExists, unlessMissing, watchPath } from "./paths.ts";
 
 /** Looked up at each use: the built package loads this file on Deno, too, which starts faster without `node:fs`. */

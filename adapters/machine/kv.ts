@@ -6,9 +6,9 @@
 
 // deno-lint-ignore-file no-process-global -- importKv needs the global.
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import { type DenoKvStore, isRemoteKv } from "../../runtime/system/kv_store.ts";
-import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
+import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
+import { type DenoKvStore, isRemoteKv } from "../../runtime/base/system/kv_store.ts";
+import { loadPackage, rethrow } from "../../runtime/base/system/packages.ts";
 import { type KvFetcher, kvFetcher } from "./kv_fetcher.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, needed or not.

@@ -2,7 +2,7 @@
 // test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { machineClock } from "./clock.ts";
 import { kvFetcher } from "./kv_fetcher.ts";

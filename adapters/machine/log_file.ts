@@ -6,8 +6,8 @@
 
 import { resolve } from "node:path";
 import process from "node:process";
-import { messageOf } from "../../runtime/model/errors.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { lostLinesNotice } from "./output_writer.ts";
 
 const NEWLINE = 10;

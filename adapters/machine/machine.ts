@@ -9,11 +9,11 @@ import type { Cluster } from "node:cluster";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/model/endless.ts";
-import { supportTransactions } from "../../runtime/model/open_transaction.ts";
-import { importApart } from "../../runtime/system/async_context.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { Entropy } from "../../runtime/system/entropy.ts";
+import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/base/model/endless.ts";
+import { supportTransactions } from "../../runtime/base/model/open_transaction.ts";
+import { importApart } from "../../runtime/base/system/async_context.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { Entropy } from "../../runtime/base/system/entropy.ts";
 import type {
   ContextValues,
   Datagrams,
@@ -22,9 +22,9 @@ import type {
   PeerTlsOptions,
   Platform,
   System,
-} from "../../runtime/system/platform.ts";
-import type { Random } from "../../runtime/system/random.ts";
-import { useInstaller } from "../../runtime/system/installer.ts";
+} from "../../runtime/base/system/platform.ts";
+import type { Random } from "../../runtime/base/system/random.ts";
+import { useInstaller } from "../../runtime/base/system/installer.ts";
 import { machineInstallCommand } from "./installer.ts";
 import { machineEntropy, machineRandom } from "./random.ts";
 import { machineClock } from "./clock.ts";
@@ -33,7 +33,7 @@ import { outputWriter, surviveLostOutput } from "./output_writer.ts";
 import { interfaceAddresses, ownAddress } from "../net/own_address.ts";
 import { machineProcesses, type ProcFiles } from "./processes.ts";
 import { stateDirectory } from "./state_directory.ts";
-import { PARENT_TERMINAL } from "../../runtime/system/log.ts";
+import { PARENT_TERMINAL } from "../../runtime/base/log/log.ts";
 import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
 import { tlsFaults } from "../net/tls_check.ts";
 import { containRejections, ignoreCutStreams, ignoreRejection } from "./unhandled_rejections.ts";

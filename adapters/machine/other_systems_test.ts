@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { createFileRegistry } from "../../runtime/registry/file/file.ts";
-import { UserKey } from "../../runtime/system/user_key.ts";
+import { UserKey } from "../../runtime/base/system/user_key.ts";
 import { ownSystem } from "../../tests/support/own_adapter.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { spawnOn, spawnProgram } from "../../tests/support/processes.ts";

@@ -6,7 +6,7 @@
  */
 
 import process from "node:process";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 
 /**
  * How many bytes are written to the original descriptor before switching to a non-blocking one. A pipe's buffer holds

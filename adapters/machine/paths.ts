@@ -5,7 +5,7 @@
  */
 
 import process from "node:process";
-import { isMissing } from "../../runtime/system/system_error.ts";
+import { isMissing } from "../../runtime/base/system/system_error.ts";
 
 /** Returns a path from the root. `node:path` is loaded only for one that is not. */
 export function absolute(path: string): string {

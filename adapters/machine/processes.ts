@@ -6,7 +6,7 @@
 
 import { hostname } from "node:os";
 import process from "node:process";
-import type { Processes } from "../../runtime/system/platform.ts";
+import type { Processes } from "../../runtime/base/system/platform.ts";
 
 /** Reads `/proc`. */
 export interface ProcFiles {

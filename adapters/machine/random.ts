@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Entropy } from "../../runtime/system/entropy.ts";
-import { type Random, seeded } from "../../runtime/system/random.ts";
+import type { Entropy } from "../../runtime/base/system/entropy.ts";
+import { type Random, seeded } from "../../runtime/base/system/random.ts";
 
 /** Size of an id. A call of the CSPRNG costs microseconds, and each event needs two ids, so they come from a pool. */
 const ID = 16;

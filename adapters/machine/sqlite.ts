@@ -7,9 +7,14 @@
 import { dirname } from "node:path";
 import process from "node:process";
 import type { DatabaseSync } from "node:sqlite";
-import { messageOf } from "../../runtime/model/errors.ts";
-import { bindable, type SqlDatabase, sqlFailure, type SqlStatement } from "../../runtime/system/database.ts";
-import { hasCode } from "../../runtime/system/system_error.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
+import {
+  bindable,
+  type SqlDatabase,
+  sqlFailure,
+  type SqlStatement,
+} from "../../runtime/base/system/database.ts";
+import { hasCode } from "../../runtime/base/system/system_error.ts";
 import { isBunBefore } from "./old_bun.ts";
 import { inodeOf, watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";

@@ -6,7 +6,7 @@
  * @module
  */
 
-import type { SqlDatabase, SqlStatement } from "../../runtime/system/database.ts";
+import type { SqlDatabase, SqlStatement } from "../../runtime/base/system/database.ts";
 
 declare const Bun: { gc(synchronous: boolean): void };
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
-import { createTables } from "../../runtime/system/database.ts";
+import { createTables } from "../../runtime/base/system/database.ts";
 import { openSqlite } from "./sqlite.ts";
 
 test("closing moves the log into the file, even if a caller still holds a statement", (t) => {

@@ -7,9 +7,9 @@
 import { homedir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { messageOf } from "../../runtime/model/errors.ts";
-import type { Platform } from "../../runtime/system/platform.ts";
-import { isMissing, lacksPermission, withCure } from "../../runtime/system/system_error.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
+import type { Platform } from "../../runtime/base/system/platform.ts";
+import { isMissing, lacksPermission, withCure } from "../../runtime/base/system/system_error.ts";
 import { warningLine } from "./output_writer.ts";
 
 /**

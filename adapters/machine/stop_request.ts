@@ -1,13 +1,13 @@
 /**
- * Turns a parent's request to stop into SIGTERM. `runtime/system/stop_file.ts` describes the request.
+ * Turns a parent's request to stop into SIGTERM. `runtime/base/system/stop_file.ts` describes the request.
  *
  * @module
  */
 
 import process from "node:process";
-import { messageOf } from "../../runtime/model/errors.ts";
-import type { Platform } from "../../runtime/system/platform.ts";
-import { STOP_FILE } from "../../runtime/system/stop_file.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
+import type { Platform } from "../../runtime/base/system/platform.ts";
+import { STOP_FILE } from "../../runtime/base/system/stop_file.ts";
 import { warningLine } from "./output_writer.ts";
 
 /** The interval at which the stop file is polled, in ms. */

@@ -8,8 +8,8 @@
 import type { AsyncLocalStorage } from "node:async_hooks";
 import process from "node:process";
 import { setImmediate } from "node:timers";
-import { isCutStream } from "../../runtime/model/endless.ts";
-import type { ContainedTurn } from "../../runtime/system/platform.ts";
+import { isCutStream } from "../../runtime/base/model/endless.ts";
+import type { ContainedTurn } from "../../runtime/base/system/platform.ts";
 
 type ReportRejection = ContainedTurn["report"];
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import type { Files } from "../../runtime/system/platform.ts";
-import { hasCode } from "../../runtime/system/system_error.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
+import type { Files } from "../../runtime/base/system/platform.ts";
+import { hasCode } from "../../runtime/base/system/system_error.ts";
 
 /** The delay before each retry of a file operation, in ms. */
 const RETRY_DELAYS: readonly number[] = [5, 10, 20, 40, 80, 160, 320, 640, 1_280];

@@ -6,12 +6,12 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import type { BareHeaders, BareSignal } from "../../runtime/system/host.ts";
-import { pathOfTarget } from "../../runtime/system/request_path.ts";
-import type { HostRequest } from "../../runtime/system/web_messages.ts";
-import { plainBytes } from "../../runtime/util/bytes.ts";
-import { Reassembly } from "../../runtime/util/reassembly.ts";
-import { Departure } from "../../runtime/system/abort_event.ts";
+import type { BareHeaders, BareSignal } from "../../runtime/base/http/host.ts";
+import { pathOfTarget } from "../../runtime/base/http/request_path.ts";
+import type { HostRequest } from "../../runtime/base/http/web_messages.ts";
+import { plainBytes } from "../../runtime/base/util/bytes.ts";
+import { Reassembly } from "../../runtime/base/util/reassembly.ts";
+import { Departure } from "../../runtime/base/http/abort_event.ts";
 import { bodyOf } from "./http_bridge.ts";
 
 /** A request. The same object serves as its headers and its signal. */

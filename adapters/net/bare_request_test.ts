@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { test } from "node:test";
-import { text } from "../../runtime/util/bytes.ts";
-import type { BareHeaders } from "../../runtime/system/host.ts";
+import { text } from "../../runtime/base/util/bytes.ts";
+import type { BareHeaders } from "../../runtime/base/http/host.ts";
 import { NodeRequest } from "./bare_request.ts";
 
 /** What becomes of bytes that a client sends: `take` sees the request. */

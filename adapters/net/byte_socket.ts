@@ -6,11 +6,11 @@
 
 import type { Socket } from "node:net";
 import process from "node:process";
-import { nodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
-import type { ByteSocket, ByteSocketEvents } from "../../runtime/system/host.ts";
-import type { DialSocketOptions } from "../../runtime/system/platform.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
-import { plainBytes } from "../../runtime/util/bytes.ts";
+import { nodeTlsOptions } from "../../runtime/base/system/tls_options.ts";
+import type { ByteSocket, ByteSocketEvents } from "../../runtime/base/http/host.ts";
+import type { DialSocketOptions } from "../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
+import { plainBytes } from "../../runtime/base/util/bytes.ts";
 import { noConnection } from "../web/dial_error.ts";
 
 /** A connected socket. */

@@ -6,7 +6,7 @@
 
 import process from "node:process";
 import { networkInterfaces } from "node:os";
-import type { DatagramOptions, DatagramSocket } from "../../runtime/system/platform.ts";
+import type { DatagramOptions, DatagramSocket } from "../../runtime/base/system/platform.ts";
 import { type Interface, locate } from "./local_link.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, needed or not.

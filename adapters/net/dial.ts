@@ -6,10 +6,10 @@
  */
 
 import type { Socket } from "node:net";
-import { nodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
-import type { MessageSocket } from "../../runtime/system/host.ts";
-import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
+import { nodeTlsOptions } from "../../runtime/base/system/tls_options.ts";
+import type { MessageSocket } from "../../runtime/base/http/host.ts";
+import type { DialWebSocketOptions } from "../../runtime/base/system/platform.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { badAnswer, noConnection, noSubprotocol } from "../web/dial_error.ts";
 import { importWs } from "./import_ws.ts";
 import { WsSocket } from "./ws_socket.ts";

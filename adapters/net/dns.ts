@@ -6,9 +6,14 @@
  */
 
 import process from "node:process";
-import type { Dns, DnsOptions, SrvRecord } from "../../runtime/system/dns.ts";
-import { toHex } from "../../runtime/util/bytes.ts";
-import { type DnsRecord, type DnsResponse, type Question, TYPE } from "../../runtime/util/dns_message.ts";
+import type { Dns, DnsOptions, SrvRecord } from "../../runtime/base/system/dns.ts";
+import { toHex } from "../../runtime/base/util/bytes.ts";
+import {
+  type DnsRecord,
+  type DnsResponse,
+  type Question,
+  TYPE,
+} from "../../runtime/base/util/dns_message.ts";
 import { dnsError, type DnsQueryOptions, sendDnsQuery } from "./dns_exchange.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, needed or not.

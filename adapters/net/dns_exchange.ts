@@ -5,13 +5,13 @@
  */
 
 import process from "node:process";
-import { untilAborted } from "../../runtime/util/async.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import {
   decodeResponse,
   type DnsResponse,
   encodeQuery,
   type Question,
-} from "../../runtime/util/dns_message.ts";
+} from "../../runtime/base/util/dns_message.ts";
 
 // Not static imports: in a bundled program, those would load the modules at startup, needed or not.
 const { Buffer } = process.getBuiltinModule("node:buffer");

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { nodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
-import { isError } from "../../runtime/model/errors.ts";
+import { nodeTlsOptions } from "../../runtime/base/system/tls_options.ts";
+import { isError } from "../../runtime/base/model/errors.ts";
 import type {
   Agent,
   ClientRequest,
@@ -17,8 +17,8 @@ import type {
 } from "node:http";
 import type { AgentOptions } from "node:https";
 import process from "node:process";
-import type { PeerTlsOptions } from "../../runtime/system/platform.ts";
-import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
+import type { PeerTlsOptions } from "../../runtime/base/system/platform.ts";
+import { addBackpressure } from "../../runtime/base/util/tls_backpressure.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { bodyOf } from "./http_bridge.ts";
 

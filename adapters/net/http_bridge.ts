@@ -7,10 +7,10 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import process from "node:process";
 import { setImmediate } from "node:timers";
-import type { RequestHead } from "../../runtime/system/host.ts";
-import { pathOfTarget } from "../../runtime/system/request_path.ts";
-import { BodyReader, type SettledAnswer } from "../../runtime/system/settled_answer.ts";
-import { EMPTY } from "../../runtime/util/bytes.ts";
+import type { RequestHead } from "../../runtime/base/http/host.ts";
+import { pathOfTarget } from "../../runtime/base/http/request_path.ts";
+import { BodyReader, type SettledAnswer } from "../../runtime/base/http/settled_answer.ts";
+import { EMPTY } from "../../runtime/base/util/bytes.ts";
 import { machineClock } from "../machine/clock.ts";
 import { checkHead } from "./http_fast_path/response_head.ts";
 

@@ -7,7 +7,7 @@ import { connect as connectTls } from "node:tls";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { responseOn } from "../../tests/support/raw_http.ts";
 import { testClientCertificates, testMachineHost } from "../../tests/support/suites/machine_host.ts";
-import type { HostOptions } from "../../runtime/system/host.ts";
+import type { HostOptions } from "../../runtime/base/http/host.ts";
 import { machineClock } from "../machine/clock.ts";
 import { dialWs } from "./dial.ts";
 import { serveNet } from "./net_host.ts";

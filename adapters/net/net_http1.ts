@@ -8,17 +8,17 @@
 import type { IncomingMessage, Server as HttpServer, ServerOptions, ServerResponse } from "node:http";
 import process from "node:process";
 import type { Duplex } from "node:stream";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { RunInContext } from "../../runtime/system/platform.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { RunInContext } from "../../runtime/base/system/platform.ts";
 import {
   type AnswerProtocol,
   draining,
   type Refusal,
   type SiteProtocol,
   toAnswer,
-} from "../../runtime/system/protocol_router.ts";
-import { settle, type SettledAnswer } from "../../runtime/system/settled_answer.ts";
-import { respondWithProtocol } from "../../runtime/system/web_messages.ts";
+} from "../../runtime/base/http/protocol_router.ts";
+import { settle, type SettledAnswer } from "../../runtime/base/http/settled_answer.ts";
+import { respondWithProtocol } from "../../runtime/base/http/web_messages.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { broken } from "../web/report.ts";
 import { NodeRequest } from "./bare_request.ts";

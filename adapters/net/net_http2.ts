@@ -5,11 +5,11 @@
  */
 
 import type { Socket } from "node:net";
-import type { Http2Server, Http2ServerOptions } from "../../runtime/http2/server.ts";
-import type { Peer } from "../../runtime/system/host.ts";
-import { plainBytes } from "../../runtime/util/bytes.ts";
+import type { Http2Server, Http2ServerOptions } from "../../runtime/base/http/http2/server.ts";
+import type { Peer } from "../../runtime/base/http/host.ts";
+import { plainBytes } from "../../runtime/base/util/bytes.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
-import type { RunInContext } from "../../runtime/system/platform.ts";
+import type { RunInContext } from "../../runtime/base/system/platform.ts";
 
 /** Passes sockets to an {@link Http2Server}. */
 export class NetHttp2 {
@@ -25,7 +25,7 @@ export class NetHttp2 {
   async accept(socket: Socket, peer: Peer, first: Uint8Array): Promise<void> {
     socket.pause();
     try {
-      const { Http2Server } = await import("../../runtime/http2/server.ts");
+      const { Http2Server } = await import("../../runtime/base/http/http2/server.ts");
       const { NetSocket } = await import("./byte_socket.ts");
       if (this.#server === undefined) {
         this.#server = new Http2Server(this.#options);

@@ -6,7 +6,7 @@
 
 import { networkInterfaces } from "node:os";
 import process from "node:process";
-import { PRIVATE_ADDRESS } from "../../runtime/system/private_network.ts";
+import { PRIVATE_ADDRESS } from "../../runtime/base/system/private_network.ts";
 
 /** An address of one of the machine's network interfaces. */
 export interface InterfaceAddress {

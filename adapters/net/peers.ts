@@ -7,15 +7,15 @@
 import type { CipherGCMTypes } from "node:crypto";
 import type { AddressInfo, Socket } from "node:net";
 import process from "node:process";
-import { isLoopback } from "../../runtime/system/host_port.ts";
+import { isLoopback } from "../../runtime/base/system/host_port.ts";
 import type {
   PeerConnection,
   PeerConnectionEvents,
   PeerPort,
   PeerPortOptions,
   Peers,
-} from "../../runtime/system/peers.ts";
-import { concat, plainBytes } from "../../runtime/util/bytes.ts";
+} from "../../runtime/base/system/peers.ts";
+import { concat, plainBytes } from "../../runtime/base/util/bytes.ts";
 
 // Not static imports: in a bundled program, those would load the modules at startup, needed or not.
 const { createCipheriv, createDecipheriv } = process.getBuiltinModule("node:crypto");

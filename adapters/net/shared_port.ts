@@ -6,7 +6,7 @@
 
 import type { AddressInfo } from "node:net";
 import process from "node:process";
-import { StartError } from "../../runtime/system/start_error.ts";
+import { StartError } from "../../runtime/base/system/start_error.ts";
 
 /**
  * Checks that `reusePort` works, by listening twice on one free port. A runtime may silently ignore the option, which

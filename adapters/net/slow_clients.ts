@@ -7,8 +7,8 @@
 
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
-import type { Limits } from "../../runtime/model/policy.ts";
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
+import type { Limits } from "../../runtime/base/model/policy.ts";
+import type { Clock, Timer } from "../../runtime/base/system/clock.ts";
 
 /** Longest interval between checks, in ms. */
 const MAX_CHECK_INTERVAL = 15_000;

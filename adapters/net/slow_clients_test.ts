@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { LIMITS } from "../../runtime/model/policy.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { responseOn, socketTo } from "../../tests/support/raw_http.ts";

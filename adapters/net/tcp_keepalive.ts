@@ -6,7 +6,7 @@
  */
 
 import type { Socket } from "node:net";
-import type { ConnectionTimes } from "../../runtime/system/connection_times.ts";
+import type { ConnectionTimes } from "../../runtime/base/http/connection_times.ts";
 
 /**
  * The default keepalive times, in ms. `time` is the idle time before the first probe, and `timeout` is the time within

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { messageOf } from "../../runtime/model/errors.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
 import type { X509Certificate } from "node:crypto";
 import process from "node:process";
-import type { TlsFault, TlsMaterial } from "../../runtime/system/platform.ts";
+import type { TlsFault, TlsMaterial } from "../../runtime/base/system/platform.ts";
 
 const CERTIFICATE = /-----BEGIN (?:X509 )?CERTIFICATE-----[^-]*-----END (?:X509 )?CERTIFICATE-----/g;
 const LABEL = /-----BEGIN ([^-]+)-----/g;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ownSystem } from "../../tests/support/own_adapter.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
-import type { TlsMaterial } from "../../runtime/system/platform.ts";
+import type { TlsMaterial } from "../../runtime/base/system/platform.ts";
 import { tlsFaults } from "./tls_check.ts";
 
 const NOW = Date.parse("2027-01-01");

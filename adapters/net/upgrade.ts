@@ -10,14 +10,14 @@ import process from "node:process";
 import type { Duplex } from "node:stream";
 // @ts-types="@types/ws"
 import type { WebSocketServer } from "ws";
-import type { MessageSocket, Peer, Protocol } from "../../runtime/system/host.ts";
+import type { MessageSocket, Peer, Protocol } from "../../runtime/base/http/host.ts";
 import {
   draining,
   type ProtocolRouter,
   type Refusal,
   type SiteProtocol,
-} from "../../runtime/system/protocol_router.ts";
-import { loadOnce } from "../../runtime/util/async.ts";
+} from "../../runtime/base/http/protocol_router.ts";
+import { loadOnce } from "../../runtime/base/util/async.ts";
 import { broken, type Report } from "../web/report.ts";
 import { NodeRequest } from "./bare_request.ts";
 import { dropEqualRepeats, headOf } from "./http_bridge.ts";

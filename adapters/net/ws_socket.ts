@@ -7,7 +7,7 @@
 import type { Socket } from "node:net";
 // @ts-types="@types/ws"
 import type { WebSocket } from "ws";
-import type { MessageSocket } from "../../runtime/system/host.ts";
+import type { MessageSocket } from "../../runtime/base/http/host.ts";
 import { EventSocket } from "../web/event_socket.ts";
 import { maskedFrame } from "./masked_frame.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import process from "node:process";
-import type { System } from "../../runtime/system/platform.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import { captureContext, contextValues } from "../machine/async_context.ts";
 import { machineClock } from "../machine/clock.ts";
 import { fetchWithNode } from "../net/fetch.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { withReason } from "../../runtime/model/errors.ts";
-import { StartError } from "../../runtime/system/start_error.ts";
-import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../runtime/system/system_error.ts";
+import { withReason } from "../../runtime/base/model/errors.ts";
+import { StartError } from "../../runtime/base/system/start_error.ts";
+import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../runtime/base/system/system_error.ts";
 
 /**
  * Returns `host:port`, with an IPv6 address in brackets.

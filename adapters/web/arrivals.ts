@@ -7,7 +7,7 @@
 
 import { machineClock } from "../machine/clock.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { BACKLOG } from "./bounds.ts";
 import { lateRequests } from "./late_requests.ts";
 

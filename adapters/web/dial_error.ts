@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../runtime/system/system_error.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../runtime/base/system/system_error.ts";
 
 /** No server responded, or the connection broke during the upgrade. */
 export function noConnection(url: string, cause: unknown): MuonError {

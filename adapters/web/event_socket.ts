@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { MessageSocketEvents } from "../../runtime/system/host.ts";
+import type { MessageSocketEvents } from "../../runtime/base/http/host.ts";
 
 /**
  * Passes the events of a runtime's socket to the listener of a {@link MessageSocket}. Events that arrive before the

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { LAST_REQUESTS } from "../../runtime/system/hand_over.ts";
-import type { RequestHead } from "../../runtime/system/host.ts";
-import { asksForSocket, draining, toResponse } from "../../runtime/system/protocol_router.ts";
+import { LAST_REQUESTS } from "../../runtime/base/http/hand_over.ts";
+import type { RequestHead } from "../../runtime/base/http/host.ts";
+import { asksForSocket, draining, toResponse } from "../../runtime/base/http/protocol_router.ts";
 import { Arrivals, pollUntil } from "./arrivals.ts";
 import { HANDOVER } from "./bounds.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 
 /** The wait ends when no request has arrived for this long, in ms. */
 const REQUIRED_IDLE_TIME = 10;

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { Host, HostOptions, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
-import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import { ProtocolRouter, type SiteProtocol, toResponse } from "../../runtime/system/protocol_router.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import type { Host, HostOptions, Peer, Protocol, RequestHead } from "../../runtime/base/http/host.ts";
+import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
+import { ProtocolRouter, type SiteProtocol, toResponse } from "../../runtime/base/http/protocol_router.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import { type GracefulStop, withConnectionClose } from "./graceful_stop.ts";
 import { broken, type Report, reporter } from "./report.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { HostOptions } from "../../runtime/system/host.ts";
+import type { HostOptions } from "../../runtime/base/http/host.ts";
 
 /**
  * Whether `Deno.serve` and `Bun.serve` support everything that the host options ask for. They cannot send trailers,

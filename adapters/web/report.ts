@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { HostOptions, Protocol, RequestHead } from "../../runtime/system/host.ts";
-import { failed, forbiddenMethod, type Refusal } from "../../runtime/system/protocol_router.ts";
+import type { HostOptions, Protocol, RequestHead } from "../../runtime/base/http/host.ts";
+import { failed, forbiddenMethod, type Refusal } from "../../runtime/base/http/protocol_router.ts";
 
 /** Reports errors that no client receives. */
 export type Report = NonNullable<HostOptions["report"]>;

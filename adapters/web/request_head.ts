@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { RequestHead } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import type { RequestHead } from "../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 
 /** Returns the head of a request. Its headers are read when they are needed. */
 export function headOf(request: Request): RequestHead {

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { BareHeaders, BareRequest, BareSignal, RequestHead } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import type { BareHeaders, BareRequest, BareSignal, RequestHead } from "../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 
 /** A request. The same object serves as its head and its headers. */
 export class WebRequest implements BareRequest, BareHeaders, RequestHead {

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
-import type { MessageSocket } from "../../runtime/system/host.ts";
-import { looseText, utf8 } from "../../runtime/util/bytes.ts";
+import type { Clock, Timer } from "../../runtime/base/system/clock.ts";
+import type { MessageSocket } from "../../runtime/base/http/host.ts";
+import { looseText, utf8 } from "../../runtime/base/util/bytes.ts";
 import { EventSocket } from "./event_socket.ts";
 
 /** How often to check whether the buffer is empty, in ms. The web has no event for that. */

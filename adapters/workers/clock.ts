@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Clock, MAX_DELAY, type Timer } from "../../runtime/system/clock.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../../runtime/base/system/clock.ts";
 
 /**
  * The clock for runtimes that have only the web's globals. On workerd, time stands still while code runs, against

@@ -1,13 +1,13 @@
 /**
  * muon on the edge, for runtimes that have only the web's globals, such as Cloudflare's workerd. There are no files,
- * signals or ports: `edge.ts` passes requests in. It also runs on Deno, Bun and Node.
+ * signals or ports: `edge/mod.ts` passes requests in. It also runs on Deno, Bun and Node.
  *
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { type AsyncVariable, supportTransactions } from "../../runtime/model/open_transaction.ts";
-import type { Platform, RunInContext, System } from "../../runtime/system/platform.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { type AsyncVariable, supportTransactions } from "../../runtime/base/model/open_transaction.ts";
+import type { Platform, RunInContext, System } from "../../runtime/base/system/platform.ts";
 import { webEntropy, webRandom } from "./random.ts";
 import { webClock } from "./clock.ts";
 import { isHosted, isWorkerd } from "./hosting.ts";

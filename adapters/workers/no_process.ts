@@ -5,8 +5,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import { createSystem } from "./mod.ts";
 
 /** The edge build's replacement for the module behind `system()`. It creates the system of the edge. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Entropy } from "../../runtime/system/entropy.ts";
-import { type Random, seeded } from "../../runtime/system/random.ts";
+import type { Entropy } from "../../runtime/base/system/entropy.ts";
+import { type Random, seeded } from "../../runtime/base/system/random.ts";
 
 /** The CSPRNG of Web Crypto. */
 export const webEntropy: Entropy = {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Peer } from "../../runtime/system/host.ts";
+import type { Peer } from "../../runtime/base/http/host.ts";
 import { hostPort } from "../web/address.ts";
 import { isWorkerd } from "./hosting.ts";
 

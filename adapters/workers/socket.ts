@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { MessageSocket } from "../../runtime/system/host.ts";
-import { DENO_IDLE_TIMEOUT } from "../../runtime/system/pings.ts";
-import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
+import type { MessageSocket } from "../../runtime/base/http/host.ts";
+import { DENO_IDLE_TIMEOUT } from "../../runtime/base/http/pings.ts";
+import type { DialWebSocketOptions } from "../../runtime/base/system/platform.ts";
 import { WebMessageSocket } from "../web/web_socket.ts";
 import { webClock } from "./clock.ts";
 

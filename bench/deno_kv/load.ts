@@ -10,8 +10,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as z from "zod";
 import { connect, SILENT, system } from "../../mod.ts";
 import { kv } from "../../os/mod.ts";
-import type { FullDenoKv } from "../../runtime/system/kv_store.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import type { FullDenoKv } from "../../runtime/base/system/kv_store.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { inMemory } from "../../testing/in_memory.ts";
 import { measure, settings } from "../load.ts";
 

@@ -3,7 +3,7 @@
  */
 import { createSelector } from "../../runtime/selector/registry_selector.ts";
 import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
+import { PushIterator } from "../../runtime/base/util/push_iterator.ts";
 import { cpu, measure, settings } from "../load.ts";
 import { NAME, OTHER, recordOf, VERSION } from "../lookup/records.ts";
 import { system as systemOfRuntime } from "../system.ts";

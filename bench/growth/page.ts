@@ -8,7 +8,7 @@ import process from "node:process";
 import * as z from "zod";
 import { connect, SILENT, system } from "../../mod.ts";
 import { kv } from "../../os/mod.ts";
-import type { FullDenoKv } from "../../runtime/system/kv_store.ts";
+import type { FullDenoKv } from "../../runtime/base/system/kv_store.ts";
 import { inMemory } from "../../testing/in_memory.ts";
 import { DENOKV_TOKEN } from "../../tools/servers/denokv.ts";
 import { load, settings } from "../load.ts";

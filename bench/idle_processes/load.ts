@@ -4,7 +4,7 @@
 import { build, stop } from "esbuild";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PACKAGE_NAMES } from "../../runtime/system/packages.ts";
+import { PACKAGE_NAMES } from "../../runtime/base/system/packages.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { Child } from "../child.ts";
 import { measure, settings, type Usage } from "../load.ts";

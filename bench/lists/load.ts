@@ -9,7 +9,7 @@ import * as z from "zod";
 import { connect, SILENT, system } from "../../mod.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { type Db, table } from "../../os/mod.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { inMemory } from "../../testing/in_memory.ts";
 import { measure, settings } from "../load.ts";

@@ -8,7 +8,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BUILT_IN } from "../../preset.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
-import { fetchOf } from "../../runtime/system/fetch.ts";
+import { fetchOf } from "../../runtime/base/http/fetch.ts";
 import { measure, percentiles, settings } from "../load.ts";
 import { system as systemOfRuntime } from "../system.ts";
 import { NAME, recordOf, VERSION } from "./records.ts";

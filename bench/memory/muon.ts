@@ -8,7 +8,7 @@
 import process from "node:process";
 import * as z from "zod";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import type { Filter } from "../../runtime/model/selection.ts";
+import type { Filter } from "../../runtime/base/model/selection.ts";
 import type { Connection, Transport } from "../../runtime/transport/transport.ts";
 import { createWsTransport } from "../../runtime/transport/ws/ws.ts";
 import { loop, measure, serve, settings } from "../load.ts";

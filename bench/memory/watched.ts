@@ -4,8 +4,8 @@
  * @module
  */
 import process from "node:process";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 
 /** What a process holds at one moment. */
 export interface Held {

@@ -5,7 +5,7 @@
  * @module
  */
 import { Encoder } from "cbor-x/encode";
-import type { MessageSocket } from "../../runtime/system/host.ts";
+import type { MessageSocket } from "../../runtime/base/http/host.ts";
 
 /** How the limits write a frame. */
 export const cbor: Encoder = new Encoder({ useRecords: false, tagUint8Array: false });

@@ -8,7 +8,7 @@
  */
 import process from "node:process";
 import { Encoder } from "cbor-x/encode";
-import type { MessageSocket } from "../../runtime/system/host.ts";
+import type { MessageSocket } from "../../runtime/base/http/host.ts";
 import { load, serve, settings } from "../load.ts";
 import { system } from "../system.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Resource } from "../../runtime/model/resource.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
 
 /** Checks the token of a stream, and ends the stream if the token is refused. It never rejects. */
 type CheckStream = () => Promise<void>;

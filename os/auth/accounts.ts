@@ -6,12 +6,12 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { type Entropy, uuid } from "../../runtime/system/entropy.ts";
-import { toHex, utf8 } from "../../runtime/util/bytes.ts";
-import { sha256 } from "../../runtime/util/sha256.ts";
-import { type AuthorOptions, ChangeRecorder } from "../changes.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import { type Entropy, uuid } from "../../runtime/base/system/entropy.ts";
+import { toHex, utf8 } from "../../runtime/base/util/bytes.ts";
+import { sha256 } from "../../runtime/base/util/sha256.ts";
+import { type AuthorOptions, ChangeRecorder } from "../shared/changes.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { TOKEN_TTL } from "./auth.ts";

@@ -4,16 +4,16 @@
  * @module
  */
 
-import { hasToken } from "../../runtime/model/authorization.ts";
-import { type Context, valueKey } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { GuardDescription } from "../../runtime/model/guard_description.ts";
-import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
+import { hasToken } from "../../runtime/base/model/authorization.ts";
+import { type Context, valueKey } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { GuardDescription } from "../../runtime/base/model/guard_description.ts";
+import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
 import { ACCOUNT, CARRIED_ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
 import { onRechecks, recheck } from "../../runtime/server/rechecks.ts";
-import { isPromise, isStream } from "../../runtime/util/async.ts";
-import { MappedStream } from "../../runtime/util/map_stream.ts";
+import { isPromise, isStream } from "../../runtime/base/util/async.ts";
+import { MappedStream } from "../../runtime/base/util/map_stream.ts";
 import { accountStreams } from "./account_streams.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";
 import { authenticator, authenticatorForOs, authenticatorWithRules } from "./authenticator.ts";

@@ -5,7 +5,7 @@
  */
 
 import { IS_TOKEN_IGNORED } from "../../runtime/events/event_credentials.ts";
-import type { Guard, Interceptor } from "../../runtime/model/interceptor.ts";
+import type { Guard, Interceptor } from "../../runtime/base/model/interceptor.ts";
 
 /**
  * Marks a method as public, and ignores `authorization`: `accountOf` returns `undefined`. Use it for a login, a renewal

@@ -16,7 +16,7 @@ import {
   serviceToken,
 } from "../mod.ts";
 import { decide, sortRules } from "./rules.ts";
-import { TokenSource } from "../../runtime/system/token_source.ts";
+import { TokenSource } from "../../runtime/base/system/token_source.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 
 @Service("orders")

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
-import type { AuthorOptions } from "../changes.ts";
+import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
+import type { AuthorOptions } from "../shared/changes.ts";
 
 /** A person or a service whose token was verified. */
 export interface Account {

@@ -4,22 +4,27 @@
  * @module
  */
 
-import { importApart } from "../../runtime/system/async_context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { takeOptions } from "../../runtime/model/passed_value.ts";
-import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
-import { tokenScheme } from "../../runtime/model/token_scheme.ts";
+import { importApart } from "../../runtime/base/system/async_context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { takeOptions } from "../../runtime/base/model/passed_value.ts";
+import type {
+  AnyResource,
+  Resource,
+  ResourceContext,
+  ResourceFact,
+} from "../../runtime/base/model/resource.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import { tokenScheme } from "../../runtime/base/model/token_scheme.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import { decodeAccount, eventCredentials } from "../../runtime/events/event_credentials.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import type { AuthorOptions } from "../changes.ts";
-import { recordsOf } from "../nodes/registered_nodes.ts";
-import { deepFreeze } from "../freeze.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import type { AuthorOptions } from "../shared/changes.ts";
+import { recordsOf } from "../shared/registered_nodes.ts";
+import { deepFreeze } from "../shared/freeze.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
-import { PackageError } from "../../runtime/system/packages.ts";
+import { PackageError } from "../../runtime/base/system/packages.ts";
 import {
   type Account,
   audience,
@@ -34,7 +39,7 @@ import { ruleProblem, scopeProblem } from "./rule_check.ts";
 import { parseStoredRule, RuleStore } from "./rule_store.ts";
 import { type Called, decide, parseRule, type Rule, sortRules } from "./rules.ts";
 import { addToBoundedCache, TokenCache } from "./token_cache.ts";
-import { withWarmUp } from "../warm_ups.ts";
+import { withWarmUp } from "../shared/warm_ups.ts";
 
 /** Verifies, issues and revokes tokens, and manages the access rules. */
 export interface Auth {
@@ -209,7 +214,7 @@ export class Authenticator implements Auth, Disposable {
     const key = `${service} ${proof}`;
     if (system.clock.now() < (this.#proofExpiries.get(key) ?? -Infinity)) return undefined;
     const { subjectOf, UserKey } = await importApart(
-      () => import("../../runtime/system/user_key.ts"),
+      () => import("../../runtime/base/system/user_key.ts"),
       system.clock,
     );
     const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, nodeAddress))

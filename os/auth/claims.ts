@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isPlainObject } from "../freeze.ts";
+import { isPlainObject } from "../shared/freeze.ts";
 import { type Account, invalidToken } from "./auth.ts";
 
 type Claims = Account["claims"];

@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { Credentials } from "../../runtime/model/call.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Interceptor } from "../../runtime/model/interceptor.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { Credentials } from "../../runtime/base/model/call.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
+import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { createOwnerProver, OWNER_PROOF } from "../../runtime/system/owner_proof.ts";
-import { TokenSource } from "../../runtime/system/token_source.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { createOwnerProver, OWNER_PROOF } from "../../runtime/base/system/owner_proof.ts";
+import { TokenSource } from "../../runtime/base/system/token_source.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
 import { provider, unsupportedByProvider } from "./provider.ts";
 

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { valueText } from "../../runtime/model/errors.ts";
-import type { GuardDescription } from "../../runtime/model/guard_description.ts";
-import type { Interceptor } from "../../runtime/model/interceptor.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import type { GuardDescription } from "../../runtime/base/model/guard_description.ts";
+import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { checkScopes } from "./auth.ts";
 
 /** OpenAPI allows these characters in the name of a security scheme. */

@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge/mod.ts";
 import { SILENT } from "../../mod.ts";
 import { LOGIN, METADATA, openId } from "../../tests/support/fakes/openid.ts";
 import { bearer } from "../../tests/support/worlds/auth_world.ts";

@@ -5,13 +5,13 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Isolate } from "../../runtime/model/resource.ts";
-import type { Logger } from "../../runtime/system/log.ts";
-import type { System } from "../../runtime/system/platform.ts";
-import { fetcher, secureUrl, urlWithoutQuery } from "../fetch.ts";
-import { isPlainObject } from "../freeze.ts";
-import { type IsolateCacheSlot, isolateCacheSlot } from "../recent.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Isolate } from "../../runtime/base/model/resource.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
+import { fetcher, secureUrl, urlWithoutQuery } from "../shared/fetch.ts";
+import { isPlainObject } from "../shared/freeze.ts";
+import { type IsolateCacheSlot, isolateCacheSlot } from "../shared/recent.ts";
 import type { Jwk } from "./jwt.ts";
 
 /** Age at which the keys are fetched again in the background, in ms. */

@@ -1,7 +1,7 @@
 /** When the keys of an OpenID provider are fetched, and what happens if that fails. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge/mod.ts";
 import { jsonLogger, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { elapse } from "../../tests/support/elapse.ts";

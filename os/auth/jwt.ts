@@ -6,9 +6,9 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
+import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { loadPackage, rethrow } from "../../runtime/base/system/packages.ts";
 import { invalidToken } from "./auth.ts";
 
 /** The claims of a token. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { changeTopic } from "../changes.ts";
+import { changeTopic } from "../shared/changes.ts";
 
 /**
  * The topic that gets an event for each change of a rule, an account or the signing key, and for each revoked token or

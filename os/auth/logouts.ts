@@ -6,9 +6,9 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
-import { toHex, utf8 } from "../../runtime/util/bytes.ts";
-import { sha256 } from "../../runtime/util/sha256.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { toHex, utf8 } from "../../runtime/base/util/bytes.ts";
+import { sha256 } from "../../runtime/base/util/sha256.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import type { Mirror } from "../kv/mirror.ts";
 import type { Store } from "../kv/stores.ts";

@@ -5,11 +5,11 @@
  * @module
  */
 
-import type { Caller } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { Caller } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Routes } from "../../runtime/service/routes.ts";
-import { readBody } from "../../runtime/util/body.ts";
-import { fromBase64, looseText } from "../../runtime/util/bytes.ts";
+import { readBody } from "../../runtime/base/http/body.ts";
+import { fromBase64, looseText } from "../../runtime/base/util/bytes.ts";
 import {
   type Accounts,
   accounts,

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
-import { fetcher } from "../fetch.ts";
+import { fetcher } from "../shared/fetch.ts";
 import {
   type Account,
   audience,
@@ -22,7 +22,7 @@ import { accountFromClaims, type ClaimRules, claimRules, isNoAccessToken, splitC
 import { ANY_TENANT, Issuer, type IssuerOptions, parseJsonObject } from "./issuer.ts";
 import { checkJose, type Jwk, unverifiedClaims, verifyJwt } from "./jwt.ts";
 import { unsupportedByProvider } from "./provider.ts";
-import { toBase64, utf8 } from "../../runtime/util/bytes.ts";
+import { toBase64, utf8 } from "../../runtime/base/util/bytes.ts";
 
 /** Assumed lifetime of a token whose response has no `expires_in`, in s. */
 const DEFAULT_TOKEN_LIFETIME = 60;

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { deepFreeze } from "../freeze.ts";
+import { deepFreeze } from "../shared/freeze.ts";
 import type { Account } from "./auth.ts";
 
-export { OWNER_PROOF } from "../../runtime/system/owner_proof.ts";
+export { OWNER_PROOF } from "../../runtime/base/system/owner_proof.ts";
 
 /** The owner's account. Compare it with `===` and not by id, because a token could have the same id. */
 export const OWNER: Account = deepFreeze({ id: "muon:owner", scopes: [], claims: {} });

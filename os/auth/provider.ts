@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
 import type { AuthProvider } from "./auth.ts";
 import { parseIssuerAddress } from "./issuer_address.ts";
 

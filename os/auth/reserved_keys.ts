@@ -6,8 +6,8 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { ACCOUNT_HEADER } from "../../runtime/events/event_credentials.ts";
 import type { KvChange, KvStep } from "../store/kv.ts";
 import { encodeOutboxEntry, outboxEventOfStep } from "../outbox/outbox_entries.ts";

@@ -1,7 +1,7 @@
 /** What a rule for all of `muon.kv` does not permit. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { auth, kvDefinition, osCredentials } from "../mod.ts";
 import { serveOs } from "../services.ts";

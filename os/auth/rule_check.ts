@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { EndpointRecord, ServiceRecord } from "../../runtime/model/record/record.ts";
-import { nearest } from "../../runtime/util/suggest.ts";
+import type { EndpointRecord, ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import { nearest } from "../../runtime/base/util/suggest.ts";
 import { matches, matchesMethod, type Rule } from "./rules.ts";
 
 /** Returns why a rule applies to nothing that is registered; `undefined` if it applies to something. */

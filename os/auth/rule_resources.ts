@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Invocation } from "../../runtime/model/interceptor.ts";
+import type { Invocation } from "../../runtime/base/model/interceptor.ts";
 import { ALL_RESOURCES, NO_RESOURCE } from "./rules.ts";
 
 /** The input of a call. Its fields may have any type, because a guard runs before the input is validated. */

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { type AuthorOptions, ChangeRecorder } from "../changes.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
+import { type AuthorOptions, ChangeRecorder } from "../shared/changes.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { AUTH_BUCKET, authChanged, RULES_PREFIX } from "./layout.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { type Account, isOsService, SCOPE_PATTERN } from "./auth.ts";
 
 /** An access rule, which grants or denies calls. */

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once as onceEmitted } from "node:events";
 import { test } from "node:test";
 import { connect, Metadata, SILENT } from "../../mod.ts";
-import { redact } from "../../runtime/system/redact.ts";
+import { redact } from "../../runtime/base/log/redact.ts";
 import { createVirtualSystem, fakeContext, inMemory } from "../../testing.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { Issuers } from "../../tests/support/fakes/issuers.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import {
   BOOLEAN,
   fields,
@@ -19,8 +19,8 @@ import {
   optional,
   TEXT,
   textUpTo,
-} from "../service/fields.ts";
-import { defineService } from "../service/service.ts";
+} from "../shared/fields.ts";
+import { defineService } from "../shared/service.ts";
 import {
   accounts,
   type Introspection,

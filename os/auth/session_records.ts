@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
-import { type Entropy, uuid } from "../../runtime/system/entropy.ts";
-import { toHex, utf8 } from "../../runtime/util/bytes.ts";
-import { sha256 } from "../../runtime/util/sha256.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { type Entropy, uuid } from "../../runtime/base/system/entropy.ts";
+import { toHex, utf8 } from "../../runtime/base/util/bytes.ts";
+import { sha256 } from "../../runtime/base/util/sha256.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import type { Store } from "../kv/stores.ts";
 import type { Account } from "./auth.ts";

@@ -5,11 +5,11 @@
  * @module
  */
 
-import { valueText } from "../../runtime/model/errors.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { takeOptions } from "../../runtime/model/passed_value.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import type { AuthorOptions } from "../changes.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import { takeOptions } from "../../runtime/base/model/passed_value.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import type { AuthorOptions } from "../shared/changes.ts";
 import { accountStreams } from "./account_streams.ts";
 import { type Account, invalidToken, type IssueOptions, type NewAccount } from "./auth.ts";
 import { authenticator } from "./authenticator.ts";

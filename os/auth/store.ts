@@ -4,12 +4,12 @@
  * @module
  */
 
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
-import { outsideOfTime } from "../../runtime/system/clock.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { type AuthorOptions, ChangeRecorder } from "../changes.ts";
-import { secureUrl } from "../fetch.ts";
+import { outsideOfTime } from "../../runtime/base/system/clock.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import { type AuthorOptions, ChangeRecorder } from "../shared/changes.ts";
+import { secureUrl } from "../shared/fetch.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import type { KvStep } from "../store/kv.ts";
 import { Mirror } from "../kv/mirror.ts";

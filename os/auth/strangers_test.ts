@@ -1,8 +1,8 @@
 /** Attacks on the services of `muon os`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8 } from "../../runtime/util/bytes.ts";
-import { UserKey } from "../../runtime/system/user_key.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
+import { UserKey } from "../../runtime/base/system/user_key.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { tokenIn } from "../../runtime/model/token_scheme.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { deepFreeze } from "../freeze.ts";
+import { tokenIn } from "../../runtime/base/model/token_scheme.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { deepFreeze } from "../shared/freeze.ts";
 import { type Account, invalidToken, type VerifiedToken } from "./auth.ts";
 
 /**

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { hasToken, TOKEN_COOKIE } from "../../runtime/model/authorization.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import { SET_COOKIE } from "../../runtime/model/metadata.ts";
-import { BEARER, tokenIn, tokenScheme } from "../../runtime/model/token_scheme.ts";
+import { hasToken, TOKEN_COOKIE } from "../../runtime/base/model/authorization.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { SET_COOKIE } from "../../runtime/base/model/metadata.ts";
+import { BEARER, tokenIn, tokenScheme } from "../../runtime/base/model/token_scheme.ts";
 
 const COOKIE_ATTRIBUTES = "Path=/; Secure; HttpOnly; SameSite=Strict";
 /**

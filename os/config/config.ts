@@ -10,9 +10,9 @@ import {
   type BuiltInResource,
   IGNORED_CHANGES,
   type Resource,
-} from "../../runtime/model/resource.ts";
-import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+} from "../../runtime/base/model/resource.ts";
+import { schemaProblem, type StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { checkName } from "../store/names.ts";
 import { LiveConfig } from "./live.ts";
 

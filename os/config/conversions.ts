@@ -5,9 +5,9 @@
  * @module
  */
 
-import { dateOf } from "../../runtime/model/schema/json_input.ts";
-import type { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { isPlainObject } from "../freeze.ts";
+import { dateOf } from "../../runtime/base/schema/json_input.ts";
+import type { Shape } from "../../runtime/base/schema/json_shape.ts";
+import { isPlainObject } from "../shared/freeze.ts";
 
 /** A setting's parsed value, and what a person has written. */
 interface Setting {

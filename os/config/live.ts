@@ -4,14 +4,14 @@
  * @module
  */
 
-import { messageOf, MuonError, textOf } from "../../runtime/model/errors.ts";
-import type { ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { messageOf, MuonError, textOf } from "../../runtime/base/model/errors.ts";
+import type { ResourceContext, ResourceFact } from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
-import { isSecret, redact, REDACTED } from "../../runtime/system/redact.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import { isPlainObject } from "../freeze.ts";
+import { isSecret, redact, REDACTED } from "../../runtime/base/log/redact.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import { isPlainObject } from "../shared/freeze.ts";
 import { stores } from "../kv/stores.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { type ResolvedSettings, resolveSettings } from "./resolve.ts";

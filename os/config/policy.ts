@@ -4,13 +4,13 @@
  * @module
  */
 
-import { messageOf } from "../../runtime/model/errors.ts";
-import { type CallPolicy, callPolicyOf } from "../../runtime/model/policy.ts";
-import type { PolicyProvider } from "../../runtime/model/policy_provider.ts";
-import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { withoutNull } from "../../runtime/util/without_null.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
+import { type CallPolicy, callPolicyOf } from "../../runtime/base/model/policy.ts";
+import type { PolicyProvider } from "../../runtime/base/model/policy_provider.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { withoutNull } from "../../runtime/base/util/without_null.ts";
 import { isOsService } from "../auth/auth.ts";
 import { type Config, config } from "./config.ts";
 

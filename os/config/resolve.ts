@@ -6,15 +6,15 @@
 
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { refuseMisspelt } from "../../runtime/config/misspelt_variables.ts";
-import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { runSchema } from "../../runtime/model/schema/rejections.ts";
+import { Shape } from "../../runtime/base/schema/json_shape.ts";
+import { runSchema } from "../../runtime/base/schema/rejections.ts";
 import {
   jsonSchema,
   type StandardIssue,
   type StandardResult,
   type StandardSchemaV1,
-} from "../../runtime/model/schema/schema.ts";
-import { deepFreeze, isPlainObject } from "../freeze.ts";
+} from "../../runtime/base/schema/schema.ts";
+import { deepFreeze, isPlainObject } from "../shared/freeze.ts";
 import { convertSettings, SETTING_CONVERSIONS, type SettingConversion } from "./conversions.ts";
 import type { Layer } from "./sources.ts";
 import { isEqual, isWithin, jsonOrText, leaves, merge, type Tree, treeOf } from "./tree.ts";

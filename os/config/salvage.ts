@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isPlainObject } from "../freeze.ts";
+import { isPlainObject } from "../shared/freeze.ts";
 import type { Layer } from "./sources.ts";
 import { isEqual, leaves, type Tree } from "./tree.ts";
 

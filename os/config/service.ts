@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { Context, Resource } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { Context, Resource } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
 import { accountOf, authorOf } from "../auth/allow.ts";
 import { OWNER } from "../auth/owner.ts";
-import { type Field, fields, integer, OBJECT, optional, textUpTo } from "../service/fields.ts";
-import { clientOf, defineService, untilCanceled, untilStopped } from "../service/service.ts";
+import { type Field, fields, integer, OBJECT, optional, textUpTo } from "../shared/fields.ts";
+import { clientOf, defineService, untilCanceled, untilStopped } from "../shared/service.ts";
 import {
   type AuditEntry,
   type ChangeOptions,

@@ -6,14 +6,14 @@
 
 import { type ConfigFile, configFiles, parseConfig } from "../../runtime/config/config_formats.ts";
 import { FLAGS } from "../../runtime/config/flag_table.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { hasAt, utf8 } from "../../runtime/util/bytes.ts";
-import { fetcher, secureUrl, urlWithoutQuery } from "../fetch.ts";
-import { isPlainObject } from "../freeze.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { hasAt, utf8 } from "../../runtime/base/util/bytes.ts";
+import { fetcher, secureUrl, urlWithoutQuery } from "../shared/fetch.ts";
+import { isPlainObject } from "../shared/freeze.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
-import { cachedOrRead, isolateCacheSlot } from "../recent.ts";
+import { cachedOrRead, isolateCacheSlot } from "../shared/recent.ts";
 import { CONFIG_BUCKET, configStore, parseStoredConfig } from "./store.ts";
 import type { Tree } from "./tree.ts";
 

@@ -4,19 +4,19 @@
  * @module
  */
 
-import type { Topic } from "../../runtime/model/context.ts";
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import type { Topic } from "../../runtime/base/model/context.ts";
+import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import { type StandardSchemaV1, validate } from "../../runtime/base/schema/schema.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { event } from "../outbox/waiting_event.ts";
-import { isPlainObject } from "../freeze.ts";
+import { isPlainObject } from "../shared/freeze.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { checkName, isName } from "../store/names.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/key_mutexes.ts";
-import { fields, integer, listOf, matching, textUpTo } from "../service/fields.ts";
+import { fields, integer, listOf, matching, textUpTo } from "../shared/fields.ts";
 import { isEqual, leaves, merge, type Tree } from "./tree.ts";
 
 /** The name of the config bucket in the store, as in `--kv muon.config=URL`. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { readJson } from "../../runtime/util/json.ts";
-import { isPlainObject } from "../freeze.ts";
+import { readJson } from "../../runtime/base/util/json.ts";
+import { isPlainObject } from "../shared/freeze.ts";
 
 /** Settings by name. A value that is a plain object holds further settings. */
 export type Tree = Readonly<Record<string, unknown>>;

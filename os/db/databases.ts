@@ -4,20 +4,20 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import {
   type BuiltInResource,
   type Resource,
   type ResourceContext,
   WORKER_STORE,
-} from "../../runtime/model/resource.ts";
+} from "../../runtime/base/model/resource.ts";
 import { definePlugin, type Plugin } from "../../runtime/plugin/plugin.ts";
 import { type Kv, KV_METHODS } from "../store/kv.ts";
 import type { StoreKind } from "../kv/kinds.ts";
 import { type Store, type Stores, stores } from "../kv/stores.ts";
 import { parseStoreUrls } from "../kv/urls.ts";
 import { type Db, DB_METHODS } from "../store/db.ts";
-import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
+import { unsharedFilesOf } from "../../runtime/base/system/unshared_files.ts";
 
 const asDbPlugin = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({
   default: definePlugin({ ...plugin, name: plugin.name, kind: "db" }),
@@ -29,7 +29,7 @@ export const DB_STORE_KIND: StoreKind = {
   methods: [...KV_METHODS, ...DB_METHODS],
   builtIn: {
     memory: () => import("../store/drivers/memory.ts").then(asDbPlugin),
-    sqlite: () => import("../store/drivers/sqlite/sqlite.ts").then(asDbPlugin),
+    sqlite: () => import("../../engines/sqlite/store/sqlite.ts").then(asDbPlugin),
     postgres: () => import("../../engines/postgres/store/postgres.ts").then(asDbPlugin),
     mysql: () => import("../../engines/mysql/store/mysql.ts").then(asDbPlugin),
     mariadb: () => import("../../engines/mysql/store/mysql.ts").then(asDbPlugin),
@@ -38,7 +38,7 @@ export const DB_STORE_KIND: StoreKind = {
     opensearch: () => import("../../engines/elasticsearch/store/elasticsearch.ts"),
     registry: () => import("./registered.ts"),
     muon: () => import("./service.ts"),
-    [WORKER_STORE]: () => import("../cloudflare/admin/remote_store.ts"),
+    [WORKER_STORE]: () => import("../../edge/cloudflare/admin/remote_store.ts"),
   },
 };
 

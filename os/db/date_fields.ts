@@ -5,10 +5,10 @@
  */
 
 import { outputShapeOf } from "../../runtime/codec/native_types.ts";
-import { dateUseOf } from "../../runtime/model/schema/date_strings.ts";
-import { inputShapeOf } from "../../runtime/model/schema/json_input.ts";
-import { type Shape, typesOf, valuesOf } from "../../runtime/model/schema/json_shape.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { dateUseOf } from "../../runtime/base/schema/date_strings.ts";
+import { inputShapeOf } from "../../runtime/base/schema/json_input.ts";
+import { type Shape, typesOf, valuesOf } from "../../runtime/base/schema/json_shape.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
 import type { KvEntry } from "../store/kv.ts";
 import { fieldValueOf } from "../store/memory_search.ts";

@@ -5,8 +5,8 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { openTransaction } from "../../runtime/model/open_transaction.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { openTransaction } from "../../runtime/base/model/open_transaction.ts";
 import { type BucketCore, bucketCoreOf } from "../kv/bucket.ts";
 import type { Bucket } from "../kv/bucket_types.ts";
 import {

@@ -5,8 +5,8 @@
  */
 
 import { typeOf } from "../../runtime/codec/codec.ts";
-import { inputShapeOf } from "../../runtime/model/schema/json_input.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { inputShapeOf } from "../../runtime/base/schema/json_input.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { readValueOf } from "../kv/alternatives.ts";
 import { losslessJsonOf } from "../kv/message_values.ts";
 import { isSameValue } from "../kv/stored_value.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isSchema, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { isSchema, type StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 
 /** A marker for a part of a schema that may keep or change any field, such as a function that receives the whole row. */
 export const WHOLE_ROW = "whole row";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService } from "../../mod.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { withStore } from "../../tests/support/stores.ts";
 import { stores } from "../kv/stores.ts";
 import { table } from "../mod.ts";

@@ -5,11 +5,11 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
-import { RecordWatch, type RecordWatchOptions } from "../../runtime/model/record/record_watch.ts";
+import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import { RecordWatch, type RecordWatchOptions } from "../../runtime/base/model/record/record_watch.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import {
   isUnavailable,
   type KvChange,

@@ -7,10 +7,10 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { DATABASE_RECORD_PREFIX } from "../../runtime/model/record/foreign_nodes.ts";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { DATABASE_RECORD_PREFIX } from "../../runtime/base/model/record/foreign_nodes.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 
 /** The built-in stores that have no server of their own. A registry record must not choose any of them. */
 const STORES_WITHOUT_SERVER: readonly string[] = ["memory", "sqlite", "muon", "registry"];

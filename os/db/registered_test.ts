@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, system } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/run_muon.ts";

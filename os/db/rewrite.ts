@@ -5,10 +5,10 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { refuseInTransaction } from "../../runtime/model/open_transaction.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { refuseInTransaction } from "../../runtime/base/model/open_transaction.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type BucketCore, bucketCoreOf, parseEntryValue } from "../kv/bucket.ts";
 import type { Bucket, InvalidEntry } from "../kv/bucket_types.ts";
 import {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
 import { connect, jsonLogger, MuonError } from "../../mod.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
 import { stores } from "../kv/stores.ts";
 import { kv, rewrite, table } from "../mod.ts";

@@ -6,10 +6,10 @@
  * @module
  */
 
-import { parseStored } from "../../runtime/model/schema/converted_json.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { toHex, utf8 } from "../../runtime/util/bytes.ts";
-import { sha256 } from "../../runtime/util/sha256.ts";
+import { parseStored } from "../../runtime/base/schema/converted_json.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { toHex, utf8 } from "../../runtime/base/util/bytes.ts";
+import { sha256 } from "../../runtime/base/util/sha256.ts";
 import { isProtobufMessage } from "../kv/message_values.ts";
 import { comparisonTextOf, foldText, type StoredValue } from "../kv/stored_value.ts";
 import type { DbCondition, DbValue } from "../store/db.ts";

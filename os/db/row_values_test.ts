@@ -6,7 +6,7 @@ import { z } from "zod";
 import * as mini from "zod/mini";
 import { z as z3 } from "zod/v3";
 import { connect, type Context, createService, Method, Service } from "../../mod.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { withStore } from "../../tests/support/stores.ts";

@@ -5,11 +5,11 @@
  * @module
  */
 
-import type { Client } from "../../runtime/model/call.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { Client } from "../../runtime/base/model/call.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
@@ -19,7 +19,7 @@ import { compoundFieldsOf } from "../store/compound_index.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { isKey, isName, listFieldOf } from "../store/names.ts";
-import { cachedOrRead, isolateCacheSlot } from "../recent.ts";
+import { cachedOrRead, isolateCacheSlot } from "../shared/recent.ts";
 import {
   ABILITIES_CACHE_TTL,
   callOptionsOf,

@@ -5,13 +5,18 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { AnyResource, BuiltInResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { isPromise } from "../../runtime/util/async.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { declareBucket } from "../../runtime/base/schema/declared_buckets.ts";
+import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
+import type {
+  AnyResource,
+  BuiltInResource,
+  Resource,
+  ResourceFact,
+} from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import {
   type Bucket,
   BucketCore,
@@ -47,7 +52,7 @@ import {
   type Query,
   sortDefaultOf,
 } from "../store/query.ts";
-import { readMissingKey, withWarmUp } from "../warm_ups.ts";
+import { readMissingKey, withWarmUp } from "../shared/warm_ups.ts";
 
 /** An entry that a query found. */
 export interface Row<T> extends Entry<T> {

@@ -5,9 +5,9 @@
  */
 
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { waitAtMost } from "../../runtime/system/clock.ts";
-import type { IsolateCacheSlot } from "../recent.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { waitAtMost } from "../../runtime/base/system/clock.ts";
+import type { IsolateCacheSlot } from "../shared/recent.ts";
 import { storedIndexesOf } from "../store/compound_index.ts";
 import { longTextsField } from "../store/long_texts.ts";
 import type { StoreCall } from "../kv/stores.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ResourceContext } from "../../runtime/model/resource.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { BucketOptions } from "../kv/bucket_writes.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { indexPlansFor, storedIndexesOf } from "../store/compound_index.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { text } from "../../runtime/util/bytes.ts";
+import { text } from "../../runtime/base/util/bytes.ts";
 import { readValueOf } from "../kv/alternatives.ts";
 import { losslessJsonOf } from "../kv/message_values.ts";
 import type { DbCondition, DbFilter, DbQuery, DbValue } from "../store/db.ts";

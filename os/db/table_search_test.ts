@@ -8,7 +8,7 @@ import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
 import { connect, SILENT } from "../../mod.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
 import { deleteMany, table } from "../mod.ts";
 import { databases } from "./databases.ts";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, type Context, createService, Method, Service, topic } from "../../mod.ts";
 import { definePlugin, type PluginContext } from "../../plugin.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { withStore } from "../../tests/support/stores.ts";

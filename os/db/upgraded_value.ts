@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { readValueOf, withAlternatives } from "../kv/alternatives.ts";
 import {
   foldText,

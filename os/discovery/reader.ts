@@ -4,15 +4,15 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import { ownError } from "../../runtime/model/own_errors.ts";
-import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts";
+import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
+import { ownError } from "../../runtime/base/model/own_errors.ts";
+import type { BuiltInResource, Resource } from "../../runtime/base/model/resource.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import { DISCOVERY_SERVICE } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import type { Service } from "../../runtime/service/service.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { backgroundResource } from "../service/service.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { backgroundResource } from "../shared/service.ts";
 import { discoveryDefinition, type DiscoveryMethods, readMethods } from "./service.ts";
 
 /** The delay before the first read of the source registry is retried, in ms. */

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
-import { fetchOf } from "../../runtime/system/fetch.ts";
+import { fetchOf } from "../../runtime/base/http/fetch.ts";
 import { collectStream, eventually, testServiceOf } from "../../testing/conformance/part.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";

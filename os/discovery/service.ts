@@ -5,11 +5,11 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { ownError } from "../../runtime/model/own_errors.ts";
-import { isObject, type ServiceRecord } from "../../runtime/model/record/record.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { ownError } from "../../runtime/base/model/own_errors.ts";
+import { isObject, type ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
 import {
   DISCOVERY_SERVICE,
   MAX_SNAPSHOT_SERVICES,
@@ -20,8 +20,8 @@ import { checkNotReserved } from "../auth/reserved_keys.ts";
 import { checkDeregistration, checkRegistration } from "../../runtime/registry/registration.ts";
 import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
 import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
-import { ANY_TEXT, type Field, fields, numberIn, optional, TEXT } from "../service/fields.ts";
-import { defineService, untilStopped } from "../service/service.ts";
+import { ANY_TEXT, type Field, fields, numberIn, optional, TEXT } from "../shared/fields.ts";
+import { defineService, untilStopped } from "../shared/service.ts";
 import { Snapshots } from "./snapshots.ts";
 
 /** A record to register. */

@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import type { Snapshot, SnapshotRequest } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import type { System } from "../../runtime/system/platform.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { allRecords } from "../nodes/registered_nodes.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { allRecords } from "../shared/registered_nodes.ts";
 
 /** How long the result of a registry read is reused for other clients, in ms. */
 const CACHE_TTL = 250;

@@ -4,16 +4,16 @@
  * @module
  */
 
-import type { Receipt } from "../../runtime/model/call.ts";
-import type { Caller } from "../../runtime/model/context.ts";
-import { checkTopicName, isPattern } from "../../runtime/model/definition.ts";
-import { isOfCall, MuonError } from "../../runtime/model/errors.ts";
-import type { ReadFrom } from "../../runtime/model/event.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { traceIdOf, TRACEPARENT } from "../../runtime/model/trace.ts";
+import type { Receipt } from "../../runtime/base/model/call.ts";
+import type { Caller } from "../../runtime/base/model/context.ts";
+import { checkTopicName, isPattern } from "../../runtime/base/model/definition.ts";
+import { isOfCall, MuonError } from "../../runtime/base/model/errors.ts";
+import type { ReadFrom } from "../../runtime/base/model/event.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { traceIdOf, TRACEPARENT } from "../../runtime/base/model/trace.ts";
 import { withoutCredentials } from "../../runtime/events/event_credentials.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import {
   checked,
   fields,
@@ -25,7 +25,7 @@ import {
   TEXT,
   textFor,
   TRACE_ID,
-} from "../service/fields.ts";
+} from "../shared/fields.ts";
 import type {
   EventFilter,
   EventHistory,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Receipt } from "../../runtime/model/call.ts";
+import type { Receipt } from "../../runtime/base/model/call.ts";
 
 /** An event to publish. */
 export interface NewEvent {

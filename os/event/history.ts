@@ -6,15 +6,15 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import type { EventPublishOutput, OsBroker } from "../../runtime/edge/push_wire.ts";
-import type { Client, Receipt } from "../../runtime/model/call.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { EventPublishOutput, OsBroker } from "../../edge/bridge/wire.ts";
+import type { Client, Receipt } from "../../runtime/base/model/call.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import { osCredentials } from "../auth/credentials.ts";
-import { ANY_TEXT, fields, listOf, TEXT } from "../service/fields.ts";
-import { clientOf, defineService, untilCanceled, usesService } from "../service/service.ts";
+import { ANY_TEXT, fields, listOf, TEXT } from "../shared/fields.ts";
+import { clientOf, defineService, untilCanceled, usesService } from "../shared/service.ts";
 import { BrokerHistory, EVENT_FILTER, EVENT_KEY, EVENT_QUERY, NEW_EVENT } from "./broker_history.ts";
 import type {
   EventFilter,
@@ -26,7 +26,12 @@ import type {
   EventSetQuery,
   NewEvent,
 } from "./event.ts";
-import { MESSAGE_NAME, type MessageName, RAW_MESSAGE, type RawMessage } from "./raw_messages.ts";
+import {
+  MESSAGE_NAME,
+  type MessageName,
+  RAW_MESSAGE,
+  type RawMessage,
+} from "../../edge/bridge/raw_messages.ts";
 
 type EdgeSubscriptions = { readonly service: string; readonly subscriptions: readonly string[] };
 

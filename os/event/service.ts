@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
 import { checkNotReserved } from "../auth/reserved_keys.ts";
-import { untilStopped } from "../service/service.ts";
-import { edgePushes } from "./edge_pushes.ts";
+import { untilStopped } from "../shared/service.ts";
+import { edgePushes } from "../../edge/bridge/pushes.ts";
 import { eventContract, type EventMethods, historyOf } from "./history.ts";
-import { cancelRaw, describeBroker, publishRaw } from "./raw_messages.ts";
+import { cancelRaw, describeBroker, publishRaw } from "../../edge/bridge/raw_messages.ts";
 import { serviceChanges } from "./service_changes.ts";
 
 /** Definition of the service `muon.event`. */

@@ -5,17 +5,17 @@
  * @module
  */
 
-import type { Topic } from "../../runtime/model/context.ts";
-import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/model/record/record.ts";
-import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
-import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
-import { type NodeName, nodeNameOf, registeredNodesOf } from "../nodes/registered_nodes.ts";
-import { ANY_TEXT, fields, integer, oneOf } from "../service/fields.ts";
+import type { Topic } from "../../runtime/base/model/context.ts";
+import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import { RecordWatch } from "../../runtime/base/model/record/record_watch.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
+import { PushIterator } from "../../runtime/base/util/push_iterator.ts";
+import { type NodeName, nodeNameOf, registeredNodesOf } from "../shared/registered_nodes.ts";
+import { ANY_TEXT, fields, integer, oneOf } from "../shared/fields.ts";
 
 /** The event for a node that has started or stopped. It omits the node's metadata, which may hold secrets. */
 export interface ServiceChange extends NodeName {

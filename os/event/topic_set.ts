@@ -5,10 +5,10 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
-import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/base/util/bytes.ts";
+import { PushIterator } from "../../runtime/base/util/push_iterator.ts";
 import type { EventQuery, EventRecord, EventSetQuery } from "./event.ts";
 
 /** Reads one topic. */

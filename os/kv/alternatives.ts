@@ -6,8 +6,8 @@
  */
 
 import { typeOf } from "../../runtime/codec/codec.ts";
-import { decodedJson, StoredValueValidator } from "../../runtime/model/schema/converted_json.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { decodedJson, StoredValueValidator } from "../../runtime/base/schema/converted_json.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { isProtobufMessage } from "./message_values.ts";
 import { comparisonTextOf, isPlainObjectOrArray, isSameValue, type StoredValue } from "./stored_value.ts";
 

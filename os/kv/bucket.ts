@@ -6,20 +6,25 @@
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { typeOf } from "../../runtime/codec/codec.ts";
-import { checkTopicName } from "../../runtime/model/definition.ts";
-import type { Topic } from "../../runtime/model/context.ts";
-import { checkEventId } from "../../runtime/model/event.ts";
-import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
-import { MuonError, textOf } from "../../runtime/model/errors.ts";
-import { refuseInTransaction } from "../../runtime/model/open_transaction.ts";
-import { REJECTED_VALUE_ERRORS } from "../../runtime/model/own_errors.ts";
-import { takeOptions } from "../../runtime/model/passed_value.ts";
-import type { AnyResource, BuiltInResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
-import { parseStored } from "../../runtime/model/schema/converted_json.ts";
-import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/model/schema/schema.ts";
-import { isPromise } from "../../runtime/util/async.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { checkTopicName } from "../../runtime/base/model/definition.ts";
+import type { Topic } from "../../runtime/base/model/context.ts";
+import { checkEventId } from "../../runtime/base/model/event.ts";
+import { declareBucket } from "../../runtime/base/schema/declared_buckets.ts";
+import { MuonError, textOf } from "../../runtime/base/model/errors.ts";
+import { refuseInTransaction } from "../../runtime/base/model/open_transaction.ts";
+import { REJECTED_VALUE_ERRORS } from "../../runtime/base/model/own_errors.ts";
+import { takeOptions } from "../../runtime/base/model/passed_value.ts";
+import type {
+  AnyResource,
+  BuiltInResource,
+  Resource,
+  ResourceFact,
+} from "../../runtime/base/model/resource.ts";
+import { parseStored } from "../../runtime/base/schema/converted_json.ts";
+import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/base/schema/schema.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import type { PreparedEvent } from "../outbox/prepare_event.ts";
 import { type CapturedEvent, topicOf } from "../outbox/waiting_event.ts";
@@ -42,7 +47,7 @@ import { checkReadsBack, type StoredValue, toStoredValue } from "./stored_value.
 import { type StoreCall, stores } from "./stores.ts";
 import { UnchangedParts } from "./unchanged_parts.ts";
 import { CONFLICT } from "./key_mutexes.ts";
-import { readMissingKey, withWarmUp } from "../warm_ups.ts";
+import { readMissingKey, withWarmUp } from "../shared/warm_ups.ts";
 
 export type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
 

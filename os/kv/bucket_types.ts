@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Topic } from "../../runtime/model/context.ts";
-import type { MuonError } from "../../runtime/model/errors.ts";
+import type { Topic } from "../../runtime/base/model/context.ts";
+import type { MuonError } from "../../runtime/base/model/errors.ts";
 import type { EventToPublish } from "../outbox/waiting_event.ts";
 import type { Fence } from "../store/fence.ts";
 

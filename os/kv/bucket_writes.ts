@@ -5,9 +5,9 @@
  * @module
  */
 
-import { endedContext } from "../../runtime/model/ended_context.ts";
-import { MuonError, textOf } from "../../runtime/model/errors.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { endedContext } from "../../runtime/base/model/ended_context.ts";
+import { MuonError, textOf } from "../../runtime/base/model/errors.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import type { CapturedEvent } from "../outbox/waiting_event.ts";
 import { checkStoreCanHold, fullFeaturedStoreNames } from "../store/abilities.ts";

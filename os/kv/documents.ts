@@ -4,7 +4,7 @@
  * @module
  */
 
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import type { KvStep } from "../store/kv.ts";
 import type { Store } from "./stores.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { orderStepsForCommit } from "../outbox/outbox_entries.ts";
 import { missingAbilityError, storeWeaknessOf } from "../store/abilities.ts";

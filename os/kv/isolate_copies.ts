@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { Isolate } from "../../runtime/model/context.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { ISOLATE_CACHE_TTL } from "../recent.ts";
+import type { Isolate } from "../../runtime/base/model/context.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { ISOLATE_CACHE_TTL } from "../shared/recent.ts";
 import { type ChangeQuery, type ChangeReport, NO_REVISION } from "../store/change_reads.ts";
 import type { Kv, KvChange, KvOptions } from "../store/kv.ts";
 

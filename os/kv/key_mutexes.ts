@@ -5,10 +5,10 @@
  * @module
  */
 
-import type { Isolate } from "../../runtime/model/resource.ts";
-import { sleep, type Timer } from "../../runtime/system/clock.ts";
-import type { System } from "../../runtime/system/platform.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import type { Isolate } from "../../runtime/base/model/resource.ts";
+import { sleep, type Timer } from "../../runtime/base/system/clock.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import { isUnavailable } from "../store/kv.ts";
 
 /** The result of an attempt if another writer has changed the entry first. */

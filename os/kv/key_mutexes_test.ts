@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge/mod.ts";
 import { createService } from "../../mod.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { PlayedStore, unreachable } from "../../tests/support/fakes/played_store.ts";
 import { track } from "../../tests/support/stepped_time.ts";
 import { kv } from "./bucket.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type PluginChoice, WORKER_STORE } from "../../runtime/model/resource.ts";
+import { type PluginChoice, WORKER_STORE } from "../../runtime/base/model/resource.ts";
 import { KV_METHODS } from "../store/kv.ts";
 
 /** A kind of plugin that creates stores. */
@@ -16,7 +16,7 @@ export const KV_STORE_KIND: StoreKind = {
   methods: KV_METHODS,
   builtIn: {
     memory: () => import("../store/drivers/memory.ts"),
-    sqlite: () => import("../store/drivers/sqlite/sqlite.ts"),
+    sqlite: () => import("../../engines/sqlite/store/sqlite.ts"),
     redis: () => import("../../engines/redis/store/redis.ts"),
     postgres: () => import("../../engines/postgres/store/postgres.ts"),
     mysql: () => import("../../engines/mysql/store/mysql.ts"),
@@ -24,10 +24,10 @@ export const KV_STORE_KIND: StoreKind = {
     etcd: () => import("../../engines/etcd/store/etcd.ts"),
     consul: () => import("../../engines/consul/store/consul.ts"),
     nats: () => import("../../engines/nats/store/nats.ts"),
-    deno: () => import("../store/drivers/deno/deno.ts"),
+    deno: () => import("../../engines/denokv/store/deno.ts"),
     memcached: () => import("../../engines/memcached/store/memcached.ts"),
     ring: () => import("../ring/driver.ts"),
     muon: () => import("./service.ts"),
-    [WORKER_STORE]: () => import("../cloudflare/admin/remote_store.ts"),
+    [WORKER_STORE]: () => import("../../edge/cloudflare/admin/remote_store.ts"),
   },
 };

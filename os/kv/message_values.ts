@@ -7,12 +7,12 @@
  */
 
 import { typeOf } from "../../runtime/codec/codec.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import { decodedJson, parseStored, StoredValueValidator } from "../../runtime/model/schema/converted_json.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { isBytes, toBase64 } from "../../runtime/util/bytes.ts";
-import { isJsonValue } from "../../runtime/util/json.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import { decodedJson, parseStored, StoredValueValidator } from "../../runtime/base/schema/converted_json.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { isBytes, toBase64 } from "../../runtime/base/util/bytes.ts";
+import { isJsonValue } from "../../runtime/base/util/json.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 type Path = readonly string[];

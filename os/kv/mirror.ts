@@ -4,15 +4,15 @@
  * @module
  */
 
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { sleep, type Timer } from "../../runtime/system/clock.ts";
-import { text } from "../../runtime/util/bytes.ts";
-import { Closing } from "../../runtime/util/closing.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
+import { sleep, type Timer } from "../../runtime/base/system/clock.ts";
+import { text } from "../../runtime/base/util/bytes.ts";
+import { Closing } from "../../runtime/base/util/closing.ts";
 import type { KvChange, KvEntry } from "../store/kv.ts";
 import { isRetryable } from "../store/retries.ts";
 import type { IsolateCopies, IsolateCopy } from "./isolate_copies.ts";
 import type { Store } from "./stores.ts";
-import { isNewerFormat } from "../../runtime/model/stored_format.ts";
+import { isNewerFormat } from "../../runtime/base/model/stored_format.ts";
 
 /** Options of {@link Mirror}. */
 export interface MirrorOptions<T> {

@@ -5,13 +5,13 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { ownError } from "../../runtime/model/own_errors.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { ownError } from "../../runtime/base/model/own_errors.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
-import { cachedOrRead, isolateCacheSlot } from "../recent.ts";
+import { cachedOrRead, isolateCacheSlot } from "../shared/recent.ts";
 import type { KvAbilities, KvStep } from "../store/kv.ts";
 import { ABILITIES_CACHE_TTL, rethrowAsStoreError, ServiceKv } from "./service_client.ts";
 import {

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { Client } from "../../runtime/model/call.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Limits } from "../../runtime/model/policy.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Client } from "../../runtime/base/model/call.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Limits } from "../../runtime/base/model/policy.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { Kv, KvAbilities, KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
 import type { StoreMethods } from "./service_methods.ts";
 import { WatchRunner } from "../store/watches.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { Context, Resource } from "../../runtime/model/context.ts";
-import { type EndpointDefinition, pascalCase } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { ownError } from "../../runtime/model/own_errors.ts";
-import { fromBase64, isBytes } from "../../runtime/util/bytes.ts";
+import type { Context, Resource } from "../../runtime/base/model/context.ts";
+import { type EndpointDefinition, pascalCase } from "../../runtime/base/model/definition.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { ownError } from "../../runtime/base/model/own_errors.ts";
+import { fromBase64, isBytes } from "../../runtime/base/util/bytes.ts";
 import { checkAccess, checkedEvent, mayRead, readableChange } from "../auth/reserved_keys.ts";
 import { missingAbilityError } from "../store/abilities.ts";
 import { fenceConditionOf, fencesOf } from "../store/fence.ts";

@@ -5,12 +5,12 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import { decodedJson, StoredValueValidator } from "../../runtime/model/schema/converted_json.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { isPromise } from "../../runtime/util/async.ts";
-import { isJsonValue } from "../../runtime/util/json.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import { decodedJson, StoredValueValidator } from "../../runtime/base/schema/converted_json.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
+import { isJsonValue } from "../../runtime/base/util/json.ts";
 import { isProtobufMessage, isSameMessagePart, losslessJsonOf } from "./message_values.ts";
 
 /** A value that is ready to be written. */

@@ -4,22 +4,22 @@
  * @module
  */
 
-import { PackageLoads } from "../../runtime/system/package_loads.ts";
-import { FairLoop } from "../../runtime/broker/fair_loop.ts";
+import { PackageLoads } from "../../runtime/base/system/package_loads.ts";
+import { FairLoop } from "../../runtime/base/util/fair_loop.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { endedContext } from "../../runtime/model/ended_context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { endedContext } from "../../runtime/base/model/ended_context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
 import { localStore } from "../../runtime/service/local_store.ts";
-import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
-import { redactCredentials } from "../../runtime/system/redact.ts";
-import { TimerWheel, WheelTimer } from "../../runtime/util/timer_wheel.ts";
-import type { Context } from "../../runtime/model/context.ts";
+import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
+import { redactCredentials } from "../../runtime/base/log/redact.ts";
+import { TimerWheel, WheelTimer } from "../../runtime/base/util/timer_wheel.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { Closing } from "../../runtime/util/closing.ts";
+import { Closing } from "../../runtime/base/util/closing.ts";
 import type { CapturedEvent, EventToPublish } from "../outbox/waiting_event.ts";
-import { type IsolateCacheSlot, isolateCacheSlot } from "../recent.ts";
+import { type IsolateCacheSlot, isolateCacheSlot } from "../shared/recent.ts";
 import { checkStoreCanHold, withAbilityChecks } from "../store/abilities.ts";
 import { withFormatChecks } from "../store/formats.ts";
 import {

@@ -6,15 +6,15 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import type { Context } from "../../runtime/model/context.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
 import {
   ignoreAfterFailure,
   type OpenTransaction,
   openTransaction,
   refuseInTransaction,
   withinTransaction,
-} from "../../runtime/model/open_transaction.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+} from "../../runtime/base/model/open_transaction.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
 import { bucketOf } from "../store/kv.ts";
 import { type BucketCore, bucketCoreOf } from "./bucket.ts";
 import type { Bucket, WriteOptions } from "./bucket_types.ts";

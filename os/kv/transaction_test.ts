@@ -7,7 +7,7 @@ import { createVirtualSystem, fakeContext, inMemory, simulate, VirtualClock } fr
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { duplicateField, event, kv, kvDefinition, kvService, lock, table, transaction } from "../mod.ts";
 import { stores } from "./stores.ts";
-import { outsideOfTransaction } from "../../runtime/model/open_transaction.ts";
+import { outsideOfTransaction } from "../../runtime/base/model/open_transaction.ts";
 import { DELETE_ENTRY } from "./bucket_types.ts";
 
 const cents = kv("cents", z.int());

@@ -6,8 +6,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { DIGEST_SUFFIX } from "../store/unique.ts";
 import { type TakesAlternative, withAlternatives } from "./alternatives.ts";
 import { pairItems } from "./list_items.ts";

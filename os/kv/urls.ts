@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { redactCredentials } from "../../runtime/system/redact.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
+import { redactCredentials } from "../../runtime/base/log/redact.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 
 /**

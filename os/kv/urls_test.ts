@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { seeded } from "../../runtime/system/random.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import { parseStoreUrls } from "./urls.ts";
 
 const parse = (setting) => Object.fromEntries(parseStoreUrls({ setting: () => setting }, "kv"));

@@ -2,7 +2,7 @@
 // test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { LimitWorld } from "../../tests/support/worlds/limit_world.ts";
 import { limit } from "../mod.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Invocation } from "../../runtime/model/interceptor.ts";
+import type { Invocation } from "../../runtime/base/model/interceptor.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { digest } from "../responses/digest.ts";
 import { BOOKING_WITHOUT_EVENT_ID, type LimitsPerKey, tryAdmit } from "./admission.ts";

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { ACCOUNT } from "../../runtime/model/authorization.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Invocation } from "../../runtime/model/interceptor.ts";
-import { validateDelivered } from "../../runtime/model/schema/converted_json.ts";
-import { validate } from "../../runtime/model/schema/schema.ts";
+import { ACCOUNT } from "../../runtime/base/model/authorization.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Invocation } from "../../runtime/base/model/interceptor.ts";
+import { validateDelivered } from "../../runtime/base/schema/converted_json.ts";
+import { validate } from "../../runtime/base/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
-import { ipOf } from "../../runtime/system/peer_address.ts";
-import { isPromise, isStream } from "../../runtime/util/async.ts";
+import { ipOf } from "../../runtime/base/http/peer_address.ts";
+import { isPromise, isStream } from "../../runtime/base/util/async.ts";
 
 /** The type of a limit's option `by`, which returns the key under which a call or an event is counted. */
 export type LimitKeyFunction = (ctx: Context, input: never) => unknown;

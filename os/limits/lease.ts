@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Handler, Invocation } from "../../runtime/model/interceptor.ts";
-import { type Timer, waitAtMost } from "../../runtime/system/clock.ts";
-import { isStream } from "../../runtime/util/async.ts";
+import type { Handler, Invocation } from "../../runtime/base/model/interceptor.ts";
+import { type Timer, waitAtMost } from "../../runtime/base/system/clock.ts";
+import { isStream } from "../../runtime/base/util/async.ts";
 import { HANDLER_LEASE_DURATION, releaseLease } from "./admission.ts";
 import type { LimiterStore } from "./limiter_store.ts";
 

@@ -13,10 +13,10 @@
  * @module
  */
 
-import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import type { Logger } from "../../runtime/system/log.ts";
-import type { System } from "../../runtime/system/platform.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/key_mutexes.ts";
 import { type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";

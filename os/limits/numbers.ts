@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import { valueText } from "../../runtime/model/errors.ts";
-import type { Invocation } from "../../runtime/model/interceptor.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import type { Invocation } from "../../runtime/base/model/interceptor.ts";
 import type { LimitsPerKey } from "./admission.ts";
 import { checkInputAfterFailure } from "./key.ts";
 import type { RateAndBurst } from "./time_slots.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { Interceptor } from "../../runtime/model/interceptor.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
 import { type Intercepted, interceptorsOf } from "../../runtime/server/interceptor_needs.ts";
 
 /** A service, and the options of its process. */

@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { RateAndBurst } from "./time_slots.ts";
 
 /** The shortest time until a postponed event is redelivered for a recheck, in ms. */

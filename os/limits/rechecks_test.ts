@@ -3,7 +3,7 @@
 // test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { LimitWorld } from "../../tests/support/worlds/limit_world.ts";
 import { away } from "../../tests/support/worlds/workflow_world.ts";
 import { limit } from "../mod.ts";

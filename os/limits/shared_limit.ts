@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { ErrorReason } from "../../runtime/model/error_reason.ts";
-import { MuonError, withReason } from "../../runtime/model/errors.ts";
-import type { Handler, Interceptor } from "../../runtime/model/interceptor.ts";
+import type { ErrorReason } from "../../runtime/base/model/error_reason.ts";
+import { MuonError, withReason } from "../../runtime/base/model/errors.ts";
+import type { Handler, Interceptor } from "../../runtime/base/model/interceptor.ts";
 import type { InterceptorNeeds } from "../../runtime/server/interceptor_needs.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { retryInfo } from "../../runtime/util/rate_limit.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import { retryInfo } from "../../runtime/base/util/rate_limit.ts";
 import { freeUnusedTimeSlot, type LimitsPerKey, tryAdmit } from "./admission.ts";
 import { limiterStoreResource } from "./limiter_store.ts";
 import { type LimitKeyFunction, limitKeyOf } from "./key.ts";

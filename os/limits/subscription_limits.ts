@@ -6,8 +6,8 @@
  * @module
  */
 
-import type { SubscriptionDefinition } from "../../runtime/model/definition.ts";
-import type { Handler, Invocation } from "../../runtime/model/interceptor.ts";
+import type { SubscriptionDefinition } from "../../runtime/base/model/definition.ts";
+import type { Handler, Invocation } from "../../runtime/base/model/interceptor.ts";
 import { BEFORE_INTERCEPTORS } from "../../runtime/server/interceptor_needs.ts";
 import { limiterStoreResource } from "./limiter_store.ts";
 import { type LimitInService, tryAdmitEvent, type WaitEntry, waitEntryNameOf } from "./event_slots.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { valueText } from "../../runtime/model/errors.ts";
-import { readRate } from "../../runtime/util/rate_limit.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { readRate } from "../../runtime/base/util/rate_limit.ts";
 
 /**
  * Returns the rate as a number for each second, and the burst. As at a site, the default burst of a text is its whole

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { RecordedLine } from "../../runtime/model/span.ts";
-import type { NodeName } from "../nodes/registered_nodes.ts";
-import type { UnreadNode } from "../nodes/recordings.ts";
+import type { RecordedLine } from "../../runtime/base/model/span.ts";
+import type { NodeName } from "../shared/registered_nodes.ts";
+import type { UnreadNode } from "../shared/recordings.ts";
 
 /** Which lines to read. */
 export interface LogQuery {

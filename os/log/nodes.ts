@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import type { RecordedLine } from "../../runtime/model/span.ts";
-import { LOG_LEVELS } from "../../runtime/system/logger.ts";
-import { isoTime } from "../../runtime/util/iso_time.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import { followLines } from "../nodes/follow_lines.ts";
-import { nodeNameOf, recordsOf } from "../nodes/registered_nodes.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import type { RecordedLine } from "../../runtime/base/model/span.ts";
+import { LOG_LEVELS } from "../../runtime/base/log/logger.ts";
+import { isoTime } from "../../runtime/base/util/iso_time.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import { followLines } from "../shared/follow_lines.ts";
+import { nodeNameOf, recordsOf } from "../shared/registered_nodes.ts";
 import {
   linesOf,
   type NodeLine,
@@ -19,8 +19,8 @@ import {
   readRecordings,
   type Recording,
   unreadNodes,
-} from "../nodes/recordings.ts";
-import { BOOLEAN, checked, fields, numberIn, oneOf, optional, TEXT, TRACE_ID } from "../service/fields.ts";
+} from "../shared/recordings.ts";
+import { BOOLEAN, checked, fields, numberIn, oneOf, optional, TEXT, TRACE_ID } from "../shared/fields.ts";
 import type { LogBatch, LogQuery, Logs } from "./log.ts";
 
 /** The maximum number of lines in a batch. Even with 8,000 characters each, they fit into one message. */

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
-import { clientOf, defineService, untilCanceled, untilStopped, usesService } from "../service/service.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
+import { clientOf, defineService, untilCanceled, untilStopped, usesService } from "../shared/service.ts";
 import type { LogBatch, LogQuery, Logs } from "./log.ts";
 import { LOG_QUERY, NodeLogs } from "./nodes.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import type { Stats } from "../../runtime/server/debug.ts";
-import type { NodeName } from "../nodes/registered_nodes.ts";
+import type { NodeName } from "../shared/registered_nodes.ts";
 
 /**
  * State of a node.

@@ -4,24 +4,24 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/model/record/record.ts";
-import { compare } from "../../runtime/model/record/record_set.ts";
-import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
+import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import { compare } from "../../runtime/base/model/record/record_set.ts";
+import { RecordWatch } from "../../runtime/base/model/record/record_watch.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
-import type { Timer } from "../../runtime/system/clock.ts";
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import type { Timer } from "../../runtime/base/system/clock.ts";
+import { PushIterator } from "../../runtime/base/util/push_iterator.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import {
   nodeNameOf,
   queryEachNode,
   type RegisteredNode,
   registeredNodesOf,
-} from "../nodes/registered_nodes.ts";
+} from "../shared/registered_nodes.ts";
 import type { Monitor, NodeChange, NodeHealth, NodeStats, ServiceHealth } from "./monitor.ts";
 import { checkNode, type Finding, statsOf } from "./probe.ts";
-import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
+import { hasProtocol } from "../../runtime/base/model/record/foreign_nodes.ts";
 
 /**
  * The longest time between two checks of a node, in ms. Each wait is shortened at random by up to a fifth, to spread

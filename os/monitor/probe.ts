@@ -4,16 +4,16 @@
  * @module
  */
 
-import type { Caller } from "../../runtime/model/context.ts";
-import { isMisdirected, MuonError, textOf } from "../../runtime/model/errors.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
+import type { Caller } from "../../runtime/base/model/context.ts";
+import { isMisdirected, MuonError, textOf } from "../../runtime/base/model/errors.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
 import {
   directCallOptions,
   isOnEdge,
   lacksEndpoint,
   nodeNameOf,
   type RegisteredNode,
-} from "../nodes/registered_nodes.ts";
+} from "../shared/registered_nodes.ts";
 import type { NodeHealth, NodeStats } from "./monitor.ts";
 
 /** How long a node has to respond, in ms. This allows one second for the node's own checks, and one more for the call. */

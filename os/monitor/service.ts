@@ -4,15 +4,15 @@
  * @module
  */
 
-import type { Context, Topic } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { Context, Topic } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { Routes } from "../../runtime/service/routes.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { isHostPort } from "../../runtime/system/host_port.ts";
-import { processOf, type RegisteredNode } from "../nodes/registered_nodes.ts";
-import { ANY_TEXT, fields, numberIn, oneOf, optional, STRING_MAP, TEXT } from "../service/fields.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { isHostPort } from "../../runtime/base/system/host_port.ts";
+import { processOf, type RegisteredNode } from "../shared/registered_nodes.ts";
+import { ANY_TEXT, fields, numberIn, oneOf, optional, STRING_MAP, TEXT } from "../shared/fields.ts";
 import {
   backgroundResource,
   clientOf,
@@ -20,7 +20,7 @@ import {
   untilCanceled,
   untilStopped,
   usesService,
-} from "../service/service.ts";
+} from "../shared/service.ts";
 import type { Monitor, NodeChange, NodeStats, ServiceHealth } from "./monitor.ts";
 import { NodeMonitor } from "./nodes.ts";
 

@@ -8,14 +8,14 @@
  * @module
  */
 
-import { failureOf } from "../../runtime/engine_support/errors.ts";
+import { failureOf } from "../../runtime/base/system/server_errors.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { type Clock, rejectAfter } from "../../runtime/system/clock.ts";
-import type { Logger } from "../../runtime/system/log.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../runtime/util/fnv.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
+import { type Clock, rejectAfter } from "../../runtime/base/system/clock.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../runtime/base/util/fnv.ts";
 
 /** The time between two updates of the aliases, in ms. */
 const UPDATE_INTERVAL = 60_000;

@@ -7,12 +7,12 @@
 
 import { ADDITIONAL_QUEUE_METHODS } from "../../runtime/events/queue_handlers.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { valueText } from "../../runtime/model/errors.ts";
-import { checkNames } from "../../runtime/model/policy.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { checkNames } from "../../runtime/base/model/policy.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import { lastingNameOf } from "../../runtime/server/served.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
-import { nameIn } from "../../runtime/system/namespace.ts";
+import { nameIn } from "../../runtime/base/system/namespace.ts";
 import type { Claim, KeyClaim } from "./sql/handled.ts";
 
 /** Makes `first` detect repeats by a key that the program chooses, instead of by the id of the current event. */

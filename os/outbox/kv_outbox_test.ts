@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
 import { DAY, down, numbers, start } from "../../tests/support/outbox/world.ts";
 import { KvOutbox } from "./kv_outbox.ts";

@@ -14,8 +14,8 @@ import {
   type ScheduledQuery,
   soonestOf,
 } from "../../runtime/broker/scheduled.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { EMPTY } from "../../runtime/util/bytes.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { EMPTY } from "../../runtime/base/util/bytes.ts";
 import type { Kv, KvEntry, KvStep } from "../store/kv.ts";
 import type { BrokerAliases } from "./broker_aliases.ts";
 import {

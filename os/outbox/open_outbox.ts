@@ -5,7 +5,7 @@
  */
 
 import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
-import { isPromise } from "../../runtime/util/async.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
 import { MysqlOutbox } from "../../engines/mysql/outbox/mysql_outbox.ts";
 import type { MysqlPool, PostgresLayer } from "./orm/layer_types.ts";
 import { hasMethods, isBunSqlWithoutPostgres, layerOfPool, underlyingClientOf } from "./orm/layers.ts";
@@ -22,7 +22,7 @@ import type {
 import { PostgresOutbox } from "../../engines/postgres/outbox/postgres_outbox.ts";
 import type { SqlOutbox, SqlOutboxOptions } from "./sql/sql_outbox.ts";
 import type { OutboxWriter } from "./sql/writer.ts";
-import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
+import { isSqlite, SqliteOutbox } from "../../engines/sqlite/outbox/sqlite_outbox.ts";
 
 /** An outbox that writes events within the program's database transactions. */
 export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready" | "cancelTimer">;

@@ -6,32 +6,32 @@
  * @module
  */
 
-import { refuseInTransaction } from "../../runtime/model/open_transaction.ts";
+import { refuseInTransaction } from "../../runtime/base/model/open_transaction.ts";
 import { noBrokerError } from "../../runtime/broker/no_broker.ts";
-import { NO_BROKER } from "../../runtime/model/event.ts";
+import { NO_BROKER } from "../../runtime/base/model/event.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import type { Topic } from "../../runtime/model/context.ts";
-import { checkTopicName } from "../../runtime/model/definition.ts";
-import { checkEventId } from "../../runtime/model/event.ts";
-import { valueText } from "../../runtime/model/errors.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
+import type { Topic } from "../../runtime/base/model/context.ts";
+import { checkTopicName } from "../../runtime/base/model/definition.ts";
+import { checkEventId } from "../../runtime/base/model/event.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
 import {
   type AnyResource,
   type BuiltInResource,
   RELAY_DUE,
   type Resource,
   type ResourceContext,
-} from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+} from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { isPromise } from "../../runtime/util/async.ts";
-import { sharedBy } from "../../runtime/util/shared.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
+import { sharedBy } from "../../runtime/base/util/shared.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
 import { claimOf, type FirstOptions } from "./first.ts";
 import type {

@@ -17,8 +17,8 @@
  */
 
 import { OCCURRENCE_HEADER, uniqueIdOf } from "../../runtime/broker/event_identity.ts";
-import { ANY_BROKER } from "../../runtime/model/event.ts";
-import { fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
+import { ANY_BROKER } from "../../runtime/base/model/event.ts";
+import { fromBase64, text, toBase64, utf8 } from "../../runtime/base/util/bytes.ts";
 import type { TargetService } from "./outbox_store.ts";
 import { parseWaitingEvent, type WaitingEvent } from "./waiting_event.ts";
 import type { Kv, KvStep } from "../store/kv.ts";

@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import { createConnection, createPool } from "mysql2/promise";
 import { z } from "zod";
 import { connect, createService, SILENT } from "../../mod.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ENGINE, transaction } from "../../tests/fixtures/mysql_orders.ts";

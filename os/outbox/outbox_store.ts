@@ -9,7 +9,7 @@
  */
 
 import type { ScheduledMessages } from "../../runtime/broker/scheduled.ts";
-import type { LaneState, OutboxState } from "../../runtime/model/event.ts";
+import type { LaneState, OutboxState } from "../../runtime/base/model/event.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
 
 /** The number of events that are read at a time, unless the store and the broker can handle more. */

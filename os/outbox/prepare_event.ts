@@ -13,13 +13,13 @@ import {
   interceptStoredEvent,
 } from "../../runtime/events/event_interceptors.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { checkTopicName } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { REJECTED_VALUE_ERRORS } from "../../runtime/model/own_errors.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { checkTopicName } from "../../runtime/base/model/definition.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { REJECTED_VALUE_ERRORS } from "../../runtime/base/model/own_errors.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { isPromise } from "../../runtime/util/async.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
 import { type CapturedEvent, initialMetadataOf } from "./waiting_event.ts";
 
 /** An event that can be encoded, or `undefined` if an interceptor has dropped it. */

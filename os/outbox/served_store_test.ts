@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { Method, Service } from "../../edge.ts";
+import { Method, Service } from "../../edge/mod.ts";
 import { SILENT } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";

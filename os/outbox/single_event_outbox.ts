@@ -6,7 +6,7 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { Kv, KvEntry } from "../store/kv.ts";
 import { KvOutbox } from "./kv_outbox.ts";
 import { brokerOfKey, decodeOutboxEntry } from "./outbox_entries.ts";

@@ -7,16 +7,16 @@
 
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
-import { ANY_BROKER, NO_BROKER } from "../../runtime/model/event.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { ANY_BROKER, NO_BROKER } from "../../runtime/base/model/event.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
-import { idlePollInterval, timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { Closing } from "../../runtime/util/closing.ts";
+import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
+import { idlePollInterval, timeUntilPollTick } from "../../runtime/base/system/poll_tick.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { Closing } from "../../runtime/base/util/closing.ts";
 import { type PreparedEvent, prepareEvent } from "./prepare_event.ts";
 import { Relay } from "./relay/relay.ts";
 import {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { outboxes } from "../../runtime/events/outboxes.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
 import { start } from "../../tests/support/outbox/world.ts";
 import { KV_STORE_KIND } from "../kv/kinds.ts";

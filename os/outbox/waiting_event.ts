@@ -8,14 +8,14 @@ import { RefusedMessage } from "../../runtime/broker/broker.ts";
 import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/event_identity.ts";
 import { brokerOf, externalBrokerOf } from "../../runtime/broker/routes.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
-import type { PublishOptions } from "../../runtime/model/call.ts";
-import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
-import { checkSingleTopic } from "../../runtime/model/definition.ts";
+import type { PublishOptions } from "../../runtime/base/model/call.ts";
+import type { ResourceContext, Topic } from "../../runtime/base/model/context.ts";
+import { checkSingleTopic } from "../../runtime/base/model/definition.ts";
 import { isSystemTopic, noBrokerError } from "../../runtime/broker/no_broker.ts";
-import { checkEventId, dueTime, NO_BROKER } from "../../runtime/model/event.ts";
-import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
-import { takeOptions } from "../../runtime/model/passed_value.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { checkEventId, dueTime, NO_BROKER } from "../../runtime/base/model/event.ts";
+import { FENCE, Metadata } from "../../runtime/base/model/metadata.ts";
+import { takeOptions } from "../../runtime/base/model/passed_value.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { checkGuarantees } from "../../runtime/events/guarantees.ts";
 import { PassedEvent } from "../../runtime/events/passed_event.ts";
@@ -29,9 +29,9 @@ import {
 } from "../../runtime/events/event_credentials.ts";
 import { recordFormOf } from "../../runtime/events/record_options.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import { isBytes, utf8 } from "../../runtime/base/util/bytes.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { headersOfRecordFormat, type StoredRecordFormat } from "./record_format.ts";
 
 /**

@@ -7,10 +7,10 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import type { Kv, KvOptions } from "../store/kv.ts";
 import type { Store, StoreCall } from "../kv/stores.ts";
 import { decodeStoredValue, encodeStoredValue } from "./response.ts";

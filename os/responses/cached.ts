@@ -4,15 +4,15 @@
  * @module
  */
 
-import { issuerOf } from "../../runtime/model/authorization.ts";
-import type { Context, Topic } from "../../runtime/model/context.ts";
-import { checkTopicName } from "../../runtime/model/definition.ts";
-import { messageOf, valueText } from "../../runtime/model/errors.ts";
-import { CHOSEN_STATUS } from "../../runtime/model/http_response.ts";
-import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
-import { SET_COOKIE } from "../../runtime/model/metadata.ts";
-import { checkNames } from "../../runtime/model/policy.ts";
-import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts";
+import { issuerOf } from "../../runtime/base/model/authorization.ts";
+import type { Context, Topic } from "../../runtime/base/model/context.ts";
+import { checkTopicName } from "../../runtime/base/model/definition.ts";
+import { messageOf, valueText } from "../../runtime/base/model/errors.ts";
+import { CHOSEN_STATUS } from "../../runtime/base/model/http_response.ts";
+import type { Handler, Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
+import { SET_COOKIE } from "../../runtime/base/model/metadata.ts";
+import { checkNames } from "../../runtime/base/model/policy.ts";
+import type { BuiltInResource, Resource } from "../../runtime/base/model/resource.ts";
 import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";

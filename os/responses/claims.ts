@@ -5,12 +5,12 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import { messageOf, MuonError, type Status, withReason } from "../../runtime/model/errors.ts";
-import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { messageOf, MuonError, type Status, withReason } from "../../runtime/base/model/errors.ts";
+import type { BuiltInResource, Resource } from "../../runtime/base/model/resource.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
 import { MAX_TTL } from "../store/kv.ts";
 import { decodeStoredValue, encodeStoredValue, type StoredResponse } from "./response.ts";

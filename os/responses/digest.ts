@@ -5,8 +5,8 @@
  * @module
  */
 
-import { isBytes, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
-import { sha256 } from "../../runtime/util/sha256.ts";
+import { isBytes, toBase64, toHex, utf8 } from "../../runtime/base/util/bytes.ts";
+import { sha256 } from "../../runtime/base/util/sha256.ts";
 
 /** Returns a SHA-256 digest of the values, as 64 hex digits. The order of an object's fields does not matter. */
 export function digest(...values: readonly unknown[]): string {

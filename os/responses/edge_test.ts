@@ -1,7 +1,7 @@
 /** `once` and `cached` on the edge, where each request opens its own resources. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Method, Service, system } from "../../edge.ts";
+import { Method, Service, system } from "../../edge/mod.ts";
 import { SILENT } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { cached, once } from "../mod.ts";

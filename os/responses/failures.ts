@@ -4,8 +4,8 @@
  * @module
  */
 
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import type { MuonError, Status } from "../../runtime/model/errors.ts";
+import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
+import type { MuonError, Status } from "../../runtime/base/model/errors.ts";
 
 const FAILURE_STATUSES: readonly Status[] = [
   "canceled",

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 
 /** How long calls wait for another call's run of the handler before one of them starts a new run, in ms. */
 export const SHARED_LOAD_TIMEOUT = 30_000;

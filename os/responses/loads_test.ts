@@ -1,7 +1,7 @@
 /** Concurrent misses of `cached`, when the run of the handler that they share is slow. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge, Method, Service } from "../../edge.ts";
+import { edge, Method, Service } from "../../edge/mod.ts";
 import { SILENT } from "../../mod.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";

@@ -5,10 +5,10 @@
  */
 
 import type { Detachment } from "../../runtime/client/detachment.ts";
-import { ACCOUNT, issuerOf } from "../../runtime/model/authorization.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import { isOfCall, MuonError, valueText } from "../../runtime/model/errors.ts";
-import { isRaisedByMuon } from "../../runtime/model/own_errors.ts";
+import { ACCOUNT, issuerOf } from "../../runtime/base/model/authorization.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { isOfCall, MuonError, valueText } from "../../runtime/base/model/errors.ts";
+import { isRaisedByMuon } from "../../runtime/base/model/own_errors.ts";
 import {
   IDEMPOTENCY_KEY,
   IDEMPOTENCY_KEY_RULE,
@@ -16,13 +16,13 @@ import {
   KEY_LIFETIME,
   KEY_MAY_BE_FORGOTTEN,
   KEY_REQUIRED,
-} from "../../runtime/model/idempotency.ts";
-import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
-import { checkNames } from "../../runtime/model/policy.ts";
+} from "../../runtime/base/model/idempotency.ts";
+import type { Handler, Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
+import { checkNames } from "../../runtime/base/model/policy.ts";
 import { asReply } from "../../runtime/server/reply_error.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
-import { refusedValueOf } from "../../runtime/model/schema/schema.ts";
+import { refusedValueOf } from "../../runtime/base/schema/schema.ts";
 import { type HandlerOutcome, idempotencyKeys, ONCE_ID } from "./claims.ts";
 import { digest } from "./digest.ts";
 import { replayResponse, watchMetadata } from "./response.ts";

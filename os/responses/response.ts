@@ -6,7 +6,7 @@
 
 import { cbor } from "../../runtime/codec/cbor/cbor.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
-import type { Context } from "../../runtime/model/context.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
 import {
   type ErrorDetail,
   MuonError,
@@ -14,8 +14,8 @@ import {
   type ResponseMetadata,
   type Status,
   withReason,
-} from "../../runtime/model/errors.ts";
-import { type Metadata, NEXT_COOKIE, SET_COOKIE } from "../../runtime/model/metadata.ts";
+} from "../../runtime/base/model/errors.ts";
+import { type Metadata, NEXT_COOKIE, SET_COOKIE } from "../../runtime/base/model/metadata.ts";
 
 type MetadataPairs = readonly (readonly [string, string])[];
 

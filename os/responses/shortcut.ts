@@ -5,16 +5,16 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import { valueText } from "../../runtime/model/errors.ts";
-import { ownError } from "../../runtime/model/own_errors.ts";
-import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
-import type { AnyResource } from "../../runtime/model/resource.ts";
-import { uploadOf } from "../../runtime/model/upload.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { ownError } from "../../runtime/base/model/own_errors.ts";
+import type { Handler, Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
+import type { AnyResource } from "../../runtime/base/model/resource.ts";
+import { uploadOf } from "../../runtime/base/model/upload.ts";
 import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
 import { withMembers } from "../../runtime/server/served.ts";
 import type { Shortcut, ShortcutTarget } from "../../runtime/server/shortcuts.ts";
-import { isStream } from "../../runtime/util/async.ts";
+import { isStream } from "../../runtime/base/util/async.ts";
 
 /** Returns a string that identifies the caller, or `undefined` if the caller is unknown. */
 export type By = (ctx: Context) => string | undefined | Promise<string | undefined>;

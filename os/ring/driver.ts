@@ -4,17 +4,17 @@
  * @module
  */
 
-import type { Client, Credentials } from "../../runtime/model/call.ts";
-import type { Caller } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { Node } from "../../runtime/model/record/record.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+import type { Client, Credentials } from "../../runtime/base/model/call.ts";
+import type { Caller } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
+import type { Node } from "../../runtime/base/model/record/record.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import { osCredentials } from "../auth/credentials.ts";
-import { directCallOptions } from "../nodes/registered_nodes.ts";
+import { directCallOptions } from "../shared/registered_nodes.ts";
 import { RingMembers } from "./members.ts";
 import { missingAbilityError, unsupportedIterable } from "../store/abilities.ts";
 import {

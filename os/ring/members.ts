@@ -4,10 +4,10 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Node } from "../../runtime/model/record/record.ts";
-import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Node } from "../../runtime/base/model/record/record.ts";
+import { RecordWatch } from "../../runtime/base/model/record/record_watch.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import { ownerOf } from "../../runtime/selector/rendezvous.ts";
 
 /** Callbacks for changes in the membership of a ring. */

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, type Mesh, MuonError, type Service, SILENT, system } from "../../mod.ts";
 import { ownerOf } from "../../runtime/selector/rendezvous.ts";
-import { below, seeded } from "../../runtime/system/random.ts";
+import { below, seeded } from "../../runtime/base/system/random.ts";
 import { VirtualClock, VirtualFiles } from "../../testing.ts";
 import { testKv } from "../../testing/conformance/kv.ts";
 import { until } from "../../testing/conformance/real_time.ts";
@@ -12,7 +12,7 @@ import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { harnessOf, withStore } from "../../tests/support/stores.ts";
 import { KEY_MOVED_ERROR_ID, ringDefinition } from "./driver.ts";
 import { auth, kv, lock, osCredentials } from "../mod.ts";
-import { directCallOptions } from "../nodes/registered_nodes.ts";
+import { directCallOptions } from "../shared/registered_nodes.ts";
 import { serveOs, serveRing } from "../services.ts";
 import { Shard } from "./shard.ts";
 

@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import { checkNames } from "../../runtime/model/policy.ts";
-import type { Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
+import { checkNames } from "../../runtime/base/model/policy.ts";
+import type { Resource, ResourceContext, ResourceFact } from "../../runtime/base/model/resource.ts";
 import { ownerOf } from "../../runtime/selector/rendezvous.ts";
 import type { Service } from "../../runtime/service/service.ts";
-import type { Timer } from "../../runtime/system/clock.ts";
+import type { Timer } from "../../runtime/base/system/clock.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { checkStoreCanHold, missingAbilityError } from "../store/abilities.ts";
 import { KEY_MOVED_ERROR_ID, ownRings, RING_STORE_INFO, ringDefinition, type RingMethods } from "./driver.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import { type KvEntry, type KvStep, nextRevision } from "../store/kv.ts";
 
 /** The memory that an entry takes in addition to its key and value, in bytes: its objects, and its slot in the map. */

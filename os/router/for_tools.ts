@@ -6,12 +6,12 @@
  */
 
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
-import type { Interceptor } from "../../runtime/model/interceptor.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import type { Weight } from "../../runtime/model/selection.ts";
+import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
+import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import type { Weight } from "../../runtime/base/model/selection.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { fileInNamespace } from "../../runtime/system/namespace.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { fileInNamespace } from "../../runtime/base/system/namespace.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { cannotKeepRoutes, type MirrorStarter, routedBy, Routing } from "./routed.ts";

@@ -7,14 +7,14 @@
  * @module
  */
 
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import type { NodeStats } from "../monitor/monitor.ts";
 import { statsOf } from "../monitor/probe.ts";
-import { queryEachNode, recordsOf, registeredNodesOf } from "../nodes/registered_nodes.ts";
-import { backgroundResource } from "../service/service.ts";
+import { queryEachNode, recordsOf, registeredNodesOf } from "../shared/registered_nodes.ts";
+import { backgroundResource } from "../shared/service.ts";
 import type { Load } from "./router.ts";
 import { LOAD_TTL, LOADS_BUCKET } from "./table.ts";
 

@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
+import type { Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
 import type {
   BuiltInResource,
   Resource,
   ResourceContext,
   ResourceFact,
-} from "../../runtime/model/resource.ts";
-import type { Weight } from "../../runtime/model/selection.ts";
+} from "../../runtime/base/model/resource.ts";
+import type { Weight } from "../../runtime/base/model/selection.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { BuiltInResource, Resource } from "../../runtime/base/model/resource.ts";
 import { authorOf } from "../auth/allow.ts";
-import { clientOf, defineService, usesService } from "../service/service.ts";
+import { clientOf, defineService, usesService } from "../shared/service.ts";
 import { loadReporter } from "./load.ts";
 import type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router.ts";
 import { routeKeyOf, SEARCH_SCHEMA, SELECT_SCHEMA, STATS_SCHEMA, StoreRouter } from "./store.ts";

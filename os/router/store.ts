@@ -4,14 +4,14 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { type AuthorOptions, ChangeRecorder, changeTopic } from "../changes.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { type AuthorOptions, ChangeRecorder, changeTopic } from "../shared/changes.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
-import { registeredNodesOf } from "../nodes/registered_nodes.ts";
-import { checked, fields, optional, STRING_MAP } from "../service/fields.ts";
+import { registeredNodesOf } from "../shared/registered_nodes.ts";
+import { checked, fields, optional, STRING_MAP } from "../shared/fields.ts";
 import type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router.ts";
 import {
   LOADS_BUCKET,

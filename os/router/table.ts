@@ -4,13 +4,13 @@
  * @module
  */
 
-import { checkServiceName } from "../../runtime/model/definition.ts";
-import type { Metadata } from "../../runtime/model/metadata.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
-import { parseVersionRange } from "../../runtime/model/record/version.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import type { Weight } from "../../runtime/model/selection.ts";
-import type { Random } from "../../runtime/system/random.ts";
+import { checkServiceName } from "../../runtime/base/model/definition.ts";
+import type { Metadata } from "../../runtime/base/model/metadata.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import { parseVersionRange } from "../../runtime/base/model/record/version.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import type { Weight } from "../../runtime/base/model/selection.ts";
+import type { Random } from "../../runtime/base/system/random.ts";
 import {
   checked,
   type Field,
@@ -20,7 +20,7 @@ import {
   STRING_MAP,
   TEXT,
   textFor,
-} from "../service/fields.ts";
+} from "../shared/fields.ts";
 import type { Load, NewRoute, Route, RouteKey } from "./router.ts";
 
 /** The name of the bucket that holds each service's list of routes. */

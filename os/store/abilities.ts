@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { unsharedFilesOf } from "../../runtime/base/system/unshared_files.ts";
 import { type Db, DB_METHODS } from "./db.ts";
 import type { Kv, KvAbilities } from "./kv.ts";
 

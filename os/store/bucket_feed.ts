@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { KvChange } from "./kv.ts";
 import { WatchSession } from "./watches.ts";
 

@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { FENCE } from "../../runtime/model/metadata.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { FENCE } from "../../runtime/base/model/metadata.ts";
 
 /** The bucket of all locks. */
 export const LOCKS_BUCKET = "muon.locks";

@@ -8,14 +8,14 @@
  * @module
  */
 
-import type { EngineError } from "../../runtime/engine_support/errors.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { checkFormat } from "../../runtime/model/stored_format.ts";
-import { timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
-import { looseText } from "../../runtime/util/bytes.ts";
-import type { IsolateCacheSlot } from "../recent.ts";
+import type { EngineError } from "../../runtime/base/system/server_errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { checkFormat } from "../../runtime/base/model/stored_format.ts";
+import { timeUntilPollTick } from "../../runtime/base/system/poll_tick.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
+import { looseText } from "../../runtime/base/util/bytes.ts";
+import type { IsolateCacheSlot } from "../shared/recent.ts";
 import { type ChangeQuery, type ChangeReport, NO_REVISION } from "./change_reads.ts";
 import type {
   Kv,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { ChangeQuery, ChangeReport } from "./change_reads.ts";
 import type { KvChange, KvDumped, KvEntry, KvOptions } from "./entries.ts";
 import type { LiveStore } from "./live_store.ts";

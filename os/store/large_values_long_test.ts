@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../mod.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { slowLink } from "../../tests/support/fakes/slow_link.ts";
 import { sharedServers, withStore } from "../../tests/support/stores.ts";
 import { OpenedStores } from "../../toolkit/store/opened_stores.ts";

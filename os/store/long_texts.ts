@@ -5,7 +5,7 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { DbField } from "./db.ts";
 import { fieldOfErrorDetail } from "./unique.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { looseText } from "../../runtime/util/bytes.ts";
+import { looseText } from "../../runtime/base/util/bytes.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
 import type { DbCondition, DbItem, DbQuery, DbValue } from "./db.ts";
 

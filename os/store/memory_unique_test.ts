@@ -1,7 +1,7 @@
 /** In a busy process, a row of the store `memory` expires before its timer removes it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { SteppedClock } from "../../tests/support/stepped_time.ts";
 import { KvMemory } from "./drivers/memory.ts";
 import { MemoryUniqueIndex } from "./memory_unique.ts";

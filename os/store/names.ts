@@ -4,8 +4,8 @@
  * @module
  */
 
-import { valueText, withReason } from "../../runtime/model/errors.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { valueText, withReason } from "../../runtime/base/model/errors.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 
 /** Whether a value is a valid name for a bucket, table or lock. A name has no `/`, which separates it from a key. */
 export function isName(name: unknown): name is string {

@@ -8,11 +8,11 @@
  * @module
  */
 
-import { MissingTablesError } from "../../runtime/engine_support/errors.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import type { Logger } from "../../runtime/system/log.ts";
+import { MissingTablesError } from "../../runtime/base/system/server_errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { timeUntilPollTick } from "../../runtime/base/system/poll_tick.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
 import type { Kv } from "./kv.ts";
 
 /** How often the origin is read, in ms. */

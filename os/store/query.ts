@@ -4,10 +4,10 @@
  * @module
  */
 
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import { dateOf } from "../../runtime/model/schema/json_input.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
-import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
+import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
+import { dateOf } from "../../runtime/base/schema/json_input.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/base/util/bytes.ts";
 import type { KvEntry } from "./kv.ts";
 import { isFieldName, isKey } from "./names.ts";
 import type { DbCondition, DbItem, DbQuery, DbValue } from "./db.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { compoundFieldsOf } from "./compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "./db.ts";
 import { listFieldOf } from "./names.ts";
-import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
+import { unsharedFilesOf } from "../../runtime/base/system/unshared_files.ts";
 
 /**
  * Checks a query against the abilities of a store.

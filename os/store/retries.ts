@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { isUnavailable } from "./kv.ts";
 
 const NOT_RETRYABLE: unique symbol = Symbol("not retryable");

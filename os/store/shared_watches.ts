@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import { BucketFeed, type FeedSubscriber } from "./bucket_feed.ts";
 import { bucketOf, byUtf8, type Kv, type KvChange, type KvEntry, type KvWatchOptions } from "./kv.ts";
 import type { WatchSession } from "./watches.ts";

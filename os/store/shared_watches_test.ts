@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { below, seeded } from "../../runtime/system/random.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { below, seeded } from "../../runtime/base/system/random.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { SharedWatches } from "./shared_watches.ts";
 import { WatchRunner } from "./watches.ts";

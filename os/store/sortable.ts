@@ -4,7 +4,7 @@
  * @module
  */
 
-import { toHex } from "../../runtime/util/bytes.ts";
+import { toHex } from "../../runtime/base/util/bytes.ts";
 import type { DbValue } from "./db.ts";
 
 const floatBits = new DataView(new ArrayBuffer(8));

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
+import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
 import type { Db, DbField, DbFilter, DbValue } from "./db.ts";
 import { SingleFlight } from "./drivers/rows.ts";
 import { bucketOf, type KvOptions, type KvStep } from "./kv.ts";

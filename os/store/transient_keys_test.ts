@@ -2,7 +2,7 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { openStore } from "../../tests/support/engines.ts";
 import { ownedDatabase } from "../../tests/support/sql_databases.ts";

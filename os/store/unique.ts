@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { DbField } from "./db.ts";
 
 /** The type of the error detail that marks a write of a duplicate. */

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
-import { concat, text, utf8 } from "../../runtime/util/bytes.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { iterateUntil, untilAborted } from "../../runtime/base/util/async.ts";
+import { concat, text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { fullFeaturedStoreNames, missingAbilityError, unsupportedIterable } from "./abilities.ts";
 import {
   bucketOf,

@@ -1,7 +1,7 @@
 /** The conditions, expiry and stored form that `VersionedKv` adds to a backend. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { PlayedBackend } from "../../tests/support/fakes/played_backend.ts";
 import { SteppedClock, track } from "../../tests/support/stepped_time.ts";
 import { escapeKey, unescapeKey, VersionedKv, withRevision } from "./versioned.ts";

@@ -1,7 +1,7 @@
 /** The watches that `VersionedKv` makes of the announcements of a backend. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { PlayedBackend } from "../../tests/support/fakes/played_backend.ts";
 import { SteppedClock, track } from "../../tests/support/stepped_time.ts";
 import { VersionedKv } from "./versioned.ts";

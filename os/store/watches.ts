@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import { Closing } from "../../runtime/util/closing.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
+import { Closing } from "../../runtime/base/util/closing.ts";
 import type { KvChange, KvOptions } from "./kv.ts";
 import { isRetryable } from "./retries.ts";
 

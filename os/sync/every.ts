@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { BuiltInResource } from "../../runtime/model/resource.ts";
+import type { BuiltInResource } from "../../runtime/base/model/resource.ts";
 import { isStandard, noteMember } from "../../decorators/bag.ts";
 import type { InstanceSide, PublicMember } from "../../decorators/types.ts";
-import type { Context, Resource } from "../../runtime/model/context.ts";
-import { timeoutProblem } from "../../runtime/model/definition.ts";
-import { valueText } from "../../runtime/model/errors.ts";
+import type { Context, Resource } from "../../runtime/base/model/context.ts";
+import { timeoutProblem } from "../../runtime/base/model/definition.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
 import { type EveryOptions, Schedule, type Tick } from "./schedule.ts";
 
 /** The schedule of a job, as it was passed to `@Every`. */

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isoTime } from "../../runtime/util/iso_time.ts";
+import { isoTime } from "../../runtime/base/util/iso_time.ts";
 
 /** Returns the text that reports a job's last run. */
 export function lastRunText(

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
-import type { Logger } from "../../runtime/system/log.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Clock, Timer } from "../../runtime/base/system/clock.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
 import { type Fence, fenceMetadata } from "../store/fence.ts";
 import type { LockGrant, LockStore } from "./lock_store.ts";
 import type { Lease } from "./sync.ts";

@@ -1,7 +1,7 @@
 /** How a lock that is held is renewed, lost and released. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { PlayedStore, unreachable } from "../../tests/support/fakes/played_store.ts";
 import { track } from "../../tests/support/stepped_time.ts";
 import { lock } from "./lock.ts";

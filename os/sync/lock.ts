@@ -5,17 +5,17 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
 import type {
   AnyResource,
   BuiltInResource,
   Resource,
   ResourceContext,
   ResourceFact,
-} from "../../runtime/model/resource.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { isoTime } from "../../runtime/util/iso_time.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+} from "../../runtime/base/model/resource.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { isoTime } from "../../runtime/base/util/iso_time.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type Fence, fencesOf, LOCKS_BUCKET } from "../store/fence.ts";
 import { checkName, fullKeyOf } from "../store/names.ts";
 import type { StoreCall } from "../kv/stores.ts";

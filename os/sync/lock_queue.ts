@@ -5,11 +5,11 @@
  * @module
  */
 
-import type { Timer } from "../../runtime/system/clock.ts";
-import type { System } from "../../runtime/system/platform.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { iterateUntil } from "../../runtime/util/async.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import type { Timer } from "../../runtime/base/system/clock.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import { iterateUntil } from "../../runtime/base/util/async.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
 import type { Store } from "../kv/stores.ts";

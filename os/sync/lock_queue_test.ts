@@ -1,8 +1,8 @@
 /** How processes wait for a lock. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { sleep } from "../../runtime/system/clock.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { PlayedStore, unreachable } from "../../tests/support/fakes/played_store.ts";
 import { track } from "../../tests/support/stepped_time.ts";
 import { lock } from "./lock.ts";

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { type Fence, fenceConditionOf, LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
 import { isRetryable } from "../store/retries.ts";

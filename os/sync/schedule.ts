@@ -5,14 +5,14 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
+import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
 import type { HostedJob } from "../../runtime/mesh/jobs.ts";
-import type { Job, JobResult, RunsOnDemand, Scheduler } from "../../runtime/model/job.ts";
-import type { ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
-import { type Clock, outsideOfTime, sleep, sleepUntilPoll } from "../../runtime/system/clock.ts";
-import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
-import { isoTime } from "../../runtime/util/iso_time.ts";
+import type { Job, JobResult, RunsOnDemand, Scheduler } from "../../runtime/base/model/job.ts";
+import type { ResourceContext, ResourceFact } from "../../runtime/base/model/resource.ts";
+import { type Clock, outsideOfTime, sleep, sleepUntilPoll } from "../../runtime/base/system/clock.ts";
+import { loadPackage, rethrow } from "../../runtime/base/system/packages.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
+import { isoTime } from "../../runtime/base/util/iso_time.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { lastRunText, nextRunText } from "./last_run.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { type Fence, fenceMetadata } from "../store/fence.ts";
 import { isKey, isName } from "../store/names.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import type { RecentRequest, Span } from "../../runtime/model/span.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import { nodeNameOf, recordsOf } from "../nodes/registered_nodes.ts";
+import type { ResourceContext } from "../../runtime/base/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import type { RecentRequest, Span } from "../../runtime/base/model/span.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import { nodeNameOf, recordsOf } from "../shared/registered_nodes.ts";
 import {
   linesOf,
   type NodeSpan,
@@ -17,8 +17,8 @@ import {
   spansOf,
   type UnreadNode,
   unreadNodes,
-} from "../nodes/recordings.ts";
-import { BOOLEAN, checked, fields, numberIn, optional, TEXT, TRACE_ID } from "../service/fields.ts";
+} from "../shared/recordings.ts";
+import { BOOLEAN, checked, fields, numberIn, optional, TEXT, TRACE_ID } from "../shared/fields.ts";
 import type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace.ts";
 
 /** The maximum numbers of spans and log lines in a result, which must fit into one message. */

@@ -4,14 +4,14 @@
  * @module
  */
 
-import { MAX_SPANS_PER_CALL, type SentSpan } from "../../runtime/model/span.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
+import { MAX_SPANS_PER_CALL, type SentSpan } from "../../runtime/base/model/span.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { Resource } from "../../runtime/base/model/resource.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import type { Recorder } from "../../runtime/tracing/recorder.ts";
-import { BOOLEAN, fields, listOf, matching, numberIn, OBJECT, oneOf, optional } from "../service/fields.ts";
-import { clientOf, defineService, usesService } from "../service/service.ts";
+import { BOOLEAN, fields, listOf, matching, numberIn, OBJECT, oneOf, optional } from "../shared/fields.ts";
+import { clientOf, defineService, usesService } from "../shared/service.ts";
 import { NodeTraces, TRACE_KEY, TRACE_QUERY } from "./nodes.ts";
 import type { FoundTraces, Trace, TraceQuery, Traces } from "./trace.ts";
 

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { Span } from "../../runtime/model/span.ts";
+import type { Span } from "../../runtime/base/model/span.ts";
 import type { LogEntry } from "../log/log.ts";
-import type { NodeName } from "../nodes/registered_nodes.ts";
-import type { UnreadNode } from "../nodes/recordings.ts";
+import type { NodeName } from "../shared/registered_nodes.ts";
+import type { UnreadNode } from "../shared/recordings.ts";
 
 /** A span of some node. */
 export interface TraceSpan extends Span {

@@ -5,9 +5,9 @@
  */
 
 import { ACCOUNT, decodeAccount } from "../../runtime/events/event_credentials.ts";
-import { ACCOUNT_ISSUER, issuerOf } from "../../runtime/model/authorization.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { ACCOUNT_ISSUER, issuerOf } from "../../runtime/base/model/authorization.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { CALLER_ACCOUNT_HEADER, RUN_ACCOUNT_HEADER } from "./client.ts";
 import type { EngineDependencies } from "./dependencies.ts";
 import {

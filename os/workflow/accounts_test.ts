@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
-import { seeded } from "../../runtime/system/random.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { DAY, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";

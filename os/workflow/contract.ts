@@ -6,7 +6,7 @@
 
 import { readMethod } from "../../decorators/endpoint.ts";
 import { Problems } from "../../decorators/problems.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
 import { declaredMethodsOf } from "./endpoints.ts";
 import { type WorkflowOptions, workflowSettingsOf } from "./options.ts";
 

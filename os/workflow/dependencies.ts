@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { WorkflowMethod } from "../../runtime/model/workflow.ts";
-import type { Logger } from "../../runtime/system/log.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { WorkflowMethod } from "../../runtime/base/model/workflow.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 import type { ClaimOwners } from "./run/claim_owners.ts";
 import type { RunEndNotifier } from "./run/run_end_notifier.ts";

@@ -5,12 +5,12 @@
  */
 
 import type { AddedMethod } from "../../decorators/bag.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { EndpointDefinition } from "../../runtime/model/definition.ts";
-import { ownError } from "../../runtime/model/own_errors.ts";
-import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
-import type { Invocation } from "../../runtime/model/interceptor.ts";
-import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/model/workflow.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { EndpointDefinition } from "../../runtime/base/model/definition.ts";
+import { ownError } from "../../runtime/base/model/own_errors.ts";
+import { IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
+import type { Invocation } from "../../runtime/base/model/interceptor.ts";
+import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/base/model/workflow.ts";
 import { WORKFLOW_OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
 import { operationSchemasOf, RUN_ID } from "./schemas.ts";
 

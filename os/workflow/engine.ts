@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { ResourceContext } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { ResourceContext } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Store } from "../kv/stores.ts";
 import { WorkflowOperations } from "./operations.ts";
 import type { EngineDependencies } from "./dependencies.ts";

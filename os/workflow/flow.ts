@@ -5,13 +5,13 @@
  */
 
 import type { Parsed } from "../../decorators/types.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { RetryPolicy } from "../../runtime/model/policy.ts";
-import type { Arrived } from "../../runtime/model/schema/arrived.ts";
-import type { Sendable } from "../../runtime/model/schema/input.ts";
-import type { AnySchema } from "../../runtime/model/schema/schema.ts";
-import type { Status } from "../../runtime/model/status.ts";
-import type { Logger } from "../../runtime/system/log.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { RetryPolicy } from "../../runtime/base/model/policy.ts";
+import type { Arrived } from "../../runtime/base/schema/arrived.ts";
+import type { Sendable } from "../../runtime/base/schema/input.ts";
+import type { AnySchema } from "../../runtime/base/schema/schema.ts";
+import type { Status } from "../../runtime/base/model/status.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
 
 /** The signals of a workflow: the schema of each signal's data, by name. */
 export type Signals = Readonly<Record<string, AnySchema>>;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { validate } from "../../runtime/model/schema/schema.ts";
+import { validate } from "../../runtime/base/schema/schema.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
 import type { EngineDependencies } from "./dependencies.ts";

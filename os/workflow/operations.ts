@@ -6,12 +6,16 @@
  */
 
 import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { ownError } from "../../runtime/model/own_errors.ts";
-import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
-import { validate } from "../../runtime/model/schema/schema.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { ownError } from "../../runtime/base/model/own_errors.ts";
+import {
+  IDEMPOTENCY_KEY,
+  IDEMPOTENCY_KEY_RULE,
+  isIdempotencyKey,
+} from "../../runtime/base/model/idempotency.ts";
+import { validate } from "../../runtime/base/schema/schema.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
 import { CONFLICT } from "../kv/key_mutexes.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";

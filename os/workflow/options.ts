@@ -5,14 +5,14 @@
  */
 
 import type { MaybeSchema, Parsed } from "../../decorators/types.ts";
-import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
-import { errorsProblem } from "../../runtime/model/error_options.ts";
-import { valueText } from "../../runtime/model/errors.ts";
-import { type Interceptor, interceptorsProblem } from "../../runtime/model/interceptor.ts";
-import { checkNames, numbersOf } from "../../runtime/model/policy.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
-import { schemaProblem } from "../../runtime/model/schema/schema.ts";
-import type { WorkflowOperation } from "../../runtime/model/workflow.ts";
+import type { ErrorDeclarations } from "../../runtime/base/model/declared_errors.ts";
+import { errorsProblem } from "../../runtime/base/model/error_options.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { type Interceptor, interceptorsProblem } from "../../runtime/base/model/interceptor.ts";
+import { checkNames, numbersOf } from "../../runtime/base/model/policy.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import { schemaProblem } from "../../runtime/base/schema/schema.ts";
+import type { WorkflowOperation } from "../../runtime/base/model/workflow.ts";
 import { isName } from "../store/names.ts";
 import type { Signals } from "./flow.ts";
 import { perSecond } from "../limits/written_rate.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import { valueText } from "../../runtime/model/errors.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 
 /** The context of a step. */
 export interface ReportsProgress {

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { maxResultWait, type RunResult } from "./client.ts";
 import type { EngineDependencies } from "./dependencies.ts";
 import { decode, decodeError, type JournalEntry, WORKFLOW_ERROR_ID } from "./replay/journal_entries.ts";

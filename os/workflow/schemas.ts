@@ -5,10 +5,10 @@
  * @module
  */
 
-import { runSchema } from "../../runtime/model/schema/rejections.ts";
-import { accepts, type AnySchema, jsonSchema } from "../../runtime/model/schema/schema.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
-import { type Field, fields, oneOf } from "../service/fields.ts";
+import { runSchema } from "../../runtime/base/schema/rejections.ts";
+import { accepts, type AnySchema, jsonSchema } from "../../runtime/base/schema/schema.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
+import { type Field, fields, oneOf } from "../shared/fields.ts";
 import { isKey } from "../store/names.ts";
 import { RUN_STATES } from "./flow.ts";
 import type { WorkflowOperation, WorkflowSettings } from "./options.ts";

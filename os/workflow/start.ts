@@ -5,15 +5,15 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER, issuerOf } from "../../runtime/model/authorization.ts";
+import { ACCOUNT_ISSUER, issuerOf } from "../../runtime/base/model/authorization.ts";
 import { ACCOUNT, encodeAccount, isCredential } from "../../runtime/events/event_credentials.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { ownError } from "../../runtime/model/own_errors.ts";
-import { hasChosenKey, IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
-import type { Metadata } from "../../runtime/model/metadata.ts";
-import { TRACEPARENT } from "../../runtime/model/trace.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { ownError } from "../../runtime/base/model/own_errors.ts";
+import { hasChosenKey, IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
+import type { Metadata } from "../../runtime/base/model/metadata.ts";
+import { TRACEPARENT } from "../../runtime/base/model/trace.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/key_mutexes.ts";
 import { digest } from "../responses/digest.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { BuiltInResource } from "../../runtime/model/resource.ts";
+import type { BuiltInResource } from "../../runtime/base/model/resource.ts";
 import {
   noteMember,
   type WorkflowNote,
@@ -22,12 +22,12 @@ import type {
   PublicMember,
 } from "../../decorators/types.ts";
 import type { HostedJob } from "../../runtime/mesh/jobs.ts";
-import type { Context, Resource, ResourceContext } from "../../runtime/model/context.ts";
-import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
-import { messageOf } from "../../runtime/model/errors.ts";
-import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/model/job.ts";
-import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
-import { importApart } from "../../runtime/system/async_context.ts";
+import type { Context, Resource, ResourceContext } from "../../runtime/base/model/context.ts";
+import type { ErrorDeclarations } from "../../runtime/base/model/declared_errors.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
+import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/base/model/job.ts";
+import type { WorkflowInspector } from "../../runtime/base/model/workflow.ts";
+import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { workflowMethodsOf } from "./endpoints.ts";
 import type { Engine } from "./engine.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, definitionOf, Method, Service, SILENT } from "../../mod.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
 import { shopWith, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { once, Workflow, workflows } from "../mod.ts";

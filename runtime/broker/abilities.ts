@@ -5,7 +5,7 @@
  * @module
  */
 
-import { unsharedFilesOf } from "../system/unshared_files.ts";
+import { unsharedFilesOf } from "../base/system/unshared_files.ts";
 import type { Broker, BrokerAbilities } from "./broker.ts";
 
 /** The abilities of the brokers that keep their events in a database. */

@@ -4,16 +4,16 @@
  * @module
  */
 
-import type { Receipt } from "../model/call.ts";
-import { MuonError, textOf } from "../model/errors.ts";
-import type { ReadFrom, ReadOptions, ScheduledQuery } from "../model/event.ts";
-import type { RetryPolicy } from "../model/policy.ts";
-import type { Protocol } from "../system/host.ts";
+import type { Receipt } from "../base/model/call.ts";
+import { MuonError, textOf } from "../base/model/errors.ts";
+import type { ReadFrom, ReadOptions, ScheduledQuery } from "../base/model/event.ts";
+import type { RetryPolicy } from "../base/model/policy.ts";
+import type { Protocol } from "../base/http/host.ts";
 import type { QueueControl } from "./queue_control.ts";
 
-export type { Receipt } from "../model/call.ts";
-export type { ReadFrom, ReadOptions } from "../model/event.ts";
-export type { RetryPolicy } from "../model/policy.ts";
+export type { Receipt } from "../base/model/call.ts";
+export type { ReadFrom, ReadOptions } from "../base/model/event.ts";
+export type { RetryPolicy } from "../base/model/policy.ts";
 
 /** An event as brokers see it: headers and bytes. */
 export interface Message {

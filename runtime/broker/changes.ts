@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "../system/clock.ts";
+import type { Clock } from "../base/system/clock.ts";
 
 /**
  * Counts changes, and wakes the callers that wait for a change. A notification can get lost, so each wait also has a

@@ -36,15 +36,15 @@
  * @module
  */
 
-import { isError, messageOf, MuonError } from "../model/errors.ts";
-import { type RetryPolicy, retryPolicyOf } from "../model/policy.ts";
-import { traceOfEvent } from "../model/trace.ts";
-import { MAX_DELAY, sleep } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
-import type { Platform, System } from "../system/platform.ts";
-import { untilAborted } from "../util/async.ts";
-import { LinkedList, type ListNode } from "../util/linked_list.ts";
-import { sharedBy } from "../util/shared.ts";
+import { isError, messageOf, MuonError } from "../base/model/errors.ts";
+import { type RetryPolicy, retryPolicyOf } from "../base/model/policy.ts";
+import { traceOfEvent } from "../base/model/trace.ts";
+import { MAX_DELAY, sleep } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { Platform, System } from "../base/system/platform.ts";
+import { untilAborted } from "../base/util/async.ts";
+import { LinkedList, type ListNode } from "../base/util/linked_list.ts";
+import { sharedBy } from "../base/util/shared.ts";
 import {
   type Delivery,
   type DeliveryResult,

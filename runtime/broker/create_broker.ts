@@ -4,10 +4,10 @@
  * @module
  */
 
-import { checkTopicName } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import { type Logger, SILENT } from "../system/log.ts";
-import type { Platform, System } from "../system/platform.ts";
+import { checkTopicName } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { type Logger, SILENT } from "../base/log/log.ts";
+import type { Platform, System } from "../base/system/platform.ts";
 import { suggestBrokersWith } from "./abilities.ts";
 import {
   type Broker,

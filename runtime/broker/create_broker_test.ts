@@ -2,7 +2,7 @@
 import { createBroker } from "../../plugin.ts";
 import { testBroker } from "../../testing/conformance/broker.ts";
 import { fileClock } from "../../tests/support/sqlite_brokers.ts";
-import { seeded } from "../system/random.ts";
+import { seeded } from "../base/system/random.ts";
 
 const can = { durable: true, ack: true, replay: false, ordered: false, delay: true, wildcard: false };
 

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { Clock } from "../system/clock.ts";
-import { MuonError } from "../model/errors.ts";
-import type { Logger } from "../system/log.ts";
-import { traceOfEvent } from "../model/trace.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Logger } from "../base/log/log.ts";
+import { traceOfEvent } from "../base/model/trace.ts";
 import type { DeadLetter, DeadLetters } from "./broker.ts";
 import { LETTER_KEYS } from "./event_identity.ts";
 import { checkLetterAge } from "./old_letters.ts";

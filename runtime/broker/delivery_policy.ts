@@ -4,12 +4,12 @@
  * @module
  */
 
-import { checkTopicName, isPattern, patternRefusal, retryProblem } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import { type NumberRule, numbersOf, type RetryPolicy } from "../model/policy.ts";
+import { checkTopicName, isPattern, patternRefusal, retryProblem } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { type NumberRule, numbersOf, type RetryPolicy } from "../base/model/policy.ts";
 import { BROKER_ABILITIES, brokersInsteadOf, mayAcceptPattern } from "./abilities.ts";
 import type { Broker, BrokerAbilities, SubscribeOptions } from "./broker.ts";
-import { redact } from "../system/redact.ts";
+import { redact } from "../base/log/redact.ts";
 
 /** Maximum length of the reason that is stored with a retry or a dead letter. */
 const MAX_REASON_LENGTH = 4_096;

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { documentText, fromBase64, toBase64, utf8 } from "../util/bytes.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { documentText, fromBase64, toBase64, utf8 } from "../base/util/bytes.ts";
 import type { Message } from "./broker.ts";
 import { type History, NEW } from "./inbox.ts";
 

@@ -6,8 +6,8 @@
  * @module
  */
 
-import { toHex, utf8 } from "../util/bytes.ts";
-import { sha256 } from "../util/sha256.ts";
+import { toHex, utf8 } from "../base/util/bytes.ts";
+import { sha256 } from "../base/util/sha256.ts";
 import type { DeadLetter, Message } from "./broker.ts";
 
 /**

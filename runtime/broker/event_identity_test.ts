@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { messageOfDelivery as fromPubSub } from "../../engines/googlepubsub/broker/dead_letters.ts";
 import { messageOfRecord } from "../../engines/kafka/broker/records.ts";
 import { COPY_HEADERS, copyOf, decodeEvent } from "../../engines/rabbitmq/broker/message.ts";
-import { utf8 } from "../util/bytes.ts";
+import { utf8 } from "../base/util/bytes.ts";
 import { notBeforeOf, occurrenceOf, uniqueIdOf, withOccurrence } from "./event_identity.ts";
 import { writeNative } from "./native.ts";
 

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { MAX_DELAY, type Timer } from "../system/clock.ts";
-import { redact } from "../system/redact.ts";
-import { isError, messageOf, MuonError } from "../model/errors.ts";
-import { retryPolicyOf } from "../model/policy.ts";
+import { MAX_DELAY, type Timer } from "../base/system/clock.ts";
+import { redact } from "../base/log/redact.ts";
+import { isError, messageOf, MuonError } from "../base/model/errors.ts";
+import { retryPolicyOf } from "../base/model/policy.ts";
 import { isPostponement, type Message, type QueueState, verdictOf } from "./broker.ts";
 import { CrowdedRetries, isFullInbox } from "./inbox_retries.ts";
 import { retryDelay } from "./delivery_policy.ts";

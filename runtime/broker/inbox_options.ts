@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
 import type { Delivery, DeliveryResult, Message, SubscribeOptions } from "./broker.ts";
 import type { MemoryDeadLetters } from "./dead_letters.ts";
 import type { DeliveryPolicy } from "./delivery_policy.ts";

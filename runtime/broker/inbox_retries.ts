@@ -8,8 +8,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { Clock, Timer } from "../system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Clock, Timer } from "../base/system/clock.ts";
 
 /**
  * Maximum wait before the next retry is delivered anyway, in ms. The limit is needed because other publishers may keep

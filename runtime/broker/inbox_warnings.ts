@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Clock, Timer } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
+import type { Clock, Timer } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
 
 /** How often to check for events that wait for a busy handler, in ms. */
 const CHECK_INTERVAL = 5_000;

@@ -4,12 +4,12 @@
  * @module
  */
 
-import { checkTopicName } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import { importApart } from "../system/async_context.ts";
-import { type Logger, SILENT } from "../system/log.ts";
-import type { Platform, System } from "../system/platform.ts";
-import { checkOptionNames } from "../util/unknown_options.ts";
+import { checkTopicName } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { importApart } from "../base/system/async_context.ts";
+import { type Logger, SILENT } from "../base/log/log.ts";
+import type { Platform, System } from "../base/system/platform.ts";
+import { checkOptionNames } from "../base/util/unknown_options.ts";
 import { BROKER_ABILITIES } from "./abilities.ts";
 import type {
   Broker,
@@ -27,7 +27,7 @@ import type {
 import { createBroker } from "./create_broker.ts";
 import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf } from "./delivery_policy.ts";
-import { FairLoop } from "./fair_loop.ts";
+import { FairLoop } from "../base/util/fair_loop.ts";
 import { type Handed, type History, Inbox } from "./inbox.ts";
 import type { EventKeeping } from "./kept/driver.ts";
 import type { KeptEvents } from "./kept/events.ts";
@@ -35,8 +35,8 @@ import { MemorySchedule } from "./memory_schedule.ts";
 import type { QueueControl } from "./queue_control.ts";
 import type { ScheduledMessage, ScheduledQuery } from "./scheduled.ts";
 import { definePlugin, type Plugin } from "../plugin/plugin.ts";
-import { sharedBy } from "../util/shared.ts";
-import { nameIn } from "../system/namespace.ts";
+import { sharedBy } from "../base/util/shared.ts";
+import { nameIn } from "../base/system/namespace.ts";
 
 /** The members of a queue, or one subscription without a queue. One of them receives each message. */
 interface Group {

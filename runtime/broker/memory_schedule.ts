@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Clock, MAX_DELAY, type Timer } from "../system/clock.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../base/system/clock.ts";
 import type { Message, ScheduledState } from "./broker.ts";
 import type { ScheduledMessage } from "./scheduled.ts";
 

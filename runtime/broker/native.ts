@@ -5,8 +5,8 @@
  * @module
  */
 
-import { fromBase64, hasAt, text, utf8 } from "../util/bytes.ts";
-import { fnv1a64 } from "../util/fnv.ts";
+import { fromBase64, hasAt, text, utf8 } from "../base/util/bytes.ts";
+import { fnv1a64 } from "../base/util/fnv.ts";
 import { type Message, RefusedMessage, TOMBSTONE_HEADER } from "./broker.ts";
 import { decodeMessage, encodeMessage, MESSAGE_KEY_HEADER } from "./envelope.ts";
 import { OCCURRENCE_HEADER } from "./event_identity.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import { seeded } from "../system/random.ts";
-import { text, toBase64, utf8 } from "../util/bytes.ts";
+import { seeded } from "../base/system/random.ts";
+import { text, toBase64, utf8 } from "../base/util/bytes.ts";
 import { RefusedMessage } from "./broker.ts";
 import { createBroker } from "./create_broker.ts";
 import { readNative, writeNative } from "./native.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { NO_BROKER } from "../model/event.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { NO_BROKER } from "../base/model/event.ts";
 import { definePlugin, type Plugin } from "../plugin/plugin.ts";
 import type { Broker } from "./broker.ts";
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, SILENT, system, topic } from "../../mod.ts";
-import { ChangeRecorder, changeTopic } from "../../os/changes.ts";
+import { ChangeRecorder, changeTopic } from "../../os/shared/changes.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { event, kv, outbox } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";

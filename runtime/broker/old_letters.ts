@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
+import { MuonError } from "../base/model/errors.ts";
 import type { DeadLetter } from "./broker.ts";
 
 /** How long the `first` of an outbox remembers a handled event, in ms: 30 days. */

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { createService } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { redriveDeadLetters } from "../events/dead_letters.ts";
-import { SILENT } from "../system/log.ts";
+import { SILENT } from "../base/log/log.ts";
 import { checkLetterAge } from "./old_letters.ts";
 
 const [HOUR, DAY] = [3_600_000, 86_400_000];

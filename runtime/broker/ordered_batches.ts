@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Platform } from "../system/platform.ts";
+import type { Platform } from "../base/system/platform.ts";
 
 /** A batch is full when its items reach this size, in bytes. */
 const MAX_BATCH_BYTES = 2 ** 20;

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Clock } from "../system/clock.ts";
-import type { Platform } from "../system/platform.ts";
+import type { Clock } from "../base/system/clock.ts";
+import type { Platform } from "../base/system/platform.ts";
 
 /** Maximum factor by which the number of started handlers grows from one tick of the event loop to the next. */
 const MAX_GROWTH_FACTOR = 4;

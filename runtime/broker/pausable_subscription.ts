@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { untilAborted } from "../util/async.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { untilAborted } from "../base/util/async.ts";
 import type { Subscription } from "./broker.ts";
 
 /**

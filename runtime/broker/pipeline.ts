@@ -8,7 +8,7 @@
  * @module
  */
 
-import { untilAborted } from "../util/async.ts";
+import { untilAborted } from "../base/util/async.ts";
 import type { Message } from "./broker.ts";
 import type { DriverBase } from "./driver.ts";
 

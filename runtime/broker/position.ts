@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ReadFrom } from "../model/event.ts";
+import type { ReadFrom } from "../base/model/event.ts";
 
 /** @throws {TypeError} If `from` has a position that is not a sequence number. */
 export function checkSequencePosition(from: ReadFrom | undefined, broker: string): void {

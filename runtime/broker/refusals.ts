@@ -5,7 +5,7 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
+import { MuonError } from "../base/model/errors.ts";
 import { RefusedMessage } from "./broker.ts";
 
 /**

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { Clock, Timer } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Clock, Timer } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
 import type { Reserved } from "./member.ts";
 
 /** Options of {@link Renewals}. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { Logger } from "../system/log.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Logger } from "../base/log/log.ts";
 
 /** The default retention of brokers that store events on a disk, in ms: 7 days. */
 export const DISK_RETENTION: number = 7 * 86_400_000;

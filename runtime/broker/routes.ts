@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Logger } from "../system/log.ts";
-import type { Platform } from "../system/platform.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { Platform } from "../base/system/platform.ts";
 import type { Broker, DeadLetters, QueueState, ScheduledState } from "./broker.ts";
 
 /** The property key under which a process's broker has its {@link Routes}, if the process has external topics. */

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { ScheduledQuery } from "../model/event.ts";
+import type { ScheduledQuery } from "../base/model/event.ts";
 import type { ScheduledMessage } from "./broker.ts";
 import { countToReachBytes } from "./pages.ts";
 
-export type { ScheduledQuery } from "../model/event.ts";
+export type { ScheduledQuery } from "../base/model/event.ts";
 export type { ScheduledMessage, ScheduledMessages } from "./broker.ts";
 
 /** Whether a message matches the topic and the id of a query. */

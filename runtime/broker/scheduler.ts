@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type Clock, sleep } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
+import { type Clock, sleep } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
 import type { Message, ScheduledState } from "./broker.ts";
 import { ChangeNotifier } from "./changes.ts";
 import type { ScheduledMessages } from "./scheduled.ts";

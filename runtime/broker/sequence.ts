@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { Platform } from "../system/platform.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Platform } from "../base/system/platform.ts";
 import { RefusedMessage } from "./broker.ts";
 import type { DriverBase, TopicMessage } from "./driver.ts";
 import { OrderedBatches } from "./ordered_batches.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { Clock } from "../system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Clock } from "../base/system/clock.ts";
 import type { DeadLetter, DeadLetters } from "./broker.ts";
 import { LETTER_KEYS } from "./event_identity.ts";
 import { checkLetterAge } from "./old_letters.ts";

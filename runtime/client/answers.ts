@@ -5,8 +5,8 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import { MuonError } from "../model/errors.ts";
-import { MappedStream } from "../util/map_stream.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { MappedStream } from "../base/util/map_stream.ts";
 import type { ClientStream } from "../transport/transport.ts";
 import { type Answers, canceled } from "./pending_call.ts";
 

@@ -5,12 +5,12 @@
  */
 
 import { type Marshal, typeOf } from "../codec/codec.ts";
-import { isDebug } from "../model/definition.ts";
-import { MuonError, ofCall } from "../model/errors.ts";
-import { Metadata } from "../model/metadata.ts";
-import type { Node, ServiceRecord } from "../model/record/record.ts";
-import { renewalError } from "../model/renewal.ts";
-import type { Traced } from "../model/trace.ts";
+import { isDebug } from "../base/model/definition.ts";
+import { MuonError, ofCall } from "../base/model/errors.ts";
+import { Metadata } from "../base/model/metadata.ts";
+import type { Node, ServiceRecord } from "../base/model/record/record.ts";
+import { renewalError } from "../base/model/renewal.ts";
+import type { Traced } from "../base/model/trace.ts";
 import type { Pick as NodePick } from "../selector/selector.ts";
 import type {
   CallHandle,
@@ -20,7 +20,7 @@ import type {
   ReplySink,
   RequestHeader,
 } from "../transport/transport.ts";
-import { isPromise, untilAborted } from "../util/async.ts";
+import { isPromise, untilAborted } from "../base/util/async.ts";
 import { decodeAnswers, unreadable } from "./answers.ts";
 import { type CallEncoding, encodingOf } from "./call_encoding.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";

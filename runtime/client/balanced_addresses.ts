@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { CallOptions } from "../model/call.ts";
-import { MuonError } from "../model/errors.ts";
-import type { Node } from "../model/record/record.ts";
-import type { PickContext } from "../model/selection.ts";
+import type { CallOptions } from "../base/model/call.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Node } from "../base/model/record/record.ts";
+import type { PickContext } from "../base/model/selection.ts";
 import type { Pick, Selector } from "../selector/selector.ts";
-import { untilAborted } from "../util/async.ts";
+import { untilAborted } from "../base/util/async.ts";
 import { pickOfAddress } from "./direct_address.ts";
 
 /**

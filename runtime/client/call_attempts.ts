@@ -4,19 +4,19 @@
  * @module
  */
 
-import { isEndlessStreamStop } from "../model/endless.ts";
-import { errorReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
-import { generatedKeyOf, hasChosenKey, IDEMPOTENCY_KEY, withKeyMarked } from "../model/idempotency.ts";
-import type { Invocation } from "../model/interceptor.ts";
-import type { Metadata } from "../model/metadata.ts";
-import { backoff } from "../model/policy.ts";
-import { isRenewal } from "../model/renewal.ts";
-import type { Filter } from "../model/selection.ts";
-import { TRACEPARENT } from "../model/trace.ts";
+import { isEndlessStreamStop } from "../base/model/endless.ts";
+import { errorReason, isMisdirected, isRefused, MuonError, type Where } from "../base/model/errors.ts";
+import { generatedKeyOf, hasChosenKey, IDEMPOTENCY_KEY, withKeyMarked } from "../base/model/idempotency.ts";
+import type { Invocation } from "../base/model/interceptor.ts";
+import type { Metadata } from "../base/model/metadata.ts";
+import { backoff } from "../base/model/policy.ts";
+import { isRenewal } from "../base/model/renewal.ts";
+import type { Filter } from "../base/model/selection.ts";
+import { TRACEPARENT } from "../base/model/trace.ts";
 import { CALLER_ERRORS } from "../selector/node_state.ts";
 import type { Pick } from "../selector/selector.ts";
-import { uuid } from "../system/entropy.ts";
-import { untilAborted } from "../util/async.ts";
+import { uuid } from "../base/system/entropy.ts";
+import { untilAborted } from "../base/util/async.ts";
 import { Attempt, type AttemptedCall } from "./attempt.ts";
 import type { CallLifetime } from "./call_lifetime.ts";
 import type { CallPlan } from "./client_core.ts";

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { endedContext } from "../model/ended_context.ts";
-import type { MuonError } from "../model/errors.ts";
-import { MAX_DELAY } from "../system/clock.ts";
-import { WheelTimer } from "../util/timer_wheel.ts";
+import { endedContext } from "../base/model/ended_context.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import { MAX_DELAY } from "../base/system/clock.ts";
+import { WheelTimer } from "../base/util/timer_wheel.ts";
 import type { CallPlan } from "./client_core.ts";
 import { canceled } from "./pending_call.ts";
 import { SignalCalls } from "./signal_calls.ts";

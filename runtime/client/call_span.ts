@@ -4,21 +4,21 @@
  * @module
  */
 
-import type { CallOptions } from "../model/call.ts";
-import { declaredOf } from "../model/declared_detail.ts";
-import { isDebug } from "../model/definition.ts";
-import type { MuonError } from "../model/errors.ts";
-import { Metadata, type MetadataInit } from "../model/metadata.ts";
-import type { Decision } from "../model/selection.ts";
+import type { CallOptions } from "../base/model/call.ts";
+import { declaredOf } from "../base/model/declared_detail.ts";
+import { isDebug } from "../base/model/definition.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import { Metadata, type MetadataInit } from "../base/model/metadata.ts";
+import type { Decision } from "../base/model/selection.ts";
 import {
   type OpenSpan,
   type OverGrpc,
   type SpanRecorder,
   type SpanStart,
   withinSpan,
-} from "../model/span.ts";
-import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
-import { isHostPort } from "../system/host_port.ts";
+} from "../base/model/span.ts";
+import { isSampled, TRACEPARENT, validTraceparent } from "../base/model/trace.ts";
+import { isHostPort } from "../base/system/host_port.ts";
 import type { CallPlan } from "./client_core.ts";
 import { transportOfAddress, withoutScheme } from "./direct_address.ts";
 

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { isOfCall, MuonError, type Where } from "../model/errors.ts";
-import type { Platform } from "../system/platform.ts";
+import { isOfCall, MuonError, type Where } from "../base/model/errors.ts";
+import type { Platform } from "../base/system/platform.ts";
 
 /** A location in the code, described by its stack trace. */
 export interface Site {

@@ -5,19 +5,19 @@
  * @module
  */
 
-import { captureContext, clockInContext, type RunInContext } from "../system/async_context.ts";
-import type { CallOptions } from "../model/call.ts";
-import { cutStream, IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../model/endless.ts";
-import { MuonError } from "../model/errors.ts";
-import type { Candidate, PickContext } from "../model/selection.ts";
-import type { Interceptor, Invocation } from "../model/interceptor.ts";
-import { interceptPassed, type PassedValue, takeOptions } from "../model/passed_value.ts";
-import { type Logger, SILENT } from "../system/log.ts";
-import { fixedPolicy } from "../model/policy_provider.ts";
-import type { SpanRecorder } from "../model/span.ts";
+import { captureContext, clockInContext, type RunInContext } from "../base/system/async_context.ts";
+import type { CallOptions } from "../base/model/call.ts";
+import { cutStream, IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../base/model/endless.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Candidate, PickContext } from "../base/model/selection.ts";
+import type { Interceptor, Invocation } from "../base/model/interceptor.ts";
+import { interceptPassed, type PassedValue, takeOptions } from "../base/model/passed_value.ts";
+import { type Logger, SILENT } from "../base/log/log.ts";
+import { fixedPolicy } from "../base/model/policy_provider.ts";
+import type { SpanRecorder } from "../base/model/span.ts";
 import type { AskOptions } from "../selector/readiness_probes.ts";
-import { TimerWheel } from "../util/timer_wheel.ts";
-import { traceIdOf, traces } from "../model/trace.ts";
+import { TimerWheel } from "../base/util/timer_wheel.ts";
+import { traceIdOf, traces } from "../base/model/trace.ts";
 import type { CallHandler, Transport } from "../transport/transport.ts";
 import type { BalancedAddresses } from "./balanced_addresses.ts";
 import { spanOf } from "./call_span.ts";

@@ -11,17 +11,17 @@
  * @module
  */
 
-import { Values } from "../model/context.ts";
-import type { Kind } from "../model/definition.ts";
-import { leftEndless } from "../model/endless.ts";
-import { MuonError } from "../model/errors.ts";
-import type { Invocation } from "../model/interceptor.ts";
-import { Metadata } from "../model/metadata.ts";
-import type { Node } from "../model/record/record.ts";
-import type { Resource } from "../model/resource.ts";
-import { TRACEPARENT } from "../model/trace.ts";
+import { Values } from "../base/model/context.ts";
+import type { Kind } from "../base/model/definition.ts";
+import { leftEndless } from "../base/model/endless.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Invocation } from "../base/model/interceptor.ts";
+import { Metadata } from "../base/model/metadata.ts";
+import type { Node } from "../base/model/record/record.ts";
+import type { Resource } from "../base/model/resource.ts";
+import { TRACEPARENT } from "../base/model/trace.ts";
 import type { CallHandle } from "../transport/transport.ts";
-import { isStream } from "../util/async.ts";
+import { isStream } from "../base/util/async.ts";
 import { CallAttempts, type RetriedCall } from "./call_attempts.ts";
 import { CallLifetime, type EndableCall } from "./call_lifetime.ts";
 import { errorForCaller } from "./callers.ts";

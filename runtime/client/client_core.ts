@@ -4,21 +4,21 @@
  * @module
  */
 
-import type { CallOptions } from "../model/call.ts";
+import type { CallOptions } from "../base/model/call.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import type { Decision, PickContext } from "../model/selection.ts";
-import type { Handler, Invocation } from "../model/interceptor.ts";
-import type { Metadata } from "../model/metadata.ts";
-import type { Platform, System } from "../system/platform.ts";
-import type { PolicyProvider } from "../model/policy_provider.ts";
+import type { Decision, PickContext } from "../base/model/selection.ts";
+import type { Handler, Invocation } from "../base/model/interceptor.ts";
+import type { Metadata } from "../base/model/metadata.ts";
+import type { Platform, System } from "../base/system/platform.ts";
+import type { PolicyProvider } from "../base/model/policy_provider.ts";
 import type { Pick, Selector } from "../selector/selector.ts";
-import type { TimerWheel } from "../util/timer_wheel.ts";
+import type { TimerWheel } from "../base/util/timer_wheel.ts";
 import type { Connection } from "../transport/transport.ts";
-import type { MuonError } from "../model/errors.ts";
-import type { OpenSpan } from "../model/span.ts";
-import type { Traced } from "../model/trace.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import type { OpenSpan } from "../base/model/span.ts";
+import type { Traced } from "../base/model/trace.ts";
 import type { BalancedAddresses } from "./balanced_addresses.ts";
-import type { Logger } from "../system/log.ts";
+import type { Logger } from "../base/log/log.ts";
 import type { Site } from "./callers.ts";
 import type { MadeCalls } from "./made_calls.ts";
 import type { ConnectionPool } from "./connection_pool.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { CallOptions, ClientOptions } from "../model/call.ts";
-import { Metadata } from "../model/metadata.ts";
+import type { CallOptions, ClientOptions } from "../base/model/call.ts";
+import { Metadata } from "../base/model/metadata.ts";
 import { byVersion } from "../selector/filters.ts";
-import { unknownName } from "../util/suggest.ts";
-import { withoutNull } from "../util/without_null.ts";
+import { unknownName } from "../base/util/suggest.ts";
+import { withoutNull } from "../base/util/without_null.ts";
 import { CALL_OPTIONS, checkOptions } from "./target.ts";
 
 const CLIENT_OPTION_NAMES = ["version", ...CALL_OPTIONS].filter((name) =>

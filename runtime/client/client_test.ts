@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Codecs } from "../codec/codecs.ts";
 import { json } from "../codec/json.ts";
-import { MuonError } from "../model/errors.ts";
-import type { Candidate, PickContext } from "../model/selection.ts";
-import type { Interceptor } from "../model/interceptor.ts";
-import { lineLogger } from "../system/log.ts";
-import { Metadata } from "../model/metadata.ts";
-import type { Platform } from "../system/platform.ts";
-import { fixedPolicy } from "../model/policy_provider.ts";
-import { seeded } from "../system/random.ts";
-import type { Node, ServiceRecord } from "../model/record/record.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Candidate, PickContext } from "../base/model/selection.ts";
+import type { Interceptor } from "../base/model/interceptor.ts";
+import { lineLogger } from "../base/log/log.ts";
+import { Metadata } from "../base/model/metadata.ts";
+import type { Platform } from "../base/system/platform.ts";
+import { fixedPolicy } from "../base/model/policy_provider.ts";
+import { seeded } from "../base/system/random.ts";
+import type { Node, ServiceRecord } from "../base/model/record/record.ts";
 import type { Outcome, Selector } from "../selector/selector.ts";
 import type {
   ClientStream,

@@ -9,15 +9,15 @@
  */
 
 import { outputShapeOf } from "../codec/native_types.ts";
-import { misfitOf } from "../model/schema/output_fit.ts";
-import { breakingChanges, type DescribedService } from "../model/schema/breaking_changes.ts";
-import type { Clock } from "../system/clock.ts";
-import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
-import { describeEndpoint, schemaHash } from "../model/schema/description.ts";
-import type { Candidate, Filter } from "../model/selection.ts";
-import type { Logger } from "../system/log.ts";
-import { hasEndpoint } from "../model/record/node_endpoints.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
+import { misfitOf } from "../base/schema/output_fit.ts";
+import { breakingChanges, type DescribedService } from "../base/schema/breaking_changes.ts";
+import type { Clock } from "../base/system/clock.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../base/model/definition.ts";
+import { describeEndpoint, schemaHash } from "../base/schema/description.ts";
+import type { Candidate, Filter } from "../base/model/selection.ts";
+import type { Logger } from "../base/log/log.ts";
+import { hasEndpoint } from "../base/model/record/node_endpoints.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 
 /** Time in ms after which a failed request for the schemas of a version may be repeated. */
 const DESCRIBE_RETRY_DELAY = 10_000;

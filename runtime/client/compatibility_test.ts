@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
-import { describeEndpoint } from "../model/schema/description.ts";
-import type { Candidate, Filter } from "../model/selection.ts";
-import { SILENT } from "../system/log.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../base/model/definition.ts";
+import { describeEndpoint } from "../base/schema/description.ts";
+import type { Candidate, Filter } from "../base/model/selection.ts";
+import { SILENT } from "../base/log/log.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 import { recordOf } from "../server/records.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { Compatibility } from "./compatibility.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { Clock, Timer } from "../system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Clock, Timer } from "../base/system/clock.ts";
 import type { Connection } from "../transport/transport.ts";
 
 /** Time after which connecting fails, in ms. Linux waits about as long for a TCP connection. */

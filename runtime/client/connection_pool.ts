@@ -5,13 +5,13 @@
  * @module
  */
 
-import type { Clock, Timer } from "../system/clock.ts";
-import { MuonError } from "../model/errors.ts";
-import { AUTHORITY, SERVER_NAMES } from "../model/record/foreign_nodes.ts";
-import { UNKNOWN_PROTOCOL } from "../model/record/foreign_nodes.ts";
-import { untilAborted } from "../util/async.ts";
-import type { RunInContext } from "../system/platform.ts";
-import type { Node } from "../model/record/record.ts";
+import type { Clock, Timer } from "../base/system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { AUTHORITY, SERVER_NAMES } from "../base/model/record/foreign_nodes.ts";
+import { UNKNOWN_PROTOCOL } from "../base/model/record/foreign_nodes.ts";
+import { untilAborted } from "../base/util/async.ts";
+import type { RunInContext } from "../base/system/platform.ts";
+import type { Node } from "../base/model/record/record.ts";
 import type { SilenceCheck } from "../selector/node_state.ts";
 import type { CallHandler, Connection, DialOptions, Silence, Transport } from "../transport/transport.ts";
 import { Connect, CONNECT_TICK, type ConnectOptions, noConnectionWithin } from "./connect.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import type { MuonError } from "../model/errors.ts";
-import type { Node } from "../model/record/record.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import type { Node } from "../base/model/record/record.ts";
 import type { Connection, Transport } from "../transport/transport.ts";
 import { CONNECTION_IDLE, ConnectionPool } from "./connection_pool.ts";
 

@@ -5,19 +5,19 @@
  * @module
  */
 
-import { RESERVED_HANDLER } from "../model/definition.ts";
-import { ENDLESS } from "../model/endless.ts";
-import { MuonError } from "../model/errors.ts";
-import { HTTP_BODY, UPLOAD_MAX_SIZE } from "../model/http_route.ts";
-import { IDEMPOTENCY_KEY, KEY_REQUIRED } from "../model/idempotency.ts";
-import { Metadata } from "../model/metadata.ts";
-import { AUTHORITY } from "../model/record/foreign_nodes.ts";
-import type { EndpointRecord, Node, ServiceRecord } from "../model/record/record.ts";
-import { RESUME_BY } from "../model/resume.ts";
-import { type MethodOptions, ONLY_OPTIONS } from "../model/schema/description.ts";
-import type { Clock } from "../system/clock.ts";
+import { RESERVED_HANDLER } from "../base/model/definition.ts";
+import { ENDLESS } from "../base/model/endless.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { HTTP_BODY, UPLOAD_MAX_SIZE } from "../base/model/http_route.ts";
+import { IDEMPOTENCY_KEY, KEY_REQUIRED } from "../base/model/idempotency.ts";
+import { Metadata } from "../base/model/metadata.ts";
+import { AUTHORITY } from "../base/model/record/foreign_nodes.ts";
+import type { EndpointRecord, Node, ServiceRecord } from "../base/model/record/record.ts";
+import { RESUME_BY } from "../base/model/resume.ts";
+import { type MethodOptions, ONLY_OPTIONS } from "../base/schema/description.ts";
+import type { Clock } from "../base/system/clock.ts";
 import type { Connection, RequestHeader } from "../transport/transport.ts";
-import { looseText, utf8 } from "../util/bytes.ts";
+import { looseText, utf8 } from "../base/util/bytes.ts";
 import type { WantedNamespaces } from "./wanted_namespaces.ts";
 
 /** Timeout of the query, in ms. If a node refuses the query or does not respond, its methods have the default options. */

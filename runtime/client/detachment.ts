@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { Context } from "../model/context.ts";
-import { MuonError, valueText } from "../model/errors.ts";
-import { LEFTOVERS, leftoversOf, MAX_DELAY, type Timer, type TimerOptions } from "../system/clock.ts";
-import type { System } from "../system/platform.ts";
-import { isPromise } from "../util/async.ts";
+import type { Context } from "../base/model/context.ts";
+import { MuonError, valueText } from "../base/model/errors.ts";
+import { LEFTOVERS, leftoversOf, MAX_DELAY, type Timer, type TimerOptions } from "../base/system/clock.ts";
+import type { System } from "../base/system/platform.ts";
+import { isPromise } from "../base/util/async.ts";
 import { SignalCalls } from "./signal_calls.ts";
 
 /** How long a detached context lasts by default, in ms. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { errorReason, messageOf, MuonError, withReason } from "../model/errors.ts";
-import type { Node } from "../model/record/record.ts";
+import { errorReason, messageOf, MuonError, withReason } from "../base/model/errors.ts";
+import type { Node } from "../base/model/record/record.ts";
 import type { Transport } from "../transport/transport.ts";
 
 /**

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { isHostPort } from "../system/host_port.ts";
-import { redactCredentials } from "../system/redact.ts";
-import { AUTHORITY, UNLISTED } from "../model/record/foreign_nodes.ts";
-import type { Node, ServiceRecord } from "../model/record/record.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { isHostPort } from "../base/system/host_port.ts";
+import { redactCredentials } from "../base/log/redact.ts";
+import { AUTHORITY, UNLISTED } from "../base/model/record/foreign_nodes.ts";
+import type { Node, ServiceRecord } from "../base/model/record/record.ts";
 import type { Pick } from "../selector/selector.ts";
 
 /** Key in the metadata of a node that a call has named by its address. */

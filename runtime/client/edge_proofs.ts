@@ -4,11 +4,11 @@
  * @module
  */
 
-import { AUTHORITY } from "../model/record/foreign_nodes.ts";
-import type { Node } from "../model/record/record.ts";
-import type { Clock } from "../system/clock.ts";
-import { EDGE_NODE, EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../system/edge_key.ts";
-import { isHostPort } from "../system/host_port.ts";
+import { AUTHORITY } from "../base/model/record/foreign_nodes.ts";
+import type { Node } from "../base/model/record/record.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { EDGE_NODE, EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../base/system/edge_key.ts";
+import { isHostPort } from "../base/system/host_port.ts";
 import type { DialOptions } from "../transport/transport.ts";
 import { DIRECT } from "./direct_address.ts";
 

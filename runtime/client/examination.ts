@@ -12,10 +12,10 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { sleep } from "../system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { sleep } from "../base/system/clock.ts";
 import type { Connection, Finding, Silence } from "../transport/transport.ts";
-import { untilAborted } from "../util/async.ts";
+import { untilAborted } from "../base/util/async.ts";
 import { Connect, type ConnectOptions } from "./connect.ts";
 
 /**

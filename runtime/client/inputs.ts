@@ -5,9 +5,9 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import { errorReason, messageOf, MuonError, withReason } from "../model/errors.ts";
+import { errorReason, messageOf, MuonError, withReason } from "../base/model/errors.ts";
 import type { ClientStream } from "../transport/transport.ts";
-import { giveBack } from "../util/message_buffer.ts";
+import { giveBack } from "../base/util/message_buffer.ts";
 
 /**
  * Encodes the input of a call that has one input.

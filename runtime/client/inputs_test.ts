@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { json } from "../codec/json.ts";
-import { MuonError } from "../model/errors.ts";
-import { Metadata } from "../model/metadata.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { Metadata } from "../base/model/metadata.ts";
 import type { ClientStream } from "../transport/transport.ts";
 import { encodeInput, pump } from "./inputs.ts";
 

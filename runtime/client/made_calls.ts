@@ -4,17 +4,17 @@
  * @module
  */
 
-import { CallStats } from "../model/call_stats.ts";
-import { declaredOf } from "../model/declared_detail.ts";
-import { isDebug } from "../model/definition.ts";
-import type { MuonError } from "../model/errors.ts";
-import type { Node } from "../model/record/record.ts";
-import type { SpanRecorder } from "../model/span.ts";
-import { StatsTable } from "../model/stats_table.ts";
-import { Senders } from "../model/senders.ts";
-import { isSampled, traceIdOf } from "../model/trace.ts";
-import type { Clock } from "../system/clock.ts";
-import { type Logger, mayWrite, roundMs, writes } from "../system/log.ts";
+import { CallStats } from "../base/model/call_stats.ts";
+import { declaredOf } from "../base/model/declared_detail.ts";
+import { isDebug } from "../base/model/definition.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import type { Node } from "../base/model/record/record.ts";
+import type { SpanRecorder } from "../base/model/span.ts";
+import { StatsTable } from "../base/model/stats_table.ts";
+import { Senders } from "../base/model/senders.ts";
+import { isSampled, traceIdOf } from "../base/model/trace.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { type Logger, mayWrite, roundMs, writes } from "../base/log/log.ts";
 import { RetryBudget, usesBudget } from "./retries.ts";
 
 /** An outgoing call that has failed, or whose latest attempt has failed. */

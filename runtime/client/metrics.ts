@@ -4,9 +4,9 @@
  * @module
  */
 
-import { byStatus, counter, histogram } from "../util/metrics_text.ts";
+import { byStatus, counter, histogram } from "../base/util/metrics_text.ts";
 import type { Selector } from "../selector/selector.ts";
-import { isDebug } from "../model/definition.ts";
+import { isDebug } from "../base/model/definition.ts";
 import type { MadeStats } from "./made_calls.ts";
 
 /**

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { PassedValue } from "../model/passed_value.ts";
-import { holdBuffer, holdBufferForever, releaseBuffer } from "../util/message_buffer.ts";
+import { PassedValue } from "../base/model/passed_value.ts";
+import { holdBuffer, holdBufferForever, releaseBuffer } from "../base/util/message_buffer.ts";
 import {
   type CallEncoding,
   canSendAsIs,

@@ -5,10 +5,10 @@
  * @module
  */
 
-import type { Stream, UntypedCall } from "../model/call.ts";
-import { isError, MuonError, ofCall } from "../model/errors.ts";
-import { MappedStream } from "../util/map_stream.ts";
-import { Metadata } from "../model/metadata.ts";
+import type { Stream, UntypedCall } from "../base/model/call.ts";
+import { isError, MuonError, ofCall } from "../base/model/errors.ts";
+import { MappedStream } from "../base/util/map_stream.ts";
+import { Metadata } from "../base/model/metadata.ts";
 import type { CallHandle } from "../transport/transport.ts";
 import { addAwaiting } from "./callers.ts";
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { describe, test } from "node:test";
-import { MuonError } from "../model/errors.ts";
-import { MappedStream } from "../util/map_stream.ts";
-import { Metadata } from "../model/metadata.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { MappedStream } from "../base/util/map_stream.ts";
+import { Metadata } from "../base/model/metadata.ts";
 import { type Answers, PendingCall } from "./pending_call.ts";
 
 const END = { done: true, value: undefined };

@@ -5,13 +5,13 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { DATABASE_RECORD_PREFIX, isDatabase } from "../model/record/foreign_nodes.ts";
-import type { PickContext } from "../model/selection.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { DATABASE_RECORD_PREFIX, isDatabase } from "../base/model/record/foreign_nodes.ts";
+import type { PickContext } from "../base/model/selection.ts";
 import { awaitsMissing } from "../selector/registry_selector.ts";
 import type { Pick, Selector } from "../selector/selector.ts";
-import { waitAtMost } from "../system/clock.ts";
-import { untilAborted } from "../util/async.ts";
+import { waitAtMost } from "../base/system/clock.ts";
+import { untilAborted } from "../base/util/async.ts";
 import type { CallPlan } from "./client_core.ts";
 import { isBalanced, pickOfAddress } from "./direct_address.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type CallOptions, type Client, RESERVED_MEMBERS } from "../model/call.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
+import { type CallOptions, type Client, RESERVED_MEMBERS } from "../base/model/call.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
 
 /** A method of a typed client: makes a call. */
 export type ClientMethod = (input?: unknown, options?: CallOptions) => unknown;

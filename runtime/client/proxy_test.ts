@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { format, inspect } from "node:util";
-import { type Client, RESERVED_MEMBERS } from "../model/call.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
+import { type Client, RESERVED_MEMBERS } from "../base/model/call.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
 import { createProxy } from "./proxy.ts";
 
 interface Greeter {

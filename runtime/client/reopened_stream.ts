@@ -5,13 +5,13 @@
  * @module
  */
 
-import { isEndlessStreamStop, NO_STREAM_RECONNECT } from "../model/endless.ts";
-import { errorReason, MuonError } from "../model/errors.ts";
-import { ENDED_BY_STOP } from "../model/http_response.ts";
-import type { Metadata } from "../model/metadata.ts";
-import { encodeEventId, isEventId, LAST_EVENT_ID } from "../model/resume.ts";
-import type { Stream } from "../model/call.ts";
-import { untilAborted } from "../util/async.ts";
+import { isEndlessStreamStop, NO_STREAM_RECONNECT } from "../base/model/endless.ts";
+import { errorReason, MuonError } from "../base/model/errors.ts";
+import { ENDED_BY_STOP } from "../base/model/http_response.ts";
+import type { Metadata } from "../base/model/metadata.ts";
+import { encodeEventId, isEventId, LAST_EVENT_ID } from "../base/model/resume.ts";
+import type { Stream } from "../base/model/call.ts";
+import { untilAborted } from "../base/util/async.ts";
 import type { CallPlan, ClientCore } from "./client_core.ts";
 import type { PassedInput } from "./passed_input.ts";
 import { type Answers, canceled, PendingCall } from "./pending_call.ts";

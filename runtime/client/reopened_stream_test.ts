@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ErrorCode } from "../http2/errors.ts";
-import { MuonError } from "../model/errors.ts";
-import { resetError } from "../transport/grpc/response.ts";
+import { ErrorCode } from "../base/http/http2/errors.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { resetError } from "../../interop/grpc/response.ts";
 import { isInterruption } from "./reopened_stream.ts";
 
 test("a proxy's reset after a crash is an interruption, and a handler's error is not", () => {

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type Attempt, isMisdirected, type MuonError } from "../model/errors.ts";
-import type { Node } from "../model/record/record.ts";
+import { type Attempt, isMisdirected, type MuonError } from "../base/model/errors.ts";
+import type { Node } from "../base/model/record/record.ts";
 
 /**
  * Whether a failed call may be retried. It may if it certainly did not run, or if the endpoint is idempotent and the

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MuonError, type Status } from "../model/errors.ts";
+import { MuonError, type Status } from "../base/model/errors.ts";
 import { mayRetry, RetryBudget, usesBudget } from "./retries.ts";
 
 test("a call is retried if it was not processed, or if it is idempotent and the node was unreachable", () => {

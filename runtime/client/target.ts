@@ -7,29 +7,29 @@
 import { type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { readingNativeTypes } from "../codec/native_types.ts";
-import { isEndless } from "../model/endless.ts";
-import type { Endpoint } from "../model/endpoint.ts";
-import { grpcMethodOf, packageOf } from "../model/proto_file.ts";
-import type { CallOptions } from "../model/call.ts";
-import { endpointOf, isDebug, type Kind, type ServiceDefinition } from "../model/definition.ts";
-import { valueText, type Where } from "../model/errors.ts";
+import { isEndless } from "../base/model/endless.ts";
+import type { Endpoint } from "../base/model/endpoint.ts";
+import { grpcMethodOf, packageOf } from "../base/model/proto_file.ts";
+import type { CallOptions } from "../base/model/call.ts";
+import { endpointOf, isDebug, type Kind, type ServiceDefinition } from "../base/model/definition.ts";
+import { valueText, type Where } from "../base/model/errors.ts";
 import {
   honoursKeys,
   IDEMPOTENCY_KEY,
   IDEMPOTENCY_KEY_RULE,
   isIdempotencyKey,
   KEY_REQUIRED,
-} from "../model/idempotency.ts";
-import type { PickContext } from "../model/selection.ts";
-import { Metadata, type MetadataInit } from "../model/metadata.ts";
-import { isUnlisted } from "../model/record/foreign_nodes.ts";
-import type { Node, ServiceRecord } from "../model/record/record.ts";
-import { RESUME_BY } from "../model/resume.ts";
-import { type Upload, uploadOf } from "../model/upload.ts";
-import { isAuthority } from "../system/host_port.ts";
+} from "../base/model/idempotency.ts";
+import type { PickContext } from "../base/model/selection.ts";
+import { Metadata, type MetadataInit } from "../base/model/metadata.ts";
+import { isUnlisted } from "../base/model/record/foreign_nodes.ts";
+import type { Node, ServiceRecord } from "../base/model/record/record.ts";
+import { RESUME_BY } from "../base/model/resume.ts";
+import { type Upload, uploadOf } from "../base/model/upload.ts";
+import { isAuthority } from "../base/system/host_port.ts";
 import type { RequestHeader } from "../transport/transport.ts";
-import { unknownName } from "../util/suggest.ts";
-import { withoutNull } from "../util/without_null.ts";
+import { unknownName } from "../base/util/suggest.ts";
+import { withoutNull } from "../base/util/without_null.ts";
 import type { MadeStats } from "./made_calls.ts";
 import type { Compatibility, EndpointCompatibility } from "./compatibility.ts";
 

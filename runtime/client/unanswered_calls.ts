@@ -6,8 +6,8 @@
  * @module
  */
 
-import type { MuonError } from "../model/errors.ts";
-import type { Clock } from "../system/clock.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import type { Clock } from "../base/system/clock.ts";
 import type { Connection } from "../transport/transport.ts";
 
 /**

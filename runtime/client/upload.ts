@@ -5,8 +5,8 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import { MuonError } from "../model/errors.ts";
-import type { UploadHeader, UploadSource } from "../model/upload.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { UploadHeader, UploadSource } from "../base/model/upload.ts";
 
 /** The largest message with bytes of an upload. It must be far below `maxMessage`, whatever the size of a chunk. */
 const MAX_CHUNK = 65_536;

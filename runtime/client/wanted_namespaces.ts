@@ -4,8 +4,8 @@
  * @module
  */
 
-import { NO_NAMESPACE, REALM_KEY } from "../model/peer_namespace.ts";
-import type { Node } from "../model/record/record.ts";
+import { NO_NAMESPACE, REALM_KEY } from "../base/model/peer_namespace.ts";
+import type { Node } from "../base/model/record/record.ts";
 import { DIRECT } from "./direct_address.ts";
 
 /**

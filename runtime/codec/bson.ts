@@ -5,11 +5,11 @@
  */
 
 import type { deserialize, serialize } from "bson";
-import { messageOf, MuonError } from "../model/errors.ts";
-import { LIMITS } from "../model/policy.ts";
-import { EMPTY, isBytes, plainBytes } from "../util/bytes.ts";
-import { serializable } from "../util/serializable.ts";
-import { type ImportPackage, loadPackage, rethrow } from "../system/packages.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
+import { LIMITS } from "../base/model/policy.ts";
+import { EMPTY, isBytes, plainBytes } from "../base/util/bytes.ts";
+import { serializable } from "../base/util/serializable.ts";
+import { type ImportPackage, loadPackage, rethrow } from "../base/system/packages.ts";
 import type { Codec, Marshal } from "./codec.ts";
 import { checkMaxDepth } from "./limits.ts";
 

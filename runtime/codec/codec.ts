@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { ProtoFile } from "../model/proto_file.ts";
-import type { AnySchema } from "../model/schema/schema.ts";
+import type { ProtoFile } from "../base/model/proto_file.ts";
+import type { AnySchema } from "../base/schema/schema.ts";
 
 /** Content type of protobuf's binary format. */
 export const PROTOBUF = "application/protobuf";

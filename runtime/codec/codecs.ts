@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { AnySchema } from "../model/schema/schema.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { AnySchema } from "../base/schema/schema.ts";
 import { type Codec, joinMarshals, type Marshal, type PackingLimits, typeOf } from "./codec.ts";
 
 /** Encodes and decodes packed CBOR. */

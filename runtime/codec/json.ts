@@ -4,10 +4,10 @@
  * @module
  */
 
-import { documentText, EMPTY } from "../util/bytes.ts";
-import { MuonError } from "../model/errors.ts";
-import { LongIntegerError, readJson, writeJson } from "../util/json.ts";
-import { LIMITS } from "../model/policy.ts";
+import { documentText, EMPTY } from "../base/util/bytes.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { LongIntegerError, readJson, writeJson } from "../base/util/json.ts";
+import { LIMITS } from "../base/model/policy.ts";
 import type { Codec, Marshal } from "./codec.ts";
 import { checkMaxDepth } from "./limits.ts";
 

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { nested, testCodec } from "../../testing/conformance/codec.ts";
-import { text, utf8 } from "../util/bytes.ts";
-import { MuonError } from "../model/errors.ts";
+import { text, utf8 } from "../base/util/bytes.ts";
+import { MuonError } from "../base/model/errors.ts";
 import { json } from "./json.ts";
 
 testCodec({ name: "json", create: () => json() });

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { hasAt } from "../util/bytes.ts";
+import { hasAt } from "../base/util/bytes.ts";
 
 const BOM = Uint8Array.of(0xef, 0xbb, 0xbf);
 

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { inputShapeOf, needsNativeTypes, withNativeTypes } from "../model/schema/json_input.ts";
-import { Shape } from "../model/schema/json_shape.ts";
-import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
-import { readsWithBigints } from "../util/json.ts";
+import { inputShapeOf, needsNativeTypes, withNativeTypes } from "../base/schema/json_input.ts";
+import { Shape } from "../base/schema/json_shape.ts";
+import { type AnySchema, jsonSchema } from "../base/schema/schema.ts";
+import { readsWithBigints } from "../base/util/json.ts";
 import { joinMarshals, type Marshal, typeOf } from "./codec.ts";
 
 const outputShapes = new WeakMap<AnySchema, Shape>();

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EMPTY, isBytes } from "../util/bytes.ts";
+import { EMPTY, isBytes } from "../base/util/bytes.ts";
 import type { Codec, Marshal } from "./codec.ts";
 
 /**

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { LOOPBACK } from "../system/host_port.ts";
-import type { Logger } from "../system/log.ts";
-import type { Platform } from "../system/platform.ts";
-import { StartError } from "../system/start_error.ts";
+import { LOOPBACK } from "../base/system/host_port.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { Platform } from "../base/system/platform.ts";
+import { StartError } from "../base/system/start_error.ts";
 
 /** Matches `0.0.0.0:port` and `[::]:port`: a service can listen on all addresses, but nobody can call them. */
 export const EVERY_ADDRESS = /^(?:0\.0\.0\.0|\[[0:]+\]):/;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isLoopback, parseAddress } from "../system/host_port.ts";
+import { isLoopback, parseAddress } from "../base/system/host_port.ts";
 
 test("an address is host and port, either of which may be left out", () => {
   assert.deepEqual(parseAddress("10.0.0.1:8080"), { hostname: "10.0.0.1", port: 8080 });

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type OwnFlag, type OwnFlags, typeOfFlag } from "../model/custom_flags.ts";
+import { type OwnFlag, type OwnFlags, typeOfFlag } from "../base/model/custom_flags.ts";
 import { FLAGS } from "./flag_table.ts";
 import type { FlagKind } from "./flag_values.ts";
 

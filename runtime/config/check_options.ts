@@ -6,20 +6,20 @@
  */
 
 import { CODEC_NAMES, type CodecName } from "../codec/codec.ts";
-import { parseOrigin } from "../system/cors.ts";
-import { retryProblem } from "../model/definition.ts";
-import { textOf, valueText } from "../model/errors.ts";
-import { interceptorsProblem } from "../model/interceptor.ts";
-import { LOG_FORMATS, LOG_LEVELS } from "../system/log.ts";
-import { isNamespace, NAMESPACE_RULE } from "../system/namespace.ts";
-import { connectionTimesOf } from "../system/connection_times.ts";
-import { checkNames, limitsOf } from "../model/policy.ts";
-import { fixedPolicy, isProvider } from "../model/policy_provider.ts";
-import { usesProblem } from "../model/resource.ts";
+import { parseOrigin } from "../base/http/cors.ts";
+import { retryProblem } from "../base/model/definition.ts";
+import { textOf, valueText } from "../base/model/errors.ts";
+import { interceptorsProblem } from "../base/model/interceptor.ts";
+import { LOG_FORMATS, LOG_LEVELS } from "../base/log/log.ts";
+import { isNamespace, NAMESPACE_RULE } from "../base/system/namespace.ts";
+import { connectionTimesOf } from "../base/http/connection_times.ts";
+import { checkNames, limitsOf } from "../base/model/policy.ts";
+import { fixedPolicy, isProvider } from "../base/model/policy_provider.ts";
+import { usesProblem } from "../base/model/resource.ts";
 import { ejectionOf } from "../selector/ejection.ts";
 import { subsetOf } from "../selector/subset.ts";
 import { MAX_DURATION, SHORTEST_INTERVAL } from "./flag_values.ts";
-import { unknownName } from "../util/suggest.ts";
+import { unknownName } from "../base/util/suggest.ts";
 import type { MeshOptions, ServiceOptions, ServiceTls } from "./options.ts";
 import { isConfigured, type PluginKind, pluginProblem } from "../plugin/plugin.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { edge, Service } from "../../edge.ts";
+import { edge, Service } from "../../edge/mod.ts";
 import { connect, createService, SILENT, type Topic } from "../../mod.ts";
 
 @Service("greeter")

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Status } from "../model/status.ts";
+import type { Status } from "../base/model/status.ts";
 
 /** Why a command failed, and what to do next. */
 export class CommandError extends Error {

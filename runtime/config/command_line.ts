@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { OwnFlags } from "../model/custom_flags.ts";
-import { withReason } from "../model/errors.ts";
-import { didYouMean } from "../util/suggest.ts";
+import type { OwnFlags } from "../base/model/custom_flags.ts";
+import { withReason } from "../base/model/errors.ts";
+import { didYouMean } from "../base/util/suggest.ts";
 import { kindOf } from "./check_flags.ts";
 import type { Written } from "./choices.ts";
 import { FLAGS } from "./flag_table.ts";

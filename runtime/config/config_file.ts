@@ -4,10 +4,10 @@
  * @module
  */
 
-import { isObject, shown } from "../model/record/record.ts";
-import type { Platform } from "../system/platform.ts";
-import { StartError } from "../system/start_error.ts";
-import { didYouMean } from "../util/suggest.ts";
+import { isObject, shown } from "../base/model/record/record.ts";
+import type { Platform } from "../base/system/platform.ts";
+import { StartError } from "../base/system/start_error.ts";
+import { didYouMean } from "../base/util/suggest.ts";
 import { kindOf } from "./check_flags.ts";
 import type { Written } from "./choices.ts";
 import type { ConfigContent } from "./config_formats.ts";
@@ -149,7 +149,7 @@ export async function readPem(
   { platform, from }: { readonly platform: Platform; readonly from: string },
 ): Promise<string> {
   const bytes = await readFile(path, { platform, what: `the file ${path} (${from})` });
-  const { fileText } = await import("../util/text_file.ts");
+  const { fileText } = await import("../base/util/text_file.ts");
   const notPemError = (reason: string) => new StartError(`The file ${path} (${from}) is not PEM: ${reason}`);
   const pem = fileText(bytes, () => notPemError("it is not UTF-8"));
   if (pem.includes("-----BEGIN ")) return pem;

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { messageOf } from "../model/errors.ts";
-import { isObject } from "../model/record/record.ts";
-import { loadPackage, rethrow } from "../system/packages.ts";
-import { fileJson, fileText } from "../util/text_file.ts";
+import { messageOf } from "../base/model/errors.ts";
+import { isObject } from "../base/model/record/record.ts";
+import { loadPackage, rethrow } from "../base/system/packages.ts";
+import { fileJson, fileText } from "../base/util/text_file.ts";
 import { UsageError } from "./usage_error.ts";
 
 /** A config file. */

@@ -7,9 +7,9 @@
 import { EJECTION } from "../selector/ejection.ts";
 import { SUBSET } from "../selector/subset.ts";
 import { ALWAYS_DONE } from "../selector/strategies.ts";
-import { LOG_FORMATS, LOG_LEVELS } from "../system/log.ts";
+import { LOG_FORMATS, LOG_LEVELS } from "../base/log/log.ts";
 import type { FlagKind } from "./flag_values.ts";
-import { CALL_POLICY } from "../model/policy.ts";
+import { CALL_POLICY } from "../base/model/policy.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions, WAIT_TIMEOUT } from "./options.ts";
 
 /** Settings of flags that are not options: files to read, and parts of the call policy. */

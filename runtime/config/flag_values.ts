@@ -4,15 +4,15 @@
  * @module
  */
 
-import { parseOrigin } from "../system/cors.ts";
-import { isTokenScheme, SCHEME_RULE } from "../model/authorization.ts";
-import { checkServiceName } from "../model/definition.ts";
-import { isHostPort } from "../system/host_port.ts";
+import { parseOrigin } from "../base/http/cors.ts";
+import { isTokenScheme, SCHEME_RULE } from "../base/model/authorization.ts";
+import { checkServiceName } from "../base/model/definition.ts";
+import { isHostPort } from "../base/system/host_port.ts";
 import { ejectionOf, type EjectionPolicy } from "../selector/ejection.ts";
 import { EVERY_ADDRESS } from "./address.ts";
-import { parseAddress } from "../system/host_port.ts";
-import { isNamespace, NAMESPACE_RULE } from "../system/namespace.ts";
-import { didYouMean } from "../util/suggest.ts";
+import { parseAddress } from "../base/system/host_port.ts";
+import { isNamespace, NAMESPACE_RULE } from "../base/system/namespace.ts";
+import { didYouMean } from "../base/util/suggest.ts";
 import { UsageError } from "./usage_error.ts";
 import { parseFilters, parseWeights } from "./selector_flags.ts";
 

@@ -8,9 +8,9 @@
  * @module
  */
 
-import type { Platform } from "../system/platform.ts";
-import type { CallPolicy } from "../model/policy.ts";
-import { fixedPolicy, type PolicyProvider } from "../model/policy_provider.ts";
+import type { Platform } from "../base/system/platform.ts";
+import type { CallPolicy } from "../base/model/policy.ts";
+import { fixedPolicy, type PolicyProvider } from "../base/model/policy_provider.ts";
 import { chooseParts, ignoredInSandbox, type Lookup, type Written } from "./choices.ts";
 import { EMPTY_LINE, findFlag, findFlags, type Line, parseLine } from "./command_line.ts";
 import { checkConfig, readConfig, readPem, textIn } from "./config_file.ts";
@@ -29,11 +29,11 @@ import { overriddenFlags } from "./overridden_flags.ts";
 import { Origins, type Setting } from "./setting_source.ts";
 import { TrackedVariables, variableOf, type Variables } from "./unknown_variables.ts";
 import { UsageError } from "./usage_error.ts";
-import type { OwnFlag, OwnFlags, OwnFlagValues } from "../model/custom_flags.ts";
+import type { OwnFlag, OwnFlags, OwnFlagValues } from "../base/model/custom_flags.ts";
 import { type ConfiguredPlugin, isConfigured, type PluginDefinition } from "../plugin/plugin.ts";
 import type { PluginCatalog } from "./plugin_catalog.ts";
 import { type ResourceSettings, resourceSettings, settingInCode } from "./resource_settings.ts";
-import { NODE_NAME } from "../system/fetch.ts";
+import { NODE_NAME } from "../base/http/fetch.ts";
 
 /** Options of {@link readSettings}. */
 export interface ReadOptions {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { RETENTION_FLAG } from "../broker/retention.ts";
-import { utf8 } from "../util/bytes.ts";
-import { CALL_POLICY } from "../model/policy.ts";
-import type { PolicyProvider } from "../model/policy_provider.ts";
+import { utf8 } from "../base/util/bytes.ts";
+import { CALL_POLICY } from "../base/model/policy.ts";
+import type { PolicyProvider } from "../base/model/policy_provider.ts";
 import { byVersion } from "../selector/filters.ts";
 import { byOwnWeight } from "../selector/weights.ts";
 import { createVirtualSystem, type VirtualSystemOptions } from "../../testing/virtual_platform.ts";

@@ -7,7 +7,7 @@
 import { type Flag, FLAGS, seconds } from "./flag_table.ts";
 import type { FlagKind } from "./flag_values.ts";
 import type { ServiceOptions } from "./options.ts";
-import type { OwnFlags } from "../model/custom_flags.ts";
+import type { OwnFlags } from "../base/model/custom_flags.ts";
 import { isConfigured } from "../plugin/plugin.ts";
 import type { PluginCatalog } from "./plugin_catalog.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { StartError } from "../system/start_error.ts";
-import { distance } from "../util/suggest.ts";
+import { StartError } from "../base/system/start_error.ts";
+import { distance } from "../base/util/suggest.ts";
 
 /** The prefix of muon's variables. */
 export const VARIABLE_PREFIX = "MUON_";

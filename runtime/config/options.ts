@@ -6,25 +6,25 @@
 
 import type { Broker } from "../broker/broker.ts";
 import type { Codec, CodecName } from "../codec/codec.ts";
-import type { Edition } from "../model/edition.ts";
-import type { MuonError } from "../model/errors.ts";
-import type { Filter, Weight } from "../model/selection.ts";
-import type { Interceptor } from "../model/interceptor.ts";
-import type { LogFields, LogFormat, Logger, LogLevel } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
-import type { Packages } from "../system/packages.ts";
-import type { CallPolicy, Limits, RetryPolicy } from "../model/policy.ts";
-import type { PolicyProvider } from "../model/policy_provider.ts";
-import type { AnyResource } from "../model/resource.ts";
+import type { Edition } from "../base/model/edition.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import type { Filter, Weight } from "../base/model/selection.ts";
+import type { Interceptor } from "../base/model/interceptor.ts";
+import type { LogFields, LogFormat, Logger, LogLevel } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
+import type { Packages } from "../base/system/packages.ts";
+import type { CallPolicy, Limits, RetryPolicy } from "../base/model/policy.ts";
+import type { PolicyProvider } from "../base/model/policy_provider.ts";
+import type { AnyResource } from "../base/model/resource.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { EjectionPolicy } from "../selector/ejection.ts";
 import type { Strategy } from "../selector/selector.ts";
 import type { Transport } from "../transport/transport.ts";
-import type { OwnFlags, OwnFlagValues } from "../model/custom_flags.ts";
+import type { OwnFlags, OwnFlagValues } from "../base/model/custom_flags.ts";
 import type { ConfiguredPlugin, PluginDefinition } from "../plugin/plugin.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import type { Service } from "../service/service.ts";
-import type { Web } from "../rest/web.ts";
+import type { Web } from "../service/web.ts";
 
 /** Keys and certificates for outgoing calls, in PEM. */
 export interface MeshTls {

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { valueText } from "../model/errors.ts";
-import { didYouMean } from "../util/suggest.ts";
+import { valueText } from "../base/model/errors.ts";
+import { didYouMean } from "../base/util/suggest.ts";
 import { FLAGS } from "./flag_table.ts";
 
 /**

@@ -4,7 +4,7 @@ import { createService } from "../../mod.ts";
 import { BUILT_IN } from "../../preset.ts";
 import { inMemory } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
-import { utf8 } from "../util/bytes.ts";
+import { utf8 } from "../base/util/bytes.ts";
 import { readSettings, withSettings } from "./flags.ts";
 import { PluginCatalog } from "./plugin_catalog.ts";
 

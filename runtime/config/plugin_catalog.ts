@@ -5,17 +5,17 @@
  * @module
  */
 
-import { messageOf } from "../model/errors.ts";
-import type { ResourcePluginKind } from "../model/resource.ts";
-import { didYouMean } from "../util/suggest.ts";
-import { importApart } from "../system/async_context.ts";
-import type { Platform } from "../system/platform.ts";
-import { redactAddress } from "../system/redact.ts";
-import { StartError } from "../system/start_error.ts";
+import { messageOf } from "../base/model/errors.ts";
+import type { ResourcePluginKind } from "../base/model/resource.ts";
+import { didYouMean } from "../base/util/suggest.ts";
+import { importApart } from "../base/system/async_context.ts";
+import type { Platform } from "../base/system/platform.ts";
+import { redactAddress } from "../base/log/redact.ts";
+import { StartError } from "../base/system/start_error.ts";
 import { checkOwn } from "./check_flags.ts";
 import type { MeshOptions } from "./options.ts";
 import { UsageError } from "./usage_error.ts";
-import type { OwnFlag, OwnFlags } from "../model/custom_flags.ts";
+import type { OwnFlag, OwnFlags } from "../base/model/custom_flags.ts";
 import {
   isConfigured,
   type PluginDefinition,
@@ -23,8 +23,8 @@ import {
   pluginProblem,
   splitUrl,
 } from "../plugin/plugin.ts";
-import { installCommand } from "../system/installer.ts";
-import { rethrowImportError } from "../system/system_error.ts";
+import { installCommand } from "../base/system/installer.ts";
+import { rethrowImportError } from "../base/system/system_error.ts";
 
 const loadedPlugins = new WeakMap<PluginLoader, PluginDefinition>();
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { ResourcePluginKind } from "../model/resource.ts";
+import type { ResourcePluginKind } from "../base/model/resource.ts";
 import { type ConfiguredPlugin, splitUrl } from "../plugin/plugin.ts";
-import type { Platform } from "../system/platform.ts";
+import type { Platform } from "../base/system/platform.ts";
 import type { PluginCatalog, PluginLoader } from "./plugin_catalog.ts";
 import type { MeshOptions } from "./options.ts";
 import type { Written } from "./choices.ts";

@@ -6,11 +6,11 @@
  * @module
  */
 
-import { TRACE_PAYLOADS } from "../model/span.ts";
-import { PARENT_TERMINAL } from "../system/log.ts";
-import type { Platform } from "../system/platform.ts";
-import { STOP_FILE } from "../system/stop_file.ts";
-import { API_HANDOVER_VARIABLE, UNDER_DEV } from "../system/under_dev.ts";
+import { TRACE_PAYLOADS } from "../base/model/span.ts";
+import { PARENT_TERMINAL } from "../base/log/log.ts";
+import type { Platform } from "../base/system/platform.ts";
+import { STOP_FILE } from "../base/system/stop_file.ts";
+import { API_HANDOVER_VARIABLE, UNDER_DEV } from "../base/system/under_dev.ts";
 import { FLAGS } from "./flag_table.ts";
 import { isSetByKubernetes } from "./kubernetes_variables.ts";
 import { refuseMisspelt, VARIABLE_PREFIX } from "./misspelt_variables.ts";

@@ -4,7 +4,7 @@ import { z } from "zod";
 import { connect, createService, type Resource, type ServiceOptions } from "../../mod.ts";
 import { config } from "../../os/mod.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
-import { lineLogger } from "../system/log.ts";
+import { lineLogger } from "../base/log/log.ts";
 
 function processWith(names: readonly string[], more: Readonly<Record<string, string>> = {}) {
   const clock = new VirtualClock();

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { withoutLaterLines } from "../system/start_error.ts";
+import { withoutLaterLines } from "../base/system/start_error.ts";
 
 /**
  * A mistake on the command line, in a variable or in the config file. The message names the wrong value and where it

@@ -7,11 +7,11 @@
 import type { DeadLetter, DeadLetters } from "../broker/broker.ts";
 import { LETTER_KEYS, uniqueIdOf } from "../broker/event_identity.ts";
 import { LetterNotRemoved } from "../broker/stored_letters.ts";
-import { MuonError } from "../model/errors.ts";
-import type { LetterList, LetterQuery, ListedDeadLetter, Redriven } from "../model/event.ts";
-import { redact } from "../system/redact.ts";
-import { text, utf8 } from "../util/bytes.ts";
-import { fnv1a64 } from "../util/fnv.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { LetterList, LetterQuery, ListedDeadLetter, Redriven } from "../base/model/event.ts";
+import { redact } from "../base/log/redact.ts";
+import { text, utf8 } from "../base/util/bytes.ts";
+import { fnv1a64 } from "../base/util/fnv.ts";
 
 /** The maximum number of characters of an event or a reason that are shown. */
 const MAX_EXCERPT_LENGTH = 2_000;

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { isPlainObject } from "../model/schema/date_strings.ts";
-import type { Shape } from "../model/schema/json_shape.ts";
-import { LIMITS } from "../model/policy.ts";
+import { isPlainObject } from "../base/schema/date_strings.ts";
+import type { Shape } from "../base/schema/json_shape.ts";
+import { LIMITS } from "../base/model/policy.ts";
 
 /**
  * Returns a value without the keys that a shape does not declare. The value is not changed: each object that loses a key

@@ -6,7 +6,7 @@ import * as mini from "zod/mini";
 import { z as z3 } from "zod/v3";
 import { connect, SILENT, topic } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { inputShapeOf } from "../model/schema/json_input.ts";
+import { inputShapeOf } from "../base/schema/json_input.ts";
 import { declaredPartOf, isPartOf } from "./declared_part.ts";
 
 const ID = { id: "1" };

@@ -6,10 +6,10 @@
  */
 
 import type { ScheduledMessages } from "../broker/scheduled.ts";
-import { MuonError } from "../model/errors.ts";
-import { ownError } from "../model/own_errors.ts";
-import type { LaterList, ScheduledQuery } from "../model/event.ts";
-import { redact } from "../system/redact.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { ownError } from "../base/model/own_errors.ts";
+import type { LaterList, ScheduledQuery } from "../base/model/event.ts";
+import { redact } from "../base/log/redact.ts";
 import { excerptOf } from "./dead_letters.ts";
 
 /** A broker or an outbox that stores delayed events. */

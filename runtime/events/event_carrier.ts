@@ -7,11 +7,11 @@
 import type { Delivery } from "../broker/broker.ts";
 import { notBeforeOf, uniqueIdOf } from "../broker/event_identity.ts";
 import { TIME_HEADER } from "../broker/headers.ts";
-import type { Clock } from "../system/clock.ts";
-import { MuonError } from "../model/errors.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
 import type { Carrier, EventIdentity } from "../server/server_call.ts";
-import { TimerWheel, WheelTimer } from "../util/timer_wheel.ts";
-import { eventTraceparent } from "../model/trace.ts";
+import { TimerWheel, WheelTimer } from "../base/util/timer_wheel.ts";
+import { eventTraceparent } from "../base/model/trace.ts";
 import { headersOf } from "./event_codec.ts";
 
 /** Default timeout of event handlers, in ms. */

@@ -7,13 +7,13 @@
 
 import type { InSequence } from "../broker/broker.ts";
 import { withoutHeaders } from "../broker/headers.ts";
-import { ACCOUNT, hasToken, type VerifiedAccount } from "../model/authorization.ts";
-import { type ValueKey, valueKey } from "../model/context.ts";
-import type { Invocation } from "../model/interceptor.ts";
-import { Metadata } from "../model/metadata.ts";
-import type { Resource, ResourceContext } from "../model/resource.ts";
-import { OWNER_PROOF } from "../system/owner_proof.ts";
-import { isPromise } from "../util/async.ts";
+import { ACCOUNT, hasToken, type VerifiedAccount } from "../base/model/authorization.ts";
+import { type ValueKey, valueKey } from "../base/model/context.ts";
+import type { Invocation } from "../base/model/interceptor.ts";
+import { Metadata } from "../base/model/metadata.ts";
+import type { Resource, ResourceContext } from "../base/model/resource.ts";
+import { OWNER_PROOF } from "../base/system/owner_proof.ts";
+import { isPromise } from "../base/util/async.ts";
 
 /**
  * The header that holds the verified account, as JSON. No caller can forge it, because in every version of muon, names

@@ -6,21 +6,25 @@
 
 import { type Delivery, type DeliveryResult, isPostponement, verdictOf } from "../broker/broker.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import { type ServiceDefinition, type SubscriptionDefinition, timeoutProblem } from "../model/definition.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
-import { isPromise } from "../util/async.ts";
-import { type Handler, type Interceptor, interceptorsProblem } from "../model/interceptor.ts";
-import { mayWrite, roundMs, writes } from "../system/log.ts";
-import { validateDelivered } from "../model/schema/converted_json.ts";
-import type { AnySchema } from "../model/schema/schema.ts";
-import type { OpenSpan, SpanEnd, SpanRecorder } from "../model/span.ts";
-import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../model/trace.ts";
+import {
+  type ServiceDefinition,
+  type SubscriptionDefinition,
+  timeoutProblem,
+} from "../base/model/definition.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
+import { isPromise } from "../base/util/async.ts";
+import { type Handler, type Interceptor, interceptorsProblem } from "../base/model/interceptor.ts";
+import { mayWrite, roundMs, writes } from "../base/log/log.ts";
+import { validateDelivered } from "../base/schema/converted_json.ts";
+import type { AnySchema } from "../base/schema/schema.ts";
+import type { OpenSpan, SpanEnd, SpanRecorder } from "../base/model/span.ts";
+import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../base/model/trace.ts";
 import { joinSpan } from "../server/call_span.ts";
 import { BEFORE_INTERCEPTORS, type InterceptorNeeds } from "../server/interceptor_needs.ts";
 import { interceptOnServer } from "../server/copied_calls.ts";
 import { ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
-import { withCauses } from "../system/causes.ts";
+import { withCauses } from "../base/log/causes.ts";
 import type { EventResult, SubscriptionStats } from "./event_stats.ts";
 import { metadataOf, readEvent } from "./event_codec.ts";
 import { EVENT_TIMEOUT, EventCarrier, RunningEvents } from "./event_carrier.ts";

@@ -4,16 +4,16 @@
  * @module
  */
 
-import type { Receipt } from "../model/call.ts";
-import { Values } from "../model/context.ts";
-import type { Handler, Interceptor, Invocation } from "../model/interceptor.ts";
-import type { Metadata } from "../model/metadata.ts";
-import { interceptPassed } from "../model/passed_value.ts";
+import type { Receipt } from "../base/model/call.ts";
+import { Values } from "../base/model/context.ts";
+import type { Handler, Interceptor, Invocation } from "../base/model/interceptor.ts";
+import type { Metadata } from "../base/model/metadata.ts";
+import { interceptPassed } from "../base/model/passed_value.ts";
 import type { Parent } from "../server/server_call.ts";
-import { captureContext } from "../system/async_context.ts";
-import type { Logger } from "../system/log.ts";
-import type { Platform } from "../system/platform.ts";
-import { isPromise } from "../util/async.ts";
+import { captureContext } from "../base/system/async_context.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { Platform } from "../base/system/platform.ts";
+import { isPromise } from "../base/util/async.ts";
 import type { PassedEvent } from "./passed_event.ts";
 
 /** `undefined` on older releases of workerd, which refuse an `AbortController` in global scope. */

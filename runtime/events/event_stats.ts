@@ -5,11 +5,11 @@
  */
 
 import type { DeadLetters } from "../broker/broker.ts";
-import type { CallStats } from "../model/call_stats.ts";
-import { RecentCounts } from "../model/recent_counts.ts";
+import type { CallStats } from "../base/model/call_stats.ts";
+import { RecentCounts } from "../base/model/recent_counts.ts";
 import type { Traffic } from "../server/debug.ts";
-import { Latency } from "../util/latency.ts";
-import { byStatus, counter, gauge, histogram } from "../util/metrics_text.ts";
+import { Latency } from "../base/util/latency.ts";
+import { byStatus, counter, gauge, histogram } from "../base/util/metrics_text.ts";
 
 /** Result of an event handler: success, an error, a request for another delivery, a postponement, or a dead letter. */
 export type EventResult = "ok" | "error" | "retry" | "postponed" | "dead_letter";

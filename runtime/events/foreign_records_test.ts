@@ -5,7 +5,7 @@ import * as z from "zod";
 import { bytesOfText, createService, Service, SILENT, Subscribe, textOfBytes, topic } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { readNative } from "../broker/native.ts";
-import { EMPTY, utf8 } from "../util/bytes.ts";
+import { EMPTY, utf8 } from "../base/util/bytes.ts";
 
 const orders = topic("orders", z.object({ id: z.number() }));
 const ORDER = { body: utf8('{"id":1}') };

@@ -7,8 +7,8 @@
 import { brokersInsteadOf } from "../broker/abilities.ts";
 import type { Broker } from "../broker/broker.ts";
 import { isSystemTopic } from "../broker/no_broker.ts";
-import type { PublishOptions } from "../model/call.ts";
-import { MuonError } from "../model/errors.ts";
+import type { PublishOptions } from "../base/model/call.ts";
+import { MuonError } from "../base/model/errors.ts";
 
 /**
  * Checks an event's `key` and `required` against the broker of its topic.

@@ -6,7 +6,7 @@ import { system } from "../../preset.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { RefusedMessage } from "../broker/broker.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
-import { LazyBroker } from "../edge/lazy_broker.ts";
+import { LazyBroker } from "../../edge/core/lazy_broker.ts";
 import { normalizedServerName } from "./broker_name.ts";
 
 const DAY = 86_400_000;

@@ -6,10 +6,10 @@
  */
 
 import { patternCovers } from "../broker/patterns.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
-import { abortAfter, type Clock } from "../system/clock.ts";
-import { untilAborted } from "../util/async.ts";
+import { abortAfter, type Clock } from "../base/system/clock.ts";
+import { untilAborted } from "../base/util/async.ts";
 
 /** The metadata key, in a subscription's registry record, that names the broker which stores the subscription's events. */
 export const DURABLE_BROKER_KEY = "durable_on";

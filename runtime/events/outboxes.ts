@@ -5,11 +5,11 @@
  */
 
 import type { ScheduledMessages } from "../broker/scheduled.ts";
-import { MuonError } from "../model/errors.ts";
-import { ownError } from "../model/own_errors.ts";
-import { ANY_BROKER, type OutboxState, stuckSince } from "../model/event.ts";
-import type { Resource, ResourceContext } from "../model/resource.ts";
-import type { Timer } from "../system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { ownError } from "../base/model/own_errors.ts";
+import { ANY_BROKER, type OutboxState, stuckSince } from "../base/model/event.ts";
+import type { Resource, ResourceContext } from "../base/model/resource.ts";
+import type { Timer } from "../base/system/clock.ts";
 import type { DelayedEventSource } from "./delayed_events.ts";
 
 /**

@@ -8,13 +8,13 @@ import { TOMBSTONE_HEADER } from "../broker/broker.ts";
 import { contentTypeOf } from "../broker/headers.ts";
 import { typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import { PassedValue } from "../model/passed_value.ts";
-import { LIMITS } from "../model/policy.ts";
-import { validateEvent } from "../model/schema/converted_json.ts";
-import { declaredShapeOf } from "../model/schema/declared_shape.ts";
-import { type AnySchema, validate } from "../model/schema/schema.ts";
-import { isPromise } from "../util/async.ts";
-import { isJsonValue } from "../util/json.ts";
+import { PassedValue } from "../base/model/passed_value.ts";
+import { LIMITS } from "../base/model/policy.ts";
+import { validateEvent } from "../base/schema/converted_json.ts";
+import { declaredShapeOf } from "../base/schema/declared_shape.ts";
+import { type AnySchema, validate } from "../base/schema/schema.ts";
+import { isPromise } from "../base/util/async.ts";
+import { isJsonValue } from "../base/util/json.ts";
 import { declaredPartOf, isPartOf } from "./declared_part.ts";
 import {
   decodeEvent,

@@ -5,7 +5,7 @@
  */
 
 import { isPostponement } from "../broker/broker.ts";
-import type { Logger } from "../system/log.ts";
+import type { Logger } from "../base/log/log.ts";
 import type { HandleDelivery } from "./queue_handlers.ts";
 
 /** Wraps a handler so that each request to postpone an event is logged, and becomes an ordinary retry. */

@@ -12,11 +12,11 @@ import {
   type SubscribeOptions,
 } from "../broker/broker.ts";
 import { uniqueIdOf } from "../broker/event_identity.ts";
-import type { SubscriptionDefinition } from "../model/definition.ts";
-import type { RetryPolicy } from "../model/policy.ts";
+import type { SubscriptionDefinition } from "../base/model/definition.ts";
+import type { RetryPolicy } from "../base/model/policy.ts";
 import type { Handled } from "../server/served.ts";
-import type { RunInContext } from "../system/async_context.ts";
-import type { Logger } from "../system/log.ts";
+import type { RunInContext } from "../base/system/async_context.ts";
+import type { Logger } from "../base/log/log.ts";
 
 /** Handles a delivery. */
 export type HandleDelivery = (delivery: Delivery) => Promise<DeliveryResult>;

@@ -10,8 +10,8 @@ import { PAGE_BYTES } from "../broker/pages.ts";
 import type { QueueControl } from "../broker/queue_control.ts";
 import { brokerOf, externalBrokerOf } from "../broker/routes.ts";
 import type { Queue, WaitingEvents, WaitingQuery } from "../mesh/queue.ts";
-import { MuonError } from "../model/errors.ts";
-import { checkOptionNames } from "../util/unknown_options.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { checkOptionNames } from "../base/util/unknown_options.ts";
 import { excerptOf, redactAndShorten } from "./dead_letters.ts";
 
 /** The default and the maximum number of events on a page. */

@@ -5,9 +5,9 @@
  */
 
 import { contentTypeOf, isMuonsHeader } from "../broker/headers.ts";
-import type { PublishOptions } from "../model/call.ts";
-import { valueText } from "../model/errors.ts";
-import { isBytes } from "../util/bytes.ts";
+import type { PublishOptions } from "../base/model/call.ts";
+import { valueText } from "../base/model/errors.ts";
+import { isBytes } from "../base/util/bytes.ts";
 
 /** The options of `publish` that control the format of the record: `headers`, `raw` and `tombstone`. */
 export type RecordForm = Pick<PublishOptions, "headers" | "raw" | "tombstone">;

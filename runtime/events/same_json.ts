@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isBytes, toBase64 } from "../util/bytes.ts";
+import { isBytes, toBase64 } from "../base/util/bytes.ts";
 
 /**
  * Whether `json` is what JSON makes of the value `exact`. The order of fields and the notation of numbers and times are

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { createCodecs } from "../codec/default_codecs.ts";
-import { LIMITS } from "../model/policy.ts";
-import { seeded } from "../system/random.ts";
-import { text, utf8 } from "../util/bytes.ts";
+import { LIMITS } from "../base/model/policy.ts";
+import { seeded } from "../base/system/random.ts";
+import { text, utf8 } from "../base/util/bytes.ts";
 import { decodeEvent, encodeEvent, headersOf, metadataOf } from "./event_codec.ts";
 
 const codecs = createCodecs([], LIMITS);

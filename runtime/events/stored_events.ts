@@ -10,15 +10,15 @@ import { uniqueIdOf } from "../broker/event_identity.ts";
 import { noBrokerError } from "../broker/no_broker.ts";
 import { brokerOf, isInspectOnly } from "../broker/routes.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import type { Topic } from "../model/context.ts";
-import { checkTopicName, deliveryProblem } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import { NO_BROKER, type ReadOptions, type RecordOptions, type StoredEvent } from "../model/event.ts";
-import { validateEvent } from "../model/schema/converted_json.ts";
-import { type AnySchema, schemaProblem } from "../model/schema/schema.ts";
-import { textOfBytes } from "../util/binary_text.ts";
-import { checkOptionNames } from "../util/unknown_options.ts";
-import { withoutNull } from "../util/without_null.ts";
+import type { Topic } from "../base/model/context.ts";
+import { checkTopicName, deliveryProblem } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { NO_BROKER, type ReadOptions, type RecordOptions, type StoredEvent } from "../base/model/event.ts";
+import { validateEvent } from "../base/schema/converted_json.ts";
+import { type AnySchema, schemaProblem } from "../base/schema/schema.ts";
+import { textOfBytes } from "../base/util/binary_text.ts";
+import { checkOptionNames } from "../base/util/unknown_options.ts";
+import { withoutNull } from "../base/util/without_null.ts";
 import { metadataOf, readEvent } from "./event_codec.ts";
 
 /** The topic, the options and the dependencies of one read. */

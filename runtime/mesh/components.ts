@@ -11,12 +11,12 @@ import type { DeclaredResults } from "../client/declared_methods.ts";
 import type { Compatibility, CompatibilityOptions } from "../client/compatibility.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { FindElsewhere } from "../events/other_brokers.ts";
-import type { Credentials } from "../model/call.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
-import type { Isolate } from "../model/resource.ts";
-import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
-import type { InScope } from "../system/scopes.ts";
+import type { Credentials } from "../base/model/call.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import type { Isolate } from "../base/model/resource.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
+import type { InScope } from "../base/system/scopes.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { ProbeResults } from "../selector/readiness_probes.ts";
 import type { Selector } from "../selector/selector.ts";
@@ -28,7 +28,7 @@ import type { ResourceSettings } from "../config/resource_settings.ts";
 import type { OptionalParts } from "./optional_parts.ts";
 import type { PartOptions } from "./part_factory.ts";
 import type { Recorder } from "../tracing/recorder.ts";
-import type { UnsharedFiles } from "../system/unshared_files.ts";
+import type { UnsharedFiles } from "../base/system/unshared_files.ts";
 
 /** The parts of a mesh or a service. */
 export interface Components {

@@ -4,12 +4,12 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../model/errors.ts";
-import type { Timer } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
-import { PackageError } from "../system/packages.ts";
-import { StartError } from "../system/start_error.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
+import type { Timer } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
+import { PackageError } from "../base/system/packages.ts";
+import { StartError } from "../base/system/start_error.ts";
 import { METHODS } from "../config/check_options.ts";
 import type {
   Advertised,
@@ -18,7 +18,7 @@ import type {
   PluginKind,
   PluginKinds,
 } from "../plugin/plugin.ts";
-import { isPromise } from "../util/async.ts";
+import { isPromise } from "../base/util/async.ts";
 import { type Deadline, deadlineAfterLoads, deadlineIn, until } from "./phases.ts";
 
 /** How long a plugin may take to create its implementation, in ms. */

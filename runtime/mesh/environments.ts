@@ -6,8 +6,8 @@
  */
 
 import type { ResourceSettings } from "../config/resource_settings.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
-import { StartError } from "../system/start_error.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
+import { StartError } from "../base/system/start_error.ts";
 
 /** The key, in a node's metadata, of the node's environment. */
 const ENVIRONMENT_KEY = "muon_environment";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { connect, createService, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 

@@ -4,24 +4,24 @@
  * @module
  */
 
-import { CallStats } from "../model/call_stats.ts";
-import type { Context } from "../model/context.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import { type Job, type JobDefinition, type JobResult, storedNameOf } from "../model/job.ts";
-import { Metadata } from "../model/metadata.ts";
-import type { SpanEnd } from "../model/span.ts";
+import { CallStats } from "../base/model/call_stats.ts";
+import type { Context } from "../base/model/context.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { type Job, type JobDefinition, type JobResult, storedNameOf } from "../base/model/job.ts";
+import { Metadata } from "../base/model/metadata.ts";
+import type { SpanEnd } from "../base/model/span.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
-import type { RunInContext, System } from "../system/platform.ts";
-import { redact } from "../system/redact.ts";
-import { untilAborted } from "../util/async.ts";
-import { byStatus, counter, gauge } from "../util/metrics_text.ts";
+import type { RunInContext, System } from "../base/system/platform.ts";
+import { redact } from "../base/log/redact.ts";
+import { untilAborted } from "../base/util/async.ts";
+import { byStatus, counter, gauge } from "../base/util/metrics_text.ts";
 import type { MeshCore } from "./mesh_core.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import type { Handled } from "../server/served.ts";
 import type { Components } from "./components.ts";
-import { scoped } from "../system/scopes.ts";
+import { scoped } from "../base/system/scopes.ts";
 
 /** Options of {@link runJobs}. */
 export interface JobsOptions {

@@ -5,7 +5,7 @@
  */
 
 import type { DeadLetters } from "../broker/broker.ts";
-import type { Caller, Topic } from "../model/context.ts";
+import type { Caller, Topic } from "../base/model/context.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Queue } from "./queue.ts";
 

@@ -11,7 +11,7 @@ import type {
   PublishOptions,
   Receipt,
   UntypedCall,
-} from "../model/call.ts";
+} from "../base/model/call.ts";
 import type { Broker, DeadLetters } from "../broker/broker.ts";
 import { RpcClient } from "../client/client.ts";
 import { clientMetrics } from "../client/metrics.ts";
@@ -21,27 +21,32 @@ import { Detachment, type DetachmentOptions } from "../client/detachment.ts";
 import { edgeProofs } from "../client/edge_proofs.ts";
 import { createProxy } from "../client/proxy.ts";
 import { Target } from "../client/target.ts";
-import type { Caller, Context, Topic } from "../model/context.ts";
+import type { Caller, Context, Topic } from "../base/model/context.ts";
 import {
   checkServiceName,
   RESERVED_HANDLER,
   type ServiceDefinition,
   serviceNameOf,
-} from "../model/definition.ts";
-import { type CallStats, mistakesOf } from "../model/call_stats.ts";
-import { MuonError } from "../model/errors.ts";
-import type { ReadOptions, StoredEvent } from "../model/event.ts";
-import { namedNamespace } from "../model/peer_namespace.ts";
-import type { Candidate, Decision, Filter } from "../model/selection.ts";
-import type { ExplainRequest } from "../model/span.ts";
-import { leftoversOf } from "../system/clock.ts";
-import { EDGE_SECRET } from "../system/edge_key.ts";
-import type { Logger } from "../system/log.ts";
-import { limitsOf } from "../model/policy.ts";
-import { checkedPolicy, fixedPolicy, isProvider, type PolicyProvider } from "../model/policy_provider.ts";
-import type { Resource } from "../model/resource.ts";
+} from "../base/model/definition.ts";
+import { type CallStats, mistakesOf } from "../base/model/call_stats.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { ReadOptions, StoredEvent } from "../base/model/event.ts";
+import { namedNamespace } from "../base/model/peer_namespace.ts";
+import type { Candidate, Decision, Filter } from "../base/model/selection.ts";
+import type { ExplainRequest } from "../base/model/span.ts";
+import { leftoversOf } from "../base/system/clock.ts";
+import { EDGE_SECRET } from "../base/system/edge_key.ts";
+import type { Logger } from "../base/log/log.ts";
+import { limitsOf } from "../base/model/policy.ts";
+import {
+  checkedPolicy,
+  fixedPolicy,
+  isProvider,
+  type PolicyProvider,
+} from "../base/model/policy_provider.ts";
+import type { Resource } from "../base/model/resource.ts";
 import type { Registry } from "../registry/registry.ts";
-import type { StandardSchemaV1 } from "../model/schema/schema.ts";
+import type { StandardSchemaV1 } from "../base/schema/schema.ts";
 import type { AskOptions } from "../selector/readiness_probes.ts";
 import { probeReadiness } from "../selector/registry_selector.ts";
 import type { Traffic } from "../server/debug.ts";

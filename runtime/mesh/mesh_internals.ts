@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../model/definition.ts";
-import type { Interceptor } from "../model/interceptor.ts";
-import type { AnyResource, Resource, ResourceContext } from "../model/resource.ts";
-import type { RouteProcess } from "../rest/web.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import type { Interceptor } from "../base/model/interceptor.ts";
+import type { AnyResource, Resource, ResourceContext } from "../base/model/resource.ts";
+import type { RouteProcess } from "../service/web.ts";
 import type { Outgoing } from "../server/server_call.ts";
-import type { DialTlsOptions } from "../system/platform.ts";
+import type { DialTlsOptions } from "../base/system/platform.ts";
 import type { Components } from "./components.ts";
 
 /** The key under which a `ResourceContext` holds the {@link MeshInternals}. */

@@ -6,13 +6,13 @@
  * @module
  */
 
-import { hasEndpoint } from "../model/record/node_endpoints.ts";
+import { hasEndpoint } from "../base/model/record/node_endpoints.ts";
 import type { NearPick } from "../client/client_core.ts";
-import type { Filter, PickContext } from "../model/selection.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
+import type { Filter, PickContext } from "../base/model/selection.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Selector } from "../selector/selector.ts";
-import type { System } from "../system/platform.ts";
+import type { System } from "../base/system/platform.ts";
 import type { CallHandler, Connection, Listener, Transport } from "../transport/transport.ts";
 import { until } from "./phases.ts";
 

@@ -5,9 +5,9 @@
  */
 
 import type { Codec, CodecName } from "../codec/codec.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
 import type { LoadProtobuf } from "../server/server_options.ts";
-import type { System } from "../system/platform.ts";
+import type { System } from "../base/system/platform.ts";
 import type { Settings } from "../config/flags.ts";
 import type { MeshOptions } from "../config/options.ts";
 

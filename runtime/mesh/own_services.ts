@@ -6,9 +6,9 @@
  */
 
 import type { NearPick, OwnNodes } from "../client/client_core.ts";
-import type { Decision, Filter, PickContext } from "../model/selection.ts";
+import type { Decision, Filter, PickContext } from "../base/model/selection.ts";
 import type { Registry } from "../registry/registry.ts";
-import { waitAtMost } from "../system/clock.ts";
+import { waitAtMost } from "../base/system/clock.ts";
 import type { Components } from "./components.ts";
 import type { Neighbour, Neighbours } from "./neighbours.ts";
 

@@ -7,8 +7,8 @@
 import type { Codec } from "../codec/codec.ts";
 import type { MeshOptions } from "../config/options.ts";
 import { Origins } from "../config/setting_source.ts";
-import { connectionTimesOf } from "../system/connection_times.ts";
-import { type Limits, limitsOf } from "../model/policy.ts";
+import { connectionTimesOf } from "../base/http/connection_times.ts";
+import { type Limits, limitsOf } from "../base/model/policy.ts";
 import {
   type Advertised,
   type ConfiguredPlugin,
@@ -17,12 +17,12 @@ import {
   type PluginKinds,
 } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
-import { type Logger, loggerFor, type LogLine } from "../system/log.ts";
-import { redactAddress } from "../system/redact.ts";
-import type { System } from "../system/platform.ts";
+import { type Logger, loggerFor, type LogLine } from "../base/log/log.ts";
+import { redactAddress } from "../base/log/redact.ts";
+import type { System } from "../base/system/platform.ts";
 import { checkNamespaceOf, type CreatedPlugin, instantiatePlugin } from "./create_plugin.ts";
-import { ErrorReports } from "../system/error_reports.ts";
-import type { WithScope } from "../system/scopes.ts";
+import { ErrorReports } from "../base/log/error_reports.ts";
+import type { WithScope } from "../base/system/scopes.ts";
 
 /** The context in which plugin implementations are created. */
 export interface PartOptions {

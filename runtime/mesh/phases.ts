@@ -4,10 +4,10 @@
  * @module
  */
 
-import { untilAborted } from "../util/async.ts";
-import type { Clock } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
-import { PackageLoads } from "../system/package_loads.ts";
+import { untilAborted } from "../base/util/async.ts";
+import type { Clock } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
+import { PackageLoads } from "../base/system/package_loads.ts";
 
 /** Time after which a phase logs what it is still waiting for, in ms. */
 const SILENCE = 3_000;

@@ -6,8 +6,8 @@
 
 import type { Broker } from "../broker/broker.ts";
 import type { WaitingMessage } from "../broker/queue_control.ts";
-import { importApart } from "../system/async_context.ts";
-import type { Clock } from "../system/clock.ts";
+import { importApart } from "../base/system/async_context.ts";
+import type { Clock } from "../base/system/clock.ts";
 
 /**
  * A queue of events, for operators. Each method rejects with `not_found` if the broker has no such queue, and with

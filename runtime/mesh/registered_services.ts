@@ -5,7 +5,7 @@
  */
 
 import { readRegisteredServices } from "../events/other_brokers.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 import type { Components } from "./components.ts";
 import { deadlineIn, until } from "./phases.ts";
 

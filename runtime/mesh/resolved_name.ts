@@ -5,13 +5,13 @@
  */
 
 import type { NameSelector } from "../client/balanced_addresses.ts";
-import { hostAndPort } from "../engine_support/address.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
-import { AUTHORITY, UNLISTED } from "../model/record/foreign_nodes.ts";
-import type { Node, ServiceRecord } from "../model/record/record.ts";
+import { hostAndPort } from "../base/system/server_address.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
+import { AUTHORITY, UNLISTED } from "../base/model/record/foreign_nodes.ts";
+import type { Node, ServiceRecord } from "../base/model/record/record.ts";
 import { createFollowedRegistry } from "../registry/followed.ts";
 import { createSelector, type SelectorOptions } from "../selector/registry_selector.ts";
-import type { System } from "../system/platform.ts";
+import type { System } from "../base/system/platform.ts";
 
 /** The time between two DNS lookups of a name that is in use, in ms. It is the same as in the `dns` registry. */
 const LOOKUP_INTERVAL = 5_000;

@@ -5,27 +5,27 @@
  */
 
 import type { ResourceSettings } from "../config/resource_settings.ts";
-import type { Caller, Context } from "../model/context.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
+import type { Caller, Context } from "../base/model/context.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
 import type {
   AnyResource,
   PluginChoice,
   Resource,
   ResourceContext,
   ResourcePluginKind,
-} from "../model/resource.ts";
-import { IGNORED_CHANGES, isOnlyBound, REPLACES, resourceProblem } from "../model/resource.ts";
+} from "../base/model/resource.ts";
+import { IGNORED_CHANGES, isOnlyBound, REPLACES, resourceProblem } from "../base/model/resource.ts";
 import type { PluginLoader } from "../config/plugin_catalog.ts";
-import { captureContext, type RunInContext } from "../system/async_context.ts";
-import { neverConnected } from "../system/fetch.ts";
-import { hideQueryValues } from "../system/error_texts.ts";
-import { StartError } from "../system/start_error.ts";
-import { isPromise } from "../util/async.ts";
+import { captureContext, type RunInContext } from "../base/system/async_context.ts";
+import { neverConnected } from "../base/http/fetch.ts";
+import { hideQueryValues } from "../base/log/error_texts.ts";
+import { StartError } from "../base/system/start_error.ts";
+import { isPromise } from "../base/util/async.ts";
 import { instantiatePlugin, type PartContext } from "./create_plugin.ts";
 import { MESH_INTERNALS, type MeshInternals } from "./mesh_internals.ts";
 import { deadlineAfterLoads, until } from "./phases.ts";
 import { RunningChecks } from "./running_checks.ts";
-import { outsideOfTime } from "../system/clock.ts";
+import { outsideOfTime } from "../base/system/clock.ts";
 
 /** How long a start waits for a resource before the service starts without it, in ms. */
 const READY_TIMEOUT = 5_000;

@@ -16,8 +16,8 @@ import {
 } from "../../mod.ts";
 import type { Description } from "../server/debug.ts";
 import { settingsOfCode } from "../config/resource_settings.ts";
-import { LIMITS } from "../model/policy.ts";
-import { jsonLogger } from "../system/log.ts";
+import { LIMITS } from "../base/model/policy.ts";
+import { jsonLogger } from "../base/log/log.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { within, world } from "../../tests/support/worlds/service_world.ts";
 import { Resources } from "./resources.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "../system/clock.ts";
+import type { Clock } from "../base/system/clock.ts";
 
 /**
  * The time after which an unfinished check is abandoned and a new check is started, in ms. The connection of the old

@@ -4,22 +4,22 @@
  * @module
  */
 
-import { withoutSlashBeforeDrive } from "../system/file_path.ts";
-import type { ConnectionTimes } from "../system/connection_times.ts";
+import { withoutSlashBeforeDrive } from "../base/system/file_path.ts";
+import type { ConnectionTimes } from "../base/http/connection_times.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import type { Codec } from "../codec/codec.ts";
-import type { Caller } from "../model/context.ts";
-import { textOf } from "../model/errors.ts";
-import type { ResourceContext, ResourcePluginKind } from "../model/resource.ts";
-import type { Logger } from "../system/log.ts";
-import { didYouMean } from "../util/suggest.ts";
-import type { DialTlsOptions, System } from "../system/platform.ts";
-import type { Limits } from "../model/policy.ts";
+import type { Caller } from "../base/model/context.ts";
+import { textOf } from "../base/model/errors.ts";
+import type { ResourceContext, ResourcePluginKind } from "../base/model/resource.ts";
+import type { Logger } from "../base/log/log.ts";
+import { didYouMean } from "../base/util/suggest.ts";
+import type { DialTlsOptions, System } from "../base/system/platform.ts";
+import type { Limits } from "../base/model/policy.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Strategy } from "../selector/selector.ts";
 import type { Transport } from "../transport/transport.ts";
-import { type OwnFlags, type OwnFlagValues, typeOfFlag } from "../model/custom_flags.ts";
-import { checkOptionNames } from "../util/unknown_options.ts";
+import { type OwnFlags, type OwnFlagValues, typeOfFlag } from "../base/model/custom_flags.ts";
+import { checkOptionNames } from "../base/util/unknown_options.ts";
 
 /** What a plugin of each kind creates. */
 export interface PluginKinds {

@@ -14,7 +14,7 @@ import { BUILT_IN } from "../../preset.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { suggestBrokersWith } from "../broker/abilities.ts";
 import { createMemoryBroker, MemoryBus } from "../broker/memory.ts";
-import { utf8 } from "../util/bytes.ts";
+import { utf8 } from "../base/util/bytes.ts";
 import { raw } from "../codec/raw.ts";
 import { createMemoryRegistry } from "../registry/memory.ts";
 import { createRandom } from "../selector/random.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../model/errors.ts";
-import { untilAborted } from "../util/async.ts";
-import { type Logger, SILENT } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
-import { RecordWatch } from "../model/record/record_watch.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
-import { checkOptionNames } from "../util/unknown_options.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
+import { untilAborted } from "../base/util/async.ts";
+import { type Logger, SILENT } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
+import { RecordWatch } from "../base/model/record/record_watch.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
+import { checkOptionNames } from "../base/util/unknown_options.ts";
 import { RecordHub } from "./hub.ts";
 import {
   type ExpiredRecords,

@@ -6,12 +6,12 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
-import { mergeRecords } from "../model/record/record_set.ts";
-import { sleep } from "../system/clock.ts";
-import { type Logger, SILENT } from "../system/log.ts";
-import { untilAborted } from "../util/async.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
+import { mergeRecords } from "../base/model/record/record_set.ts";
+import { sleep } from "../base/system/clock.ts";
+import { type Logger, SILENT } from "../base/log/log.ts";
+import { untilAborted } from "../base/util/async.ts";
 import { RecordHub } from "./hub.ts";
 import type { PolledRegistryOptions } from "./polled.ts";
 import { checkDeregistration, checkRegistration } from "./registration.ts";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { watching } from "../../testing/conformance/registry_watching.ts";
 import { createVirtualSystem } from "../../testing.ts";
-import { untilAborted } from "../util/async.ts";
+import { untilAborted } from "../base/util/async.ts";
 import { createFollowedRegistry } from "./followed.ts";
 
 /** A registry whose backend says what is asked of it, and fails for the services in `failing`. */

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { BOOLEAN_VALUE } from "../engine_support/address.ts";
-import { SERVER_NAMES, UNKNOWN_PROTOCOL, UNLISTED } from "../model/record/foreign_nodes.ts";
-import type { Node, ServiceRecord } from "../model/record/record.ts";
+import { BOOLEAN_VALUE } from "../base/system/server_address.ts";
+import { SERVER_NAMES, UNKNOWN_PROTOCOL, UNLISTED } from "../base/model/record/foreign_nodes.ts";
+import type { Node, ServiceRecord } from "../base/model/record/record.ts";
 
 /** The metadata by which transports recognise each protocol. */
 const METADATA_BY_PROTOCOL: ReadonlyMap<string, Node["metadata"]> = new Map<string, Node["metadata"]>([

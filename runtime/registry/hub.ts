@@ -4,10 +4,10 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { PushIterator } from "../util/push_iterator.ts";
-import { applyChange, compare, diffRecord, type RecordChange } from "../model/record/record_set.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { PushIterator } from "../base/util/push_iterator.ts";
+import { applyChange, compare, diffRecord, type RecordChange } from "../base/model/record/record_set.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 import type { RegistryEvent, WatchOptions } from "./registry.ts";
 
 interface Watcher {

@@ -4,19 +4,19 @@
  * @module
  */
 
-import { type Clock, MAX_DELAY, type Timer } from "../system/clock.ts";
-import { MuonError } from "../model/errors.ts";
-import { type Logger, SILENT } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
-import { hasSameHead, mergeRecords, sameNode } from "../model/record/record_set.ts";
-import type { Node, ServiceRecord } from "../model/record/record.ts";
-import { checkOptionNames } from "../util/unknown_options.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../base/system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { type Logger, SILENT } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
+import { hasSameHead, mergeRecords, sameNode } from "../base/model/record/record_set.ts";
+import type { Node, ServiceRecord } from "../base/model/record/record.ts";
+import { checkOptionNames } from "../base/util/unknown_options.ts";
 import { RecordHub } from "./hub.ts";
 import { checkDeregistration, checkRegistration, SHARED_ID } from "./registration.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 import { definePlugin, type Plugin } from "../plugin/plugin.ts";
-import { sharedBy } from "../util/shared.ts";
-import { nameIn, type SeesNamespaces } from "../system/namespace.ts";
+import { sharedBy } from "../base/util/shared.ts";
+import { nameIn, type SeesNamespaces } from "../base/system/namespace.ts";
 
 interface Entry {
   /** The record with this node alone. */

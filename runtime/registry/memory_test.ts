@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { greeter, testRegistry } from "../../testing/conformance/registry.ts";
-import { lineLogger } from "../system/log.ts";
+import { lineLogger } from "../base/log/log.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "./memory.ts";
 

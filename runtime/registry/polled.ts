@@ -4,15 +4,15 @@
  * @module
  */
 
-import type { Clock, Timer } from "../system/clock.ts";
-import { MuonError } from "../model/errors.ts";
-import { untilAborted } from "../util/async.ts";
-import { Ending } from "../util/ending.ts";
-import { type Logger, SILENT } from "../system/log.ts";
-import { usableRecords } from "../model/record/validate_records.ts";
-import { mergeRecords } from "../model/record/record_set.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
-import { checkOptionNames } from "../util/unknown_options.ts";
+import type { Clock, Timer } from "../base/system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { untilAborted } from "../base/util/async.ts";
+import { Ending } from "../base/util/ending.ts";
+import { type Logger, SILENT } from "../base/log/log.ts";
+import { usableRecords } from "../base/model/record/validate_records.ts";
+import { mergeRecords } from "../base/model/record/record_set.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
+import { checkOptionNames } from "../base/util/unknown_options.ts";
 import { RecordHub } from "./hub.ts";
 import { checkDeregistration, checkRegistration } from "./registration.ts";
 import type { ExpiredRecords, RegisterOptions, Registry, RegistryEvent, WatchOptions } from "./registry.ts";

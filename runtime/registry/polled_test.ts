@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { lineLogger } from "../system/log.ts";
+import { lineLogger } from "../base/log/log.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createPolledRegistry, type PolledBackend } from "./polled.ts";
 

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { Logger } from "../system/log.ts";
-import type { FileInfo, Files } from "../system/platform.ts";
-import { withCure } from "../system/system_error.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { FileInfo, Files } from "../base/system/platform.ts";
+import { withCure } from "../base/system/system_error.ts";
 
 const MOVE_DEFAULT = "move the default directory with TMPDIR (TEMP on Windows)";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { parseRecord, type ServiceRecord } from "../model/record/record.ts";
+import { parseRecord, type ServiceRecord } from "../base/model/record/record.ts";
 
 /** What registries log when two running services have one node id. */
 export const SHARED_ID =

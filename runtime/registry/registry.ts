@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ServiceRecord } from "../model/record/record.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 
 /** A change of the registered nodes, or (`sync`) all of them. */
 export type RegistryEvent =

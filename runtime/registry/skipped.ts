@@ -4,8 +4,8 @@
  * @module
  */
 
-import { messageOf } from "../model/errors.ts";
-import type { Logger } from "../system/log.ts";
+import { messageOf } from "../base/model/errors.ts";
+import type { Logger } from "../base/log/log.ts";
 
 /** Maximum number of skipped records that are remembered as already logged. */
 const MAX_REMEMBERED_RECORDS = 1_000;

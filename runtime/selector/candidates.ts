@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Clock } from "../system/clock.ts";
-import { compare, mergeRecords, sortedById } from "../model/record/record_set.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { compare, mergeRecords, sortedById } from "../base/model/record/record_set.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 import type { EjectionPolicy } from "./ejection.ts";
 import { type Eligible, findEligible } from "./eligible.ts";
 import { type Ejected, type NodeGroup, NodeState, type Version } from "./node_state.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { hasEndpoint } from "../model/record/node_endpoints.ts";
-import { MuonError } from "../model/errors.ts";
-import { didYouMean } from "../util/suggest.ts";
+import { hasEndpoint } from "../base/model/record/node_endpoints.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { didYouMean } from "../base/util/suggest.ts";
 import type { ExpiredRecords } from "../registry/registry.ts";
 import { NodeState } from "./node_state.ts";
 import type { Candidate, Decision, Filter, PickContext } from "./selector.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { checkNames } from "../model/policy.ts";
+import { checkNames } from "../base/model/policy.ts";
 
 /**
  * When a node is ejected. Fields that are missing have the values of {@link EJECTION}.

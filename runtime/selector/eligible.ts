@@ -4,8 +4,8 @@
  * @module
  */
 
-import { calledNames, hasEndpoint, LACKS } from "../model/record/node_endpoints.ts";
-import type { Random } from "../system/random.ts";
+import { calledNames, hasEndpoint, LACKS } from "../base/model/record/node_endpoints.ts";
+import type { Random } from "../base/system/random.ts";
 import { type NodeState, SILENT_NODE_CHECK_INTERVAL, type Version } from "./node_state.ts";
 import type { Filter, PickContext, Weight } from "./selector.ts";
 import { weightOf } from "./weights.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { hasEndpoint } from "../model/record/node_endpoints.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
-import { parseVersionRange } from "../model/record/version.ts";
+import { hasEndpoint } from "../base/model/record/node_endpoints.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
+import { parseVersionRange } from "../base/model/record/version.ts";
 import { Reused } from "./reused.ts";
 import type { Filter } from "./selector.ts";
 

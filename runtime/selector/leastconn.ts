@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Random } from "../system/random.ts";
+import type { Random } from "../base/system/random.ts";
 import type { Candidate, Strategy } from "./selector.ts";
 import { betterOfTwo } from "./two_choices.ts";
 

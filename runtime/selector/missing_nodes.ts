@@ -5,11 +5,11 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { isObject, type Node, type ServiceRecord } from "../model/record/record.ts";
-import { applyChange } from "../model/record/record_set.ts";
-import { type Clock, sleep } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { isObject, type Node, type ServiceRecord } from "../base/model/record/record.ts";
+import { applyChange } from "../base/model/record/record_set.ts";
+import { type Clock, sleep } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
 import type { NodeState } from "./node_state.ts";
 import type { AskHealth } from "./readiness_probes.ts";
 

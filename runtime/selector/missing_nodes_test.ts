@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import { MuonError } from "../model/errors.ts";
-import { sleep } from "../system/clock.ts";
-import { SILENT } from "../system/log.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { sleep } from "../base/system/clock.ts";
+import { SILENT } from "../base/log/log.ts";
 import { MissingNodes, RETAINED_NODE_CHECK_INTERVAL } from "./missing_nodes.ts";
 
 const LOST = { status: "ok", unregistered: true };

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { errorReason, isMisdirected, isRefused, type MuonError, type Status } from "../model/errors.ts";
-import { UNREADY } from "../model/record/readiness.ts";
-import type { Node, ServiceRecord } from "../model/record/record.ts";
-import type { Clock } from "../system/clock.ts";
+import { errorReason, isMisdirected, isRefused, type MuonError, type Status } from "../base/model/errors.ts";
+import { UNREADY } from "../base/model/record/readiness.ts";
+import type { Node, ServiceRecord } from "../base/model/record/record.ts";
+import type { Clock } from "../base/system/clock.ts";
 import { type EjectionPolicy, Failures } from "./ejection.ts";
 import type { Candidate, Outcome } from "./selector.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { below, type Random } from "../system/random.ts";
+import { below, type Random } from "../base/system/random.ts";
 import type { Strategy } from "./selector.ts";
 
 /**

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { UNLISTED } from "../model/record/foreign_nodes.ts";
-import { isObject } from "../model/record/record.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { UNLISTED } from "../base/model/record/foreign_nodes.ts";
+import { isObject } from "../base/model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
-import { type Clock, type Timer, waitAtMost } from "../system/clock.ts";
+import { type Clock, type Timer, waitAtMost } from "../base/system/clock.ts";
 import type { CandidateGroup } from "./candidates.ts";
 import type { NodeState } from "./node_state.ts";
 import type { Candidate } from "./selector.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { registryThat, within, world } from "../../tests/support/worlds/service_world.ts";
-import { MuonError, type Status } from "../model/errors.ts";
+import { MuonError, type Status } from "../base/model/errors.ts";
 import { createSelector, probeReadiness } from "./registry_selector.ts";
 
 const ok = () => ({ status: "ok" });

@@ -4,17 +4,17 @@
  * @module
  */
 
-import { mayRunElsewhere } from "../system/namespace.ts";
-import { captureContext } from "../system/async_context.ts";
-import { abortAfter, type Timer } from "../system/clock.ts";
-import { MuonError } from "../model/errors.ts";
-import { untilAborted } from "../util/async.ts";
-import { type Logger, SILENT } from "../system/log.ts";
-import type { Platform, RunInContext, System } from "../system/platform.ts";
-import { below } from "../system/random.ts";
-import { BROKER_SERVICE } from "../model/record/record.ts";
+import { mayRunElsewhere } from "../base/system/namespace.ts";
+import { captureContext } from "../base/system/async_context.ts";
+import { abortAfter, type Timer } from "../base/system/clock.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { untilAborted } from "../base/util/async.ts";
+import { type Logger, SILENT } from "../base/log/log.ts";
+import type { Platform, RunInContext, System } from "../base/system/platform.ts";
+import { below } from "../base/system/random.ts";
+import { BROKER_SERVICE } from "../base/model/record/record.ts";
 import { type Registry, waitsForMissing } from "../registry/registry.ts";
-import { checkOptionNames } from "../util/unknown_options.ts";
+import { checkOptionNames } from "../base/util/unknown_options.ts";
 import { ejectionOf, type EjectionPolicy } from "./ejection.ts";
 import {
   decided,
@@ -43,7 +43,7 @@ import { SharedDecisions } from "./shared_decisions.ts";
 import { createStrategy } from "./strategies.ts";
 import { subsetOf } from "./subset.ts";
 import { weightOf } from "./weights.ts";
-import { Closing } from "../util/closing.ts";
+import { Closing } from "../base/util/closing.ts";
 
 /** How long the names of other services are kept for errors, in ms. */
 const NAMES_FRESH = 5_000;

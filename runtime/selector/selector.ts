@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { Candidate, Decision, PickContext } from "../model/selection.ts";
-import type { MuonError } from "../model/errors.ts";
+import type { Candidate, Decision, PickContext } from "../base/model/selection.ts";
+import type { MuonError } from "../base/model/errors.ts";
 
-export type { Candidate, Decision, Filter, PickContext, Strategy, Weight } from "../model/selection.ts";
+export type { Candidate, Decision, Filter, PickContext, Strategy, Weight } from "../base/model/selection.ts";
 
 /** How a call to a picked node ended. */
 export interface Outcome {

@@ -4,17 +4,17 @@
  * @module
  */
 
-import { abortAfter, type Timer } from "../system/clock.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
-import { UNLISTED } from "../model/record/foreign_nodes.ts";
-import { untilAborted } from "../util/async.ts";
-import type { Logger } from "../system/log.ts";
-import type { Random } from "../system/random.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
-import { applyChange } from "../model/record/record_set.ts";
-import { GRACE, RecordWatch } from "../model/record/record_watch.ts";
+import { abortAfter, type Timer } from "../base/system/clock.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
+import { UNLISTED } from "../base/model/record/foreign_nodes.ts";
+import { untilAborted } from "../base/util/async.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { Random } from "../base/system/random.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
+import { applyChange } from "../base/model/record/record_set.ts";
+import { GRACE, RecordWatch } from "../base/model/record/record_watch.ts";
 import type { Registry } from "../registry/registry.ts";
-import { usableRecords } from "../model/record/validate_records.ts";
+import { usableRecords } from "../base/model/record/validate_records.ts";
 import { CandidateGroup, type CandidateGroupOptions } from "./candidates.ts";
 import { MissingNodes } from "./missing_nodes.ts";
 import { ReadinessProbes, type ReadinessProbesOptions } from "./readiness_probes.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Random } from "../system/random.ts";
+import type { Random } from "../base/system/random.ts";
 import { createLeastConn } from "./leastconn.ts";
 import { createP2c } from "./p2c.ts";
 import { createRandom } from "./random.ts";

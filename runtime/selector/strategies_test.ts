@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { candidates, pickContext, testStrategy } from "../../testing/conformance/selector.ts";
-import { seeded } from "../system/random.ts";
+import { seeded } from "../base/system/random.ts";
 import { createLeastConn } from "./leastconn.ts";
 import { createP2c } from "./p2c.ts";
 import { createRandom } from "./random.ts";

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { below, type Random } from "../system/random.ts";
+import { below, type Random } from "../base/system/random.ts";
 import type { Candidate } from "./selector.ts";
 
 /**

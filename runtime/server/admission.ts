@@ -5,8 +5,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { wrongNamespace } from "../model/peer_namespace.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { wrongNamespace } from "../base/model/peer_namespace.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import { callerOf, type CallOutcomes } from "./call_outcomes.ts";
 import type { CallRunner } from "./call_runner.ts";

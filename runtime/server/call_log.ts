@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { Clock, Timer } from "../system/clock.ts";
-import type { Entropy } from "../system/entropy.ts";
-import type { Peer } from "../system/host.ts";
-import type { Status } from "../model/errors.ts";
-import { newTraceparent, traceIdOf } from "../model/trace.ts";
-import { type LogFields, type Logger, type LogLevel, mayWrite, roundMs, writes } from "../system/log.ts";
+import type { Clock, Timer } from "../base/system/clock.ts";
+import type { Entropy } from "../base/system/entropy.ts";
+import type { Peer } from "../base/http/host.ts";
+import type { Status } from "../base/model/errors.ts";
+import { newTraceparent, traceIdOf } from "../base/model/trace.ts";
+import { type LogFields, type Logger, type LogLevel, mayWrite, roundMs, writes } from "../base/log/log.ts";
 
 /**
  * The log level for each status.

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { STATUSES } from "../model/errors.ts";
-import { lineLogger, type LogLevel } from "../system/log.ts";
+import { STATUSES } from "../base/model/errors.ts";
+import { lineLogger, type LogLevel } from "../base/log/log.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { CallLog } from "./call_log.ts";

@@ -5,15 +5,15 @@
  * @module
  */
 
-import { ACCOUNT } from "../model/authorization.ts";
-import { CallStats } from "../model/call_stats.ts";
-import { isError, isOfCall, MuonError, type Status } from "../model/errors.ts";
-import { isDeliberateRefusal, REJECTED_VALUE_ERRORS } from "../model/own_errors.ts";
-import type { SpanEnd, SpanRecorder } from "../model/span.ts";
-import { TRACEPARENT } from "../model/trace.ts";
-import { withCauses } from "../system/causes.ts";
-import type { Clock } from "../system/clock.ts";
-import { attachUnloggedError } from "../system/error_reports.ts";
+import { ACCOUNT } from "../base/model/authorization.ts";
+import { CallStats } from "../base/model/call_stats.ts";
+import { isError, isOfCall, MuonError, type Status } from "../base/model/errors.ts";
+import { isDeliberateRefusal, REJECTED_VALUE_ERRORS } from "../base/model/own_errors.ts";
+import type { SpanEnd, SpanRecorder } from "../base/model/span.ts";
+import { TRACEPARENT } from "../base/model/trace.ts";
+import { withCauses } from "../base/log/causes.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { attachUnloggedError } from "../base/log/error_reports.ts";
 import type { IncomingCall, RefusedCall } from "../transport/transport.ts";
 import { CallLog, type LoggedCall } from "./call_log.ts";
 import type { EndpointLookup } from "./endpoint_lookup.ts";

@@ -6,17 +6,17 @@
 
 import type { Marshal } from "../codec/codec.ts";
 import { isPlainJson } from "../codec/json.ts";
-import { declaredOf } from "../model/declared_detail.ts";
-import { isEndless } from "../model/endless.ts";
-import { MuonError } from "../model/errors.ts";
-import { ENDED_BY_STOP } from "../model/http_response.ts";
-import type { Clock } from "../system/clock.ts";
-import { unwrapAbort } from "../system/causes.ts";
-import { uuid } from "../system/entropy.ts";
+import { declaredOf } from "../base/model/declared_detail.ts";
+import { isEndless } from "../base/model/endless.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { ENDED_BY_STOP } from "../base/model/http_response.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { unwrapAbort } from "../base/log/causes.ts";
+import { uuid } from "../base/system/entropy.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import type { HttpCall } from "../transport/http/inbound.ts";
-import { EMPTY } from "../util/bytes.ts";
-import { isPromise, isStream } from "../util/async.ts";
+import { EMPTY } from "../base/util/bytes.ts";
+import { isPromise, isStream } from "../base/util/async.ts";
 import {
   type CallOutcomes,
   type CallSuccessDetails,

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { grpcMethodOf, packageOf } from "../model/proto_file.ts";
-import type { OpenSpan, SpanRecorder, SpanStart } from "../model/span.ts";
-import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
+import { grpcMethodOf, packageOf } from "../base/model/proto_file.ts";
+import type { OpenSpan, SpanRecorder, SpanStart } from "../base/model/span.ts";
+import { isSampled, TRACEPARENT, validTraceparent } from "../base/model/trace.ts";
 import type { HttpCall } from "../transport/http/inbound.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import type { ServerCall } from "./server_call.ts";

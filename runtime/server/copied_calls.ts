@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Handler, intercept, type Interceptor, type Invocation } from "../model/interceptor.ts";
+import { type Handler, intercept, type Interceptor, type Invocation } from "../base/model/interceptor.ts";
 import { ORIGINAL, ServerCall } from "./server_call.ts";
 
 type CopiedCall = Pick<ServerCall, typeof ORIGINAL>;

@@ -6,26 +6,26 @@
  * @module
  */
 
-import { declaredBuckets } from "../model/schema/declared_buckets.ts";
-import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/definition.ts";
-import type { Context } from "../model/context.ts";
-import { ownError } from "../model/own_errors.ts";
-import type { LaterList, LetterList, LetterQuery, NodeBacklog, Redriven } from "../model/event.ts";
-import type { RecentTotals } from "../model/recent_counts.ts";
-import type { ResourceReport } from "../model/resource.ts";
-import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
-import { findWorkflow, type RunsOnDemand, storedNameOf } from "../model/job.ts";
-import type { Share } from "../model/senders.ts";
-import type { SiteReport } from "../model/site_stats.ts";
-import type { Decision } from "../model/selection.ts";
-import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
-import { REREAD } from "../model/workflow.ts";
-import { LATENCY_BUCKETS } from "../util/latency.ts";
+import { declaredBuckets } from "../base/schema/declared_buckets.ts";
+import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../base/model/definition.ts";
+import type { Context } from "../base/model/context.ts";
+import { ownError } from "../base/model/own_errors.ts";
+import type { LaterList, LetterList, LetterQuery, NodeBacklog, Redriven } from "../base/model/event.ts";
+import type { RecentTotals } from "../base/model/recent_counts.ts";
+import type { ResourceReport } from "../base/model/resource.ts";
+import { type Mistakes, mistakesOf } from "../base/model/call_stats.ts";
+import { findWorkflow, type RunsOnDemand, storedNameOf } from "../base/model/job.ts";
+import type { Share } from "../base/model/senders.ts";
+import type { SiteReport } from "../base/model/site_stats.ts";
+import type { Decision } from "../base/model/selection.ts";
+import type { ExplainRequest, Recent, RecentRequest } from "../base/model/span.ts";
+import { REREAD } from "../base/model/workflow.ts";
+import { LATENCY_BUCKETS } from "../base/util/latency.ts";
 import { describeService } from "./describe_service.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
 import type { Intercepted } from "./interceptor_needs.ts";
 
-export type { EndpointDescription } from "../model/schema/description.ts";
+export type { EndpointDescription } from "../base/schema/description.ts";
 export { describeService, type Description } from "./describe_service.ts";
 
 /** What the `Debug` endpoints need to know of the process. */

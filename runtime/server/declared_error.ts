@@ -4,16 +4,16 @@
  * @module
  */
 
-import { DECLARED_ERROR_DETAIL, declaredOf, type NativeTypes } from "../model/declared_detail.ts";
-import type { DataArgument, ErrorDeclarations } from "../model/declared_errors.ts";
-import type { Endpoint } from "../model/endpoint.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
-import { LIMITS } from "../model/policy.ts";
-import { schemaHash } from "../model/schema/description.ts";
-import { type AnySchema, jsonSchema, validate } from "../model/schema/schema.ts";
-import { isPromise } from "../util/async.ts";
-import { isBytes, toBase64 } from "../util/bytes.ts";
-import { writeJson } from "../util/json.ts";
+import { DECLARED_ERROR_DETAIL, declaredOf, type NativeTypes } from "../base/model/declared_detail.ts";
+import type { DataArgument, ErrorDeclarations } from "../base/model/declared_errors.ts";
+import type { Endpoint } from "../base/model/endpoint.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
+import { LIMITS } from "../base/model/policy.ts";
+import { schemaHash } from "../base/schema/description.ts";
+import { type AnySchema, jsonSchema, validate } from "../base/schema/schema.ts";
+import { isPromise } from "../base/util/async.ts";
+import { isBytes, toBase64 } from "../base/util/bytes.ts";
+import { writeJson } from "../base/util/json.ts";
 
 /**
  * The `id` of an error that {@link declared} has created. It is replaced with the service's name when a method responds

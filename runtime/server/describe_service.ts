@@ -4,18 +4,18 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../model/definition.ts";
-import { EDITION } from "../model/edition.ts";
-import { storedNameOf } from "../model/job.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { EDITION } from "../base/model/edition.ts";
+import { storedNameOf } from "../base/model/job.ts";
 import {
   type BucketDescription,
   type DeclaredBucket,
   declaredBuckets,
-} from "../model/schema/declared_buckets.ts";
-import { describeEndpoint, type EndpointDescription } from "../model/schema/description.ts";
-import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
-import { storedSchema } from "../model/schema/stored_schema.ts";
-import type { WorkflowDescription } from "../model/workflow.ts";
+} from "../base/schema/declared_buckets.ts";
+import { describeEndpoint, type EndpointDescription } from "../base/schema/description.ts";
+import { type AnySchema, jsonSchema } from "../base/schema/schema.ts";
+import { storedSchema } from "../base/schema/stored_schema.ts";
+import type { WorkflowDescription } from "../base/model/workflow.ts";
 import { describeGuards, ignoresToken } from "./guards.ts";
 import type { Intercepted } from "./interceptor_needs.ts";
 

@@ -4,18 +4,18 @@
  * @module
  */
 
-import { honoursKeys } from "../model/idempotency.ts";
+import { honoursKeys } from "../base/model/idempotency.ts";
 import { CBOR, joinMarshals, type Marshal, PACKED_CBOR_FOR_JSON, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { readingNativeTypes } from "../codec/native_types.ts";
-import { isDebug, type ServiceDefinition } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import { ownError } from "../model/own_errors.ts";
-import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
-import { packageOf } from "../model/proto_file.ts";
-import type { Clock } from "../system/clock.ts";
+import { isDebug, type ServiceDefinition } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { ownError } from "../base/model/own_errors.ts";
+import { checkMergeable, mergeDefinitions } from "../base/model/merge_definitions.ts";
+import { packageOf } from "../base/model/proto_file.ts";
+import type { Clock } from "../base/system/clock.ts";
 import type { IncomingCall, RequestHeader } from "../transport/transport.ts";
-import { didYouMean } from "../util/suggest.ts";
+import { didYouMean } from "../base/util/suggest.ts";
 import { debugEntries, type DebugInfo } from "./debug.ts";
 import type { LoadProtobuf, ProtobufServices, ServerOptions } from "./server_options.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { isError, MuonError, type Status } from "../model/errors.ts";
-import { withOriginOf } from "../model/own_errors.ts";
+import { isError, MuonError, type Status } from "../base/model/errors.ts";
+import { withOriginOf } from "../base/model/own_errors.ts";
 
 /** The texts for the statuses that a foreign error gets by its name. All other foreign errors are `internal`. */
 const FIXED_TEXTS: Partial<Record<Status, string>> = {

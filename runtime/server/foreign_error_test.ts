@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MuonError } from "../model/errors.ts";
+import { MuonError } from "../base/model/errors.ts";
 import { withoutForeignText } from "./foreign_error.ts";
 
 const replyTo = (thrown) => withoutForeignText(MuonError.from(thrown, { id: "shop" }), thrown);

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
-import type { Web } from "../rest/web.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../base/model/definition.ts";
+import type { Web } from "../service/web.ts";
 import { type AnyInterceptor, checksCredential } from "./guards.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 

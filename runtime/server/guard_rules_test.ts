@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { createService, Method, Service, SILENT, Subscribe, system } from "../../mod.ts";
 import { allow, allowAnyone, allowPublic, describeGuard } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../model/definition.ts";
-import type { DescribedGuard, GuardDescription } from "../model/guard_description.ts";
-import type { Guard, Interceptor } from "../model/interceptor.ts";
-import type { AnyResource } from "../model/resource.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import type { DescribedGuard, GuardDescription } from "../base/model/guard_description.ts";
+import type { Guard, Interceptor } from "../base/model/interceptor.ts";
+import type { AnyResource } from "../base/model/resource.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 
 /** Returns the resources that the guards of a service and of its process use. */

@@ -8,8 +8,8 @@
  * @module
  */
 
-import { type Context, valueKey } from "../model/context.ts";
-import type { Interceptor } from "../model/interceptor.ts";
+import { type Context, valueKey } from "../base/model/context.ts";
+import type { Interceptor } from "../base/model/interceptor.ts";
 import { completeInvocationOf } from "./copied_calls.ts";
 
 /** Name of the trailer. Its value is `true` or `false`. */

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
-import type { Handler, Interceptor, Invocation } from "../model/interceptor.ts";
-import type { AnyResource } from "../model/resource.ts";
-import type { Logger } from "../system/log.ts";
+import type { ServiceDefinition, SubscriptionDefinition } from "../base/model/definition.ts";
+import type { Handler, Interceptor, Invocation } from "../base/model/interceptor.ts";
+import type { AnyResource } from "../base/model/resource.ts";
+import type { Logger } from "../base/log/log.ts";
 
 /** Anything that can have interceptors: a process, a service, a method or a subscription. */
 export interface Intercepted {

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { RESERVED_HANDLER, type ServiceDefinition } from "../model/definition.ts";
-import { describeOptions, type MethodOptions, ONLY_OPTIONS } from "../model/schema/description.ts";
+import { RESERVED_HANDLER, type ServiceDefinition } from "../base/model/definition.ts";
+import { describeOptions, type MethodOptions, ONLY_OPTIONS } from "../base/schema/description.ts";
 import type { IncomingCall } from "../transport/transport.ts";
-import { utf8 } from "../util/bytes.ts";
+import { utf8 } from "../base/util/bytes.ts";
 
 const DESCRIBE_ENDPOINT = `${RESERVED_HANDLER}.Describe`;
 

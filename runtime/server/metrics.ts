@@ -5,8 +5,8 @@
  * @module
  */
 
-import { byStatus, counter, gauge, histogram, type Sample } from "../util/metrics_text.ts";
-import { isDebug } from "../model/definition.ts";
+import { byStatus, counter, gauge, histogram, type Sample } from "../base/util/metrics_text.ts";
+import { isDebug } from "../base/model/definition.ts";
 import type { DebugInfo } from "./debug.ts";
 import type { Server } from "./server.ts";
 

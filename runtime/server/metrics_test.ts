@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ServiceDefinition } from "../model/definition.ts";
-import { Latency, LATENCY_BUCKETS } from "../util/latency.ts";
-import { CallStats } from "../model/call_stats.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { Latency, LATENCY_BUCKETS } from "../base/util/latency.ts";
+import { CallStats } from "../base/model/call_stats.ts";
 import { serverMetrics } from "./metrics.ts";
 import { serviceEntry } from "./table.ts";
 

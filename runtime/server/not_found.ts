@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { RequestHead } from "../system/host.ts";
-import type { Logger } from "../system/log.ts";
+import type { RequestHead } from "../base/http/host.ts";
+import type { Logger } from "../base/log/log.ts";
 
 /**
  * Returns a function that logs requests that got a 404. It uses the level `debug`, because scanners send many such

@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { Clock } from "../system/clock.ts";
-import { messageOf } from "../model/errors.ts";
-import { RETURNED_FALSE } from "../model/record/readiness.ts";
-import type { Protocol, RequestHead } from "../system/host.ts";
-import { redact } from "../system/log.ts";
-import { METRICS_CONTENT_TYPE } from "../util/metrics_text.ts";
-import { pathOfUrl } from "../system/request_path.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { messageOf } from "../base/model/errors.ts";
+import { RETURNED_FALSE } from "../base/model/record/readiness.ts";
+import type { Protocol, RequestHead } from "../base/http/host.ts";
+import { redact } from "../base/log/log.ts";
+import { METRICS_CONTENT_TYPE } from "../base/util/metrics_text.ts";
+import { pathOfUrl } from "../base/http/request_path.ts";
 import { type DebugInfo, eventHealth } from "./debug.ts";
 
 /** Default timeout of a readiness check, in ms. */

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { type Context, type ValueKey, valueKey } from "../model/context.ts";
-import { isOfCall, MuonError, valueText } from "../model/errors.ts";
-import { ownError } from "../model/own_errors.ts";
-import type { Clock, Timer } from "../system/clock.ts";
+import { type Context, type ValueKey, valueKey } from "../base/model/context.ts";
+import { isOfCall, MuonError, valueText } from "../base/model/errors.ts";
+import { ownError } from "../base/model/own_errors.ts";
+import type { Clock, Timer } from "../base/system/clock.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 
 /**

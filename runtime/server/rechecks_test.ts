@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";
-import { MuonError } from "../model/errors.ts";
+import { MuonError } from "../base/model/errors.ts";
 import { MAX_UNCHECKED_TIME, RECHECK_INTERVAL, repeatCheck, stopCall } from "./rechecks.ts";
 
 function start(check) {

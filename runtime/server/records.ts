@@ -4,18 +4,18 @@
  * @module
  */
 
-import { IGNORES_TOKEN } from "../model/authorization.ts";
+import { IGNORES_TOKEN } from "../base/model/authorization.ts";
 import {
   type EndpointDefinition,
   pascalCase,
   type ServiceDefinition,
   type SubscriptionDefinition,
-} from "../model/definition.ts";
-import { EDITION } from "../model/edition.ts";
-import { GUARDS } from "../model/guard_description.ts";
-import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record/record.ts";
-import { VALUE_LEVELS, valueRecordOf } from "../model/record/value_record.ts";
-import { describeSchemas, jsonHash, schemaHash } from "../model/schema/description.ts";
+} from "../base/model/definition.ts";
+import { EDITION } from "../base/model/edition.ts";
+import { GUARDS } from "../base/model/guard_description.ts";
+import type { EndpointRecord, ServiceRecord, ValueRecord } from "../base/model/record/record.ts";
+import { VALUE_LEVELS, valueRecordOf } from "../base/model/record/value_record.ts";
+import { describeSchemas, jsonHash, schemaHash } from "../base/schema/description.ts";
 import { describeGuards, ignoresToken } from "./guards.ts";
 import type { Intercepted } from "./interceptor_needs.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../base/model/definition.ts";
 import { recordOf } from "./records.ts";
 
 function definition(endpoint: Partial<EndpointDefinition> = {}): ServiceDefinition {

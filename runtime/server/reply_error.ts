@@ -6,11 +6,11 @@
 
 import { RefusedMessage } from "../broker/broker.ts";
 import { typeOf } from "../codec/codec.ts";
-import { DECLARED_ERROR_DETAIL, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
-import { nameOfDeclaredErrorWithoutData, shortDetails } from "../model/declared_without_data.ts";
-import { setDetailEncoder } from "../model/detail_types.ts";
-import { errorReason, isError, isOfCall, MuonError, withReason } from "../model/errors.ts";
-import { hasUnknownOutcome, ownError, withOriginOf } from "../model/own_errors.ts";
+import { DECLARED_ERROR_DETAIL, type DeclaredDetail, declaredOf } from "../base/model/declared_detail.ts";
+import { nameOfDeclaredErrorWithoutData, shortDetails } from "../base/model/declared_without_data.ts";
+import { setDetailEncoder } from "../base/model/detail_types.ts";
+import { errorReason, isError, isOfCall, MuonError, withReason } from "../base/model/errors.ts";
+import { hasUnknownOutcome, ownError, withOriginOf } from "../base/model/own_errors.ts";
 import { declaredError, UNBOUND_DECLARED_ERROR_ID } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { codeOf, MuonError, ofCall, type Status } from "../model/errors.ts";
+import { codeOf, MuonError, ofCall, type Status } from "../base/model/errors.ts";
 import { asReply } from "./reply_error.ts";
 
 const entry = { service: { name: "greeter" }, definition: {} };

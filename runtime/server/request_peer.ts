@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Peer } from "../system/host.ts";
+import type { Peer } from "../base/http/host.ts";
 
 const OF_ONE_REQUEST = Symbol("peer of one request");
 

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { endlessStreamStoppedError } from "../model/endless.ts";
-import type { MuonError } from "../model/errors.ts";
-import type { Clock } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
+import { endlessStreamStoppedError } from "../base/model/endless.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import type { Clock } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
 
 /**
  * How long shutdown waits before it logs the open streams, in ms. The delay is short, because a process manager may

@@ -10,10 +10,10 @@ import {
   handlerOf,
   type ServiceDefinition,
   type SubscriptionDefinition,
-} from "../model/definition.ts";
+} from "../base/model/definition.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
-import { editionProblem } from "../model/edition.ts";
+import { editionProblem } from "../base/model/edition.ts";
 
 /** A definition and the object that implements it. */
 export interface Handled {

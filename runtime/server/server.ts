@@ -5,9 +5,9 @@
  * @module
  */
 
-import { captureContext, importApart } from "../system/async_context.ts";
-import type { CallStats } from "../model/call_stats.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
+import { captureContext, importApart } from "../base/system/async_context.ts";
+import type { CallStats } from "../base/model/call_stats.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
 import type { CallHandler, IncomingCall, RefusedCall } from "../transport/transport.ts";
 import { Admission } from "./admission.ts";
 import { CallOutcomes } from "./call_outcomes.ts";

@@ -12,30 +12,34 @@ import type {
   PublishOptions,
   Receipt,
   UntypedCall,
-} from "../model/call.ts";
-import type { Clock } from "../system/clock.ts";
-import { type Context, type Topic, Values } from "../model/context.ts";
-import type { ReadOptions, StoredEvent } from "../model/event.ts";
-import type { EndpointDefinition, ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
-import type { Kind } from "../model/endpoint.ts";
-import type { Entropy } from "../system/entropy.ts";
-import type { MuonError, Status } from "../model/errors.ts";
-import type { Peer } from "../system/host.ts";
-import { checkStatus, CHOSEN_STATUS, withDownloadLength } from "../model/http_response.ts";
-import { HTTP_DOWNLOAD } from "../model/http_route.ts";
-import type { Invocation } from "../model/interceptor.ts";
-import type { Logger } from "../system/log.ts";
-import { FENCE, isReservedHeader, Metadata, type MetadataInit, withHeaders } from "../model/metadata.ts";
-import { checkNames } from "../model/policy.ts";
-import type { Resource } from "../model/resource.ts";
-import type { RunInContext } from "../system/platform.ts";
-import type { StandardSchemaV1 } from "../model/schema/schema.ts";
-import type { OpenSpan } from "../model/span.ts";
+} from "../base/model/call.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { type Context, type Topic, Values } from "../base/model/context.ts";
+import type { ReadOptions, StoredEvent } from "../base/model/event.ts";
+import type {
+  EndpointDefinition,
+  ServiceDefinition,
+  SubscriptionDefinition,
+} from "../base/model/definition.ts";
+import type { Kind } from "../base/model/endpoint.ts";
+import type { Entropy } from "../base/system/entropy.ts";
+import type { MuonError, Status } from "../base/model/errors.ts";
+import type { Peer } from "../base/http/host.ts";
+import { checkStatus, CHOSEN_STATUS, withDownloadLength } from "../base/model/http_response.ts";
+import { HTTP_DOWNLOAD } from "../base/model/http_route.ts";
+import type { Invocation } from "../base/model/interceptor.ts";
+import type { Logger } from "../base/log/log.ts";
+import { FENCE, isReservedHeader, Metadata, type MetadataInit, withHeaders } from "../base/model/metadata.ts";
+import { checkNames } from "../base/model/policy.ts";
+import type { Resource } from "../base/model/resource.ts";
+import type { RunInContext } from "../base/system/platform.ts";
+import type { StandardSchemaV1 } from "../base/schema/schema.ts";
+import type { OpenSpan } from "../base/model/span.ts";
 import type { CallWatcher, IncomingCall } from "../transport/transport.ts";
 import type { CallParent } from "../client/client_core.ts";
 import type { Detachment, DetachmentOptions } from "../client/detachment.ts";
 import type { SignalCalls } from "../client/signal_calls.ts";
-import { fitsBinary, newTraceparent, type Traced, traceIdOf, TRACEPARENT } from "../model/trace.ts";
+import { fitsBinary, newTraceparent, type Traced, traceIdOf, TRACEPARENT } from "../base/model/trace.ts";
 import { declaredError } from "./declared_error.ts";
 
 /** What the calls that a handler makes inherit from the call that it handles. */

@@ -5,15 +5,15 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
-import type { Endpoint } from "../model/endpoint.ts";
-import type { Clock } from "../system/clock.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import type { Endpoint } from "../base/model/endpoint.ts";
+import type { Clock } from "../base/system/clock.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import type { Interceptor } from "../model/interceptor.ts";
-import type { SpanRecorder } from "../model/span.ts";
-import type { Entropy } from "../system/entropy.ts";
-import type { Platform } from "../system/platform.ts";
-import type { InScope } from "../system/scopes.ts";
+import type { Interceptor } from "../base/model/interceptor.ts";
+import type { SpanRecorder } from "../base/model/span.ts";
+import type { Entropy } from "../base/system/entropy.ts";
+import type { Platform } from "../base/system/platform.ts";
+import type { InScope } from "../base/system/scopes.ts";
 import type { DebugInfo } from "./debug.ts";
 import type { CallQueue } from "./overload/call_queue.ts";
 import type { RunningStreams } from "./running_streams.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { EndpointDefinition } from "../model/definition.ts";
-import type { Interceptor } from "../model/interceptor.ts";
+import type { EndpointDefinition } from "../base/model/definition.ts";
+import type { Interceptor } from "../base/model/interceptor.ts";
 import type { Handled } from "./served.ts";
 
 /** The service and method in whose interceptors a {@link Shortcut} is listed. */

@@ -5,12 +5,12 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import type { Kind } from "../model/endpoint.ts";
-import type { MuonError } from "../model/errors.ts";
-import { ownError } from "../model/own_errors.ts";
+import type { Kind } from "../base/model/endpoint.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import { ownError } from "../base/model/own_errors.ts";
 import type { IncomingCall } from "../transport/transport.ts";
-import { MappedStream } from "../util/map_stream.ts";
-import { single } from "../util/async.ts";
+import { MappedStream } from "../base/util/map_stream.ts";
+import { single } from "../base/util/async.ts";
 
 type Stream = MappedStream<unknown, unknown>;
 

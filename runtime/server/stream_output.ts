@@ -5,14 +5,14 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
+import { messageOf, MuonError } from "../base/model/errors.ts";
 import type { IncomingCall } from "../transport/transport.ts";
-import { isPromise } from "../util/async.ts";
-import { MappedStream } from "../util/map_stream.ts";
-import { giveBack } from "../util/message_buffer.ts";
+import { isPromise } from "../base/util/async.ts";
+import { MappedStream } from "../base/util/map_stream.ts";
+import { giveBack } from "../base/util/message_buffer.ts";
 import type { ServerCall } from "./server_call.ts";
-import { sizeWithoutBase64, tooLarge } from "../util/body.ts";
-import { utf8 } from "../util/bytes.ts";
+import { sizeWithoutBase64, tooLarge } from "../base/http/body.ts";
+import { utf8 } from "../base/util/bytes.ts";
 
 /**
  * Sends the items of a stream until it ends or the caller has disconnected. Then closes the stream.

@@ -9,18 +9,18 @@ import {
   type Interceptor,
   interceptorsProblem,
   type Invocation,
-} from "../model/interceptor.ts";
+} from "../base/model/interceptor.ts";
 import { typeOf } from "../codec/codec.ts";
-import { CallStats } from "../model/call_stats.ts";
-import { RecentCounts } from "../model/recent_counts.ts";
-import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
-import { errorsProblem, passOnProblem } from "../model/error_options.ts";
-import { isPromise, isStream } from "../util/async.ts";
-import { MappedStream } from "../util/map_stream.ts";
-import { Shape } from "../model/schema/json_shape.ts";
-import { accepts, type AnySchema, jsonSchema, validate } from "../model/schema/schema.ts";
-import type { Context } from "../model/context.ts";
-import type { Platform } from "../system/platform.ts";
+import { CallStats } from "../base/model/call_stats.ts";
+import { RecentCounts } from "../base/model/recent_counts.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../base/model/definition.ts";
+import { errorsProblem, passOnProblem } from "../base/model/error_options.ts";
+import { isPromise, isStream } from "../base/util/async.ts";
+import { MappedStream } from "../base/util/map_stream.ts";
+import { Shape } from "../base/schema/json_shape.ts";
+import { accepts, type AnySchema, jsonSchema, validate } from "../base/schema/schema.ts";
+import type { Context } from "../base/model/context.ts";
+import type { Platform } from "../base/system/platform.ts";
 import { interceptOnServer } from "./copied_calls.ts";
 import { trackingHandlerStart } from "./handler_start.ts";
 import type { ServerCall } from "./server_call.ts";

@@ -5,21 +5,21 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import type { EndpointDefinition } from "../model/definition.ts";
-import type { MuonError } from "../model/errors.ts";
-import { ownError } from "../model/own_errors.ts";
-import { LIMITS } from "../model/policy.ts";
-import { isObject } from "../model/record/record.ts";
-import { Shape } from "../model/schema/json_shape.ts";
-import { jsonSchema } from "../model/schema/schema.ts";
+import type { EndpointDefinition } from "../base/model/definition.ts";
+import type { MuonError } from "../base/model/errors.ts";
+import { ownError } from "../base/model/own_errors.ts";
+import { LIMITS } from "../base/model/policy.ts";
+import { isObject } from "../base/model/record/record.ts";
+import { Shape } from "../base/schema/json_shape.ts";
+import { jsonSchema } from "../base/schema/schema.ts";
 import {
   receiveUpload,
   type Upload,
   UPLOAD_HEADER_FIELDS,
   type UploadHeader,
   uploadOf,
-} from "../model/upload.ts";
-import type { Clock } from "../system/clock.ts";
+} from "../base/model/upload.ts";
+import type { Clock } from "../base/system/clock.ts";
 import type { HttpCall } from "../transport/http/inbound.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import { stopCall } from "./rechecks.ts";

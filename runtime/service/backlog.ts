@@ -6,9 +6,9 @@
 
 import type { Broker, QueueState, ScheduledState } from "../broker/broker.ts";
 import { brokerOf } from "../broker/routes.ts";
-import type { NodeBacklog, OutboxState } from "../model/event.ts";
-import type { Clock } from "../system/clock.ts";
-import { gauge, type Labels } from "../util/metrics_text.ts";
+import type { NodeBacklog, OutboxState } from "../base/model/event.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { gauge, type Labels } from "../base/util/metrics_text.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { outboxes } from "../events/outboxes.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";

@@ -5,8 +5,8 @@
  */
 
 import type { ServiceOptions } from "../config/options.ts";
-import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
-import { redactCredentials } from "../system/redact.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../base/model/definition.ts";
+import { redactCredentials } from "../base/log/redact.ts";
 import type { ServiceRuntime } from "./service_runtime.ts";
 
 /** Contents of the banner. */

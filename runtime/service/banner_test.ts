@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ServiceDefinition } from "../model/definition.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
 import { banner } from "./banner.ts";
 
 const greeter: ServiceDefinition = {

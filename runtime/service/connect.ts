@@ -5,9 +5,9 @@
  * @module
  */
 
-import { providePackages } from "../system/packages.ts";
-import { atTopLevel } from "../system/async_context.ts";
-import { withoutNull } from "../util/without_null.ts";
+import { providePackages } from "../base/system/packages.ts";
+import { atTopLevel } from "../base/system/async_context.ts";
+import { withoutNull } from "../base/util/without_null.ts";
 import { checkMeshOptions, checkOptions } from "../config/check_options.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { readSettings, type Settings, withSettings } from "../config/flags.ts";
@@ -20,7 +20,7 @@ import { checkProjectNamespace } from "./project_namespace.ts";
 import { checkTls } from "./tls.ts";
 import { renewTls, tlsReader } from "./tls_renewal.ts";
 import { checkWaiting, waitForServices } from "./wait_for.ts";
-import { rethrowWithPermissionAdvice } from "../system/deno_permissions.ts";
+import { rethrowWithPermissionAdvice } from "../base/system/deno_permissions.ts";
 
 /**
  * Connects a process that only makes calls. Reads environment variables such as `MICRO_REGISTRY`, but not the command

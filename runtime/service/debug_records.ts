@@ -5,20 +5,20 @@
  * @module
  */
 
-import { importApart } from "../system/async_context.ts";
+import { importApart } from "../base/system/async_context.ts";
 import type { DeadLetters } from "../broker/broker.ts";
 import { allBrokersOf, deadLettersOfBrokers } from "../broker/routes.ts";
-import { uuid } from "../system/entropy.ts";
-import type { Context } from "../model/context.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import type { LaterList, LetterList, LetterQuery, NodeBacklog, Redriven } from "../model/event.ts";
-import type { AnyResource, ResourceReport } from "../model/resource.ts";
-import type { Decision } from "../model/selection.ts";
-import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
+import { uuid } from "../base/system/entropy.ts";
+import type { Context } from "../base/model/context.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { LaterList, LetterList, LetterQuery, NodeBacklog, Redriven } from "../base/model/event.ts";
+import type { AnyResource, ResourceReport } from "../base/model/resource.ts";
+import type { Decision } from "../base/model/selection.ts";
+import type { ExplainRequest, Recent, RecentRequest } from "../base/model/span.ts";
 import type { DebugRecords } from "../server/debug.ts";
-import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
 import { listDeadLetters, redriveDeadLetters, removeDeadLetters } from "../events/dead_letters.ts";
 import {
   type DelayedEventSource,
@@ -67,7 +67,10 @@ export class RestrictedDebugEndpoints implements DebugRecords {
     if (peer.identity !== undefined) return;
     // Import this module on demand, because most services never get such a call.
     const { system, system: { clock }, log, address } = this.#options;
-    const { PROOF, subjectOf, UserKey } = await importApart(() => import("../system/user_key.ts"), clock);
+    const { PROOF, subjectOf, UserKey } = await importApart(
+      () => import("../base/system/user_key.ts"),
+      clock,
+    );
     const proof = metadata.get(PROOF);
     const problem = proof === undefined
       ? "the call proves neither"

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { RecordOptions } from "../model/event.ts";
-import type { Topic } from "../model/context.ts";
+import type { RecordOptions } from "../base/model/event.ts";
+import type { Topic } from "../base/model/context.ts";
 import {
   checkDefinition,
   checkServiceName,
@@ -14,10 +14,10 @@ import {
   receiversProblem,
   type ServiceDefinition,
   timeoutProblem,
-} from "../model/definition.ts";
-import { interceptorsProblem } from "../model/interceptor.ts";
-import { checkNames } from "../model/policy.ts";
-import { schemaProblem } from "../model/schema/schema.ts";
+} from "../base/model/definition.ts";
+import { interceptorsProblem } from "../base/model/interceptor.ts";
+import { checkNames } from "../base/model/policy.ts";
+import { schemaProblem } from "../base/schema/schema.ts";
 import type { Handled, Subscribed } from "../server/served.ts";
 import type { SubscribeToOptions } from "./service.ts";
 

@@ -6,14 +6,14 @@
 
 import type { Unavailable } from "../mesh/optional_parts.ts";
 import { until } from "../mesh/phases.ts";
-import type { LocalDoor } from "../rest/web.ts";
+import type { LocalDoor } from "./web.ts";
 import { asRequestPeer } from "../server/request_peer.ts";
-import type { RunInContext } from "../system/async_context.ts";
-import type { Peer, RequestHead } from "../system/host.ts";
-import type { Logger } from "../system/log.ts";
-import { failed, toResponse } from "../system/protocol_router.ts";
-import { pathOfUrl } from "../system/request_path.ts";
-import { scoped } from "../system/scopes.ts";
+import type { RunInContext } from "../base/system/async_context.ts";
+import type { Peer, RequestHead } from "../base/http/host.ts";
+import type { Logger } from "../base/log/log.ts";
+import { failed, toResponse } from "../base/http/protocol_router.ts";
+import { pathOfUrl } from "../base/http/request_path.ts";
+import { scoped } from "../base/system/scopes.ts";
 import { type ContextPlatform, respondInOwnContext } from "./request_context.ts";
 import type { FetchOptions } from "./service.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import type { ServiceOptions } from "../config/options.ts";
-import { MuonError } from "../model/errors.ts";
+import { MuonError } from "../base/model/errors.ts";
 import { type Deadline, until } from "../mesh/phases.ts";
 import type { Service } from "./service.ts";
 

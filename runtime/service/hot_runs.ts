@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
-import { sharedBy } from "../util/shared.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
+import { sharedBy } from "../base/util/shared.ts";
 
 /** A call of `run` or `runGateway`. */
 export interface HotRun {

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../model/definition.ts";
-import { hasKey, sharedInputSchema } from "../model/schema/description.ts";
-import { Shape } from "../model/schema/json_shape.ts";
-import type { AnySchema } from "../model/schema/schema.ts";
-import type { Logger } from "../system/log.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { hasKey, sharedInputSchema } from "../base/schema/description.ts";
+import { Shape } from "../base/schema/json_shape.ts";
+import type { AnySchema } from "../base/schema/schema.ts";
+import type { Logger } from "../base/log/log.ts";
 
 const FILE_INPUT_WARNING = "no call can carry a File, so z.file() refuses every upload; use " +
   "z.object({ data: z.instanceof(Uint8Array), name: z.string(), type: z.string() })";

@@ -13,7 +13,7 @@ import { ScriptedRegistry } from "../../tests/support/fakes/scripted_registry.ts
 import { createService, MuonError } from "../../mod.ts";
 import { definePlugin, type ServiceRecord, type Stats } from "../../plugin.ts";
 import { inMemory } from "../../testing.ts";
-import { sleep } from "../system/clock.ts";
+import { sleep } from "../base/system/clock.ts";
 
 describe("a start", () => {
   test("starting a service without endpoints says that its members lack decorators", async () => {

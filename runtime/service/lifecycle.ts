@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { rethrowWithPermissionAdvice } from "../system/deno_permissions.ts";
-import { formatFor } from "../system/log.ts";
-import { atTopLevel } from "../system/async_context.ts";
-import type { Platform, System } from "../system/platform.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { rethrowWithPermissionAdvice } from "../base/system/deno_permissions.ts";
+import { formatFor } from "../base/log/log.ts";
+import { atTopLevel } from "../base/system/async_context.ts";
+import type { Platform, System } from "../base/system/platform.ts";
 import { bannerOf } from "./banner.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { runStartHooks, runStopHooks } from "./hooks.ts";

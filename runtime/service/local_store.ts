@@ -5,13 +5,13 @@
  * @module
  */
 
-import type { ServiceRecord } from "../model/record/record.ts";
-import type { AnyResource, Resource } from "../model/resource.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
+import type { AnyResource, Resource } from "../base/model/resource.ts";
 import { rankOf } from "../selector/rendezvous.ts";
-import { abortAfter } from "../system/clock.ts";
-import type { Platform } from "../system/platform.ts";
-import { StartError } from "../system/start_error.ts";
-import { untilAborted } from "../util/async.ts";
+import { abortAfter } from "../base/system/clock.ts";
+import type { Platform } from "../base/system/platform.ts";
+import { StartError } from "../base/system/start_error.ts";
+import { untilAborted } from "../base/util/async.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 
 /** A marker resource that is open in a process that uses the store in the default local file. */

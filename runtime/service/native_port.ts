@@ -5,9 +5,9 @@
  */
 
 import type { ServiceOptions } from "../config/options.ts";
-import type { TlsOptions } from "../system/host.ts";
-import { checkNativeServer, type NativeOptions } from "../system/native_server.ts";
-import type { Platform } from "../system/platform.ts";
+import type { TlsOptions } from "../base/http/host.ts";
+import { checkNativeServer, type NativeOptions } from "../base/http/native_server.ts";
+import type { Platform } from "../base/system/platform.ts";
 
 /** @throws {StartError} If a setting is supported only by muon's own server, and not by the runtime's native server. */
 export function checkNativePort(

@@ -5,11 +5,11 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../model/definition.ts";
-import { schemaHash } from "../model/schema/description.ts";
-import { jsonSchema } from "../model/schema/schema.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { schemaHash } from "../base/schema/description.ts";
+import { jsonSchema } from "../base/schema/schema.ts";
 import type { Registry } from "../registry/registry.ts";
-import type { Clock } from "../system/clock.ts";
+import type { Clock } from "../base/system/clock.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
 import type { Handled } from "../server/served.ts";
 

@@ -7,8 +7,8 @@
 
 import { retryDelay, STORED_RETRY } from "../broker/delivery_policy.ts";
 import type { HandleDelivery } from "../events/queue_handlers.ts";
-import { type RetryPolicy, retryPolicyOf } from "../model/policy.ts";
-import type { System } from "../system/platform.ts";
+import { type RetryPolicy, retryPolicyOf } from "../base/model/policy.ts";
+import type { System } from "../base/system/platform.ts";
 import type { Readiness } from "./readiness.ts";
 
 /** Options of {@link postponeWhileUnready}. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
-import { SILENT } from "../system/log.ts";
+import { SILENT } from "../base/log/log.ts";
 
 const HOUR = 3_600_000;
 const fail = () => assert.fail("the database is down");

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { keepContextForImports } from "../system/async_context.ts";
-import type { Host, Protocol } from "../system/host.ts";
-import { routesOf } from "../model/http_route.ts";
-import { connectionTimesOf } from "../system/connection_times.ts";
-import { LIMITS, limitsOf } from "../model/policy.ts";
-import { SiteStats } from "../model/site_stats.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { keepContextForImports } from "../base/system/async_context.ts";
+import type { Host, Protocol } from "../base/http/host.ts";
+import { routesOf } from "../base/model/http_route.ts";
+import { connectionTimesOf } from "../base/http/connection_times.ts";
+import { LIMITS, limitsOf } from "../base/model/policy.ts";
+import { SiteStats } from "../base/model/site_stats.ts";
 import type { CallHandler, Listener, ServedProtocol } from "../transport/transport.ts";
 import { advertisedAddress } from "../config/address.ts";
 import { notFoundLogger } from "../server/not_found.ts";
@@ -22,11 +22,11 @@ import type { FetchDoor } from "./fetch_door.ts";
 import { forPrivatePeers } from "./private_port.ts";
 import { servePublic } from "./public_port.ts";
 import { createRoutes, routesFirst } from "./routes.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
-import { OPEN_DOOR, type SiteEntryPoint, type SiteEntryPointOptions } from "../rest/web.ts";
-import { withSharedTimers } from "../util/timer_wheel.ts";
-import { StartError } from "../system/start_error.ts";
-import { scoped } from "../system/scopes.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { OPEN_DOOR, type SiteEntryPoint, type SiteEntryPointOptions } from "./web.ts";
+import { withSharedTimers } from "../base/util/timer_wheel.ts";
+import { StartError } from "../base/system/start_error.ts";
+import { scoped } from "../base/system/scopes.ts";
 
 import { RequestRecorder } from "../tracing/requests.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";

@@ -6,16 +6,16 @@
  */
 
 import type { ServiceOptions } from "../config/options.ts";
-import { MuonError } from "../model/errors.ts";
-import type { BareAnswer, HttpStream, Peer, Protocol, TlsOptions } from "../system/host.ts";
-import { isLoopback } from "../system/host_port.ts";
-import type { Logger } from "../system/logger.ts";
-import { ipOf } from "../system/peer_address.ts";
-import type { System } from "../system/platform.ts";
-import { networkOf, PRIVATE_ADDRESS } from "../system/private_network.ts";
-import type { AdvisingProtocol } from "../system/protocol_router.ts";
-import { pathOfUrl, withoutQuery } from "../system/request_path.ts";
-import { responseOf } from "../system/response.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { BareAnswer, HttpStream, Peer, Protocol, TlsOptions } from "../base/http/host.ts";
+import { isLoopback } from "../base/system/host_port.ts";
+import type { Logger } from "../base/log/logger.ts";
+import { ipOf } from "../base/http/peer_address.ts";
+import type { System } from "../base/system/platform.ts";
+import { networkOf, PRIVATE_ADDRESS } from "../base/system/private_network.ts";
+import type { AdvisingProtocol } from "../base/http/protocol_router.ts";
+import { pathOfUrl, withoutQuery } from "../base/http/request_path.ts";
+import { responseOf } from "../base/http/response.ts";
 
 /** How long the machine's own networks are remembered, in ms. An interface may get its address after the start. */
 const NETWORKS_TTL = 5_000;

@@ -7,8 +7,8 @@
 
 import type { Settings } from "../config/flags.ts";
 import type { ConnectOptions } from "../config/options.ts";
-import type { Inodes, Platform } from "../system/platform.ts";
-import { StartError } from "../system/start_error.ts";
+import type { Inodes, Platform } from "../base/system/platform.ts";
+import { StartError } from "../base/system/start_error.ts";
 
 /** The name of the project file. */
 export const PROJECT_FILE = "muon.json";

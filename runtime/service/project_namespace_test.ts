@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { posix } from "node:path";
 import { test } from "node:test";
 import { connect, createService, system } from "../../mod.ts";
-import { utf8 } from "../util/bytes.ts";
+import { utf8 } from "../base/util/bytes.ts";
 
 const BANK = '{ "namespace": "bank" }';
 const STARTS = {

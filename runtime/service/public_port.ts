@@ -4,20 +4,20 @@
  * @module
  */
 
-import { connectionTimesOf } from "../system/connection_times.ts";
-import { errorReason } from "../model/errors.ts";
-import { limitsOf } from "../model/policy.ts";
-import type { Host, TlsOptions } from "../system/host.ts";
-import type { Logger } from "../system/log.ts";
-import type { SiteHostOptions } from "../system/native_server.ts";
-import type { Platform } from "../system/platform.ts";
-import type { SiteProtocol } from "../system/protocol_router.ts";
-import { StartError } from "../system/start_error.ts";
-import { type HostPort, isLoopback, parseAddress } from "../system/host_port.ts";
+import { connectionTimesOf } from "../base/http/connection_times.ts";
+import { errorReason } from "../base/model/errors.ts";
+import { limitsOf } from "../base/model/policy.ts";
+import type { Host, TlsOptions } from "../base/http/host.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { SiteHostOptions } from "../base/http/native_server.ts";
+import type { Platform } from "../base/system/platform.ts";
+import type { SiteProtocol } from "../base/http/protocol_router.ts";
+import { StartError } from "../base/system/start_error.ts";
+import { type HostPort, isLoopback, parseAddress } from "../base/system/host_port.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
 import { notFoundLogger } from "../server/not_found.ts";
-import { hostsProblemOf, missingWebMessage } from "../rest/web.ts";
+import { hostsProblemOf, missingWebMessage } from "./web.ts";
 import { checkExposure } from "./tls.ts";
 
 /** Where and how the public port listens. */

@@ -8,9 +8,9 @@ import { brokerNameOf } from "../events/broker_name.ts";
 import { DURABLE_BROKER_KEY } from "../events/other_brokers.ts";
 import type { Components } from "../mesh/components.ts";
 import { registeredServices } from "../mesh/registered_services.ts";
-import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
-import { StartError } from "../system/start_error.ts";
+import type { ServiceDefinition, SubscriptionDefinition } from "../base/model/definition.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
+import { StartError } from "../base/system/start_error.ts";
 
 /** The metadata key, in a subscription's registry record, that names a queue which the service does not share. */
 const OWN_QUEUE_KEY = "own_queue";

@@ -6,14 +6,14 @@
 
 import { until } from "../mesh/phases.ts";
 import { RunningChecks } from "../mesh/running_checks.ts";
-import { readableCheckReason } from "../model/record/readiness.ts";
-import { redact } from "../system/redact.ts";
+import { readableCheckReason } from "../base/model/record/readiness.ts";
+import { redact } from "../base/log/redact.ts";
 import { CHECK_TIMEOUT, type OpsOptions, runChecks } from "../server/ops.ts";
-import { captureContext } from "../system/async_context.ts";
-import { savesStatements } from "../system/poll_tick.ts";
-import type { Timer } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
-import type { RunInContext, System } from "../system/platform.ts";
+import { captureContext } from "../base/system/async_context.ts";
+import { savesStatements } from "../base/system/poll_tick.ts";
+import type { Timer } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { RunInContext, System } from "../base/system/platform.ts";
 
 /**
  * The pause between two rounds of checks, in ms: while the node is not ready, while it is ready, and at most while it

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type EdgeOptions } from "../../edge.ts";
+import { type EdgeOptions } from "../../edge/mod.ts";
 import {
   byLabel,
   type Context,

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { isForLackOfPermission } from "../system/deno_permissions.ts";
-import { type Clock, sleep } from "../system/clock.ts";
-import { messageOf, MuonError, type Status } from "../model/errors.ts";
-import type { Logger } from "../system/log.ts";
-import { backoff } from "../model/policy.ts";
-import type { Random } from "../system/random.ts";
-import type { ServiceRecord } from "../model/record/record.ts";
+import { isForLackOfPermission } from "../base/system/deno_permissions.ts";
+import { type Clock, sleep } from "../base/system/clock.ts";
+import { messageOf, MuonError, type Status } from "../base/model/errors.ts";
+import type { Logger } from "../base/log/log.ts";
+import { backoff } from "../base/model/policy.ts";
+import type { Random } from "../base/system/random.ts";
+import type { ServiceRecord } from "../base/model/record/record.ts";
 import { type Registry, renewOrRegister } from "../registry/registry.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";

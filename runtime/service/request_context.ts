@@ -6,8 +6,8 @@
  * @module
  */
 
-import { captureContext, type RunInContext } from "../system/async_context.ts";
-import type { ContextValues, Platform } from "../system/platform.ts";
+import { captureContext, type RunInContext } from "../base/system/async_context.ts";
+import type { ContextValues, Platform } from "../base/system/platform.ts";
 
 /** The platform functions that this module needs. */
 export type ContextPlatform = Pick<Platform, "captureContext" | "endOfTurn"> & ContextValues;

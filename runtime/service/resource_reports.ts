@@ -4,10 +4,10 @@
  * @module
  */
 
-import { textOf } from "../model/errors.ts";
-import type { AnyResource, ResourceFact, ResourceReport } from "../model/resource.ts";
-import type { Clock } from "../system/clock.ts";
-import { isSecret, redactCredentials, REDACTED } from "../system/redact.ts";
+import { textOf } from "../base/model/errors.ts";
+import type { AnyResource, ResourceFact, ResourceReport } from "../base/model/resource.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { isSecret, redactCredentials, REDACTED } from "../base/log/redact.ts";
 import { CHECK_TIMEOUT } from "../server/ops.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
 import { reasonOf, type Resources } from "../mesh/resources.ts";

@@ -5,13 +5,13 @@
  */
 
 import type { Hono } from "hono";
-import type { SiteStats } from "../model/site_stats.ts";
-import type { Peer, Protocol, RequestHead } from "../system/host.ts";
-import type { Logger } from "../system/log.ts";
-import { asksForSocket } from "../system/protocol_router.ts";
+import type { SiteStats } from "../base/model/site_stats.ts";
+import type { Peer, Protocol, RequestHead } from "../base/http/host.ts";
+import type { Logger } from "../base/log/log.ts";
+import { asksForSocket } from "../base/http/protocol_router.ts";
 import { notFoundLogger } from "../server/not_found.ts";
-import type { RunInContext } from "../system/platform.ts";
-import { scoped } from "../system/scopes.ts";
+import type { RunInContext } from "../base/system/platform.ts";
+import { scoped } from "../base/system/scopes.ts";
 
 /** The type of `c.env` in a route. */
 export interface RouteEnv {
@@ -78,7 +78,7 @@ export async function createRoutes(
   },
 ): Promise<RoutesProtocol> {
   const { Hono } = await import("hono");
-  const { logErrors, LOG, middlewareFor, pathsOf } = await import("../rest/hono_app.ts");
+  const { logErrors, LOG, middlewareFor, pathsOf } = await import("./hono_app.ts");
   const own: App = new Hono<RouteEnv>();
   logErrors(own, new Hono());
   /** The handlers that stand for an application which lists its routes itself. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { HTTPException } from "hono/http-exception";
-import { jsonLogger } from "../system/log.ts";
+import { jsonLogger } from "../base/log/log.ts";
 import { type App, createRoutes, type RouteEnv, type Routes } from "./routes.ts";
 import { createOps } from "../server/ops.ts";
 

@@ -9,7 +9,7 @@ import {
   world,
 } from "../../tests/support/worlds/service_world.ts";
 import { createService, type ServiceOptions } from "../../mod.ts";
-import { sleep } from "../system/clock.ts";
+import { sleep } from "../base/system/clock.ts";
 
 describe("run", () => {
   /** Runs until it says that it runs. */

@@ -7,12 +7,12 @@
 import type { DeadLetters } from "../broker/broker.ts";
 import type { Queue } from "../mesh/queue.ts";
 import type { Mesh } from "../mesh/mesh.ts";
-import type { Context, Topic } from "../model/context.ts";
-import type { ImplementedBy } from "../model/definition.ts";
-import type { OrTombstone, ReadFrom, RecordOptions } from "../model/event.ts";
-import type { Interceptor } from "../model/interceptor.ts";
-import type { RetryPolicy } from "../model/policy.ts";
-import type { AnySchema, StandardSchemaV1 } from "../model/schema/schema.ts";
+import type { Context, Topic } from "../base/model/context.ts";
+import type { ImplementedBy } from "../base/model/definition.ts";
+import type { OrTombstone, ReadFrom, RecordOptions } from "../base/model/event.ts";
+import type { Interceptor } from "../base/model/interceptor.ts";
+import type { RetryPolicy } from "../base/model/policy.ts";
+import type { AnySchema, StandardSchemaV1 } from "../base/schema/schema.ts";
 import type { Routes } from "./routes.ts";
 
 /** Options of {@link Service.subscribe}. */

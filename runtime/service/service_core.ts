@@ -13,24 +13,24 @@ import type {
   PublishOptions,
   Receipt,
   UntypedCall,
-} from "../model/call.ts";
+} from "../base/model/call.ts";
 import { callDefaults } from "../client/client_options.ts";
 import { PendingCall } from "../client/pending_call.ts";
 import { type ClientMethod, createProxy } from "../client/proxy.ts";
-import type { ReadOptions, StoredEvent } from "../model/event.ts";
-import type { Context, Topic } from "../model/context.ts";
-import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
-import { importApart } from "../system/async_context.ts";
-import { type Logger, loggerFor } from "../system/log.ts";
-import type { ModuleLoading, System } from "../system/platform.ts";
+import type { ReadOptions, StoredEvent } from "../base/model/event.ts";
+import type { Context, Topic } from "../base/model/context.ts";
+import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { checkMergeable, mergeDefinitions } from "../base/model/merge_definitions.ts";
+import { importApart } from "../base/system/async_context.ts";
+import { type Logger, loggerFor } from "../base/log/log.ts";
+import type { ModuleLoading, System } from "../base/system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
-import type { Resource } from "../model/resource.ts";
-import type { StandardSchemaV1 } from "../model/schema/schema.ts";
-import { providePackages } from "../system/packages.ts";
-import { StartError } from "../system/start_error.ts";
-import { withoutNull } from "../util/without_null.ts";
+import type { Resource } from "../base/model/resource.ts";
+import type { StandardSchemaV1 } from "../base/schema/schema.ts";
+import { providePackages } from "../base/system/packages.ts";
+import { StartError } from "../base/system/start_error.ts";
+import { withoutNull } from "../base/util/without_null.ts";
 import { checkMeshOptions, checkOptions, checkServiceOptions } from "../config/check_options.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { openMesh } from "./connect.ts";
@@ -55,7 +55,7 @@ import { UsageError } from "../config/usage_error.ts";
 import type { Routes } from "./routes.ts";
 import { checkWaiting } from "./wait_for.ts";
 import type { FetchHandler, FetchOptions, Service, SubscribeToOptions } from "./service.ts";
-import { checkWeb } from "../rest/web.ts";
+import { checkWeb } from "./web.ts";
 
 /** Implements {@link Service}. */
 export class ServiceCore implements Service {

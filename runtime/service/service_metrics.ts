@@ -8,9 +8,9 @@ import { subscriptionMetrics } from "../events/event_stats.ts";
 import { jobMetrics, type JobStats } from "../mesh/jobs.ts";
 import { serverMetrics } from "../server/metrics.ts";
 import type { OpsOptions } from "../server/ops.ts";
-import { importApart } from "../system/async_context.ts";
-import type { Clock } from "../system/clock.ts";
-import { counter, gauge } from "../util/metrics_text.ts";
+import { importApart } from "../base/system/async_context.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { counter, gauge } from "../base/util/metrics_text.ts";
 import { CachedCount } from "./backlog.ts";
 import type { ServiceParts } from "./service_parts.ts";
 

@@ -8,7 +8,7 @@ import type { Components } from "../mesh/components.ts";
 import type { JobStats } from "../mesh/jobs.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import type { Neighbour } from "../mesh/neighbours.ts";
-import type { AnyResource } from "../model/resource.ts";
+import type { AnyResource } from "../base/model/resource.ts";
 import type { CallQueue } from "../server/overload/call_queue.ts";
 import type { RunningStreams } from "../server/running_streams.ts";
 import type { Server } from "../server/server.ts";

@@ -6,11 +6,11 @@
  */
 
 import { routesOf } from "../broker/routes.ts";
-import { namedNamespace, realmsOf } from "../model/peer_namespace.ts";
-import { uuid } from "../system/entropy.ts";
-import type { ModuleLoading } from "../system/platform.ts";
-import { MuonError } from "../model/errors.ts";
-import type { AnyResource } from "../model/resource.ts";
+import { namedNamespace, realmsOf } from "../base/model/peer_namespace.ts";
+import { uuid } from "../base/system/entropy.ts";
+import type { ModuleLoading } from "../base/system/platform.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { AnyResource } from "../base/model/resource.ts";
 import { CallQueue } from "../server/overload/call_queue.ts";
 import { RunningStreams } from "../server/running_streams.ts";
 import { createServer, type Server } from "../server/server.ts";
@@ -45,7 +45,7 @@ import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
 import { StoredQueues } from "./stored_queues.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import { finishWork } from "./stop_order.ts";
-import { limitsOf } from "../model/policy.ts";
+import { limitsOf } from "../base/model/policy.ts";
 
 /** After a failed start, handlers have this long to finish events that have already arrived, in ms. */
 const FAILED_START = 1_000;

@@ -8,9 +8,9 @@
 import type { Components } from "../mesh/components.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { deadlineIn } from "../mesh/phases.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
-import { type JobDefinition, storedNameOf } from "../model/job.ts";
-import type { Candidate } from "../model/selection.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { type JobDefinition, storedNameOf } from "../base/model/job.ts";
+import type { Candidate } from "../base/model/selection.ts";
 import { NO_RESPONSE } from "../selector/readiness_probes.ts";
 import { brokerNameOf } from "../events/broker_name.ts";
 import { rankOf } from "../selector/rendezvous.ts";

@@ -6,13 +6,13 @@
  */
 
 import type { OptionalParts } from "../mesh/optional_parts.ts";
-import { type HostPort, parseAddress } from "../system/host_port.ts";
+import { type HostPort, parseAddress } from "../base/system/host_port.ts";
 import { type Settings, withSettings } from "../config/flags.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
-import { hostsProblemOf } from "../rest/web.ts";
-import type { TlsOptions } from "../system/host.ts";
-import type { System } from "../system/platform.ts";
+import { hostsProblemOf } from "./web.ts";
+import type { TlsOptions } from "../base/http/host.ts";
+import type { System } from "../base/system/platform.ts";
 import type { Components } from "../mesh/components.ts";
 import { type PublicPort, publicPort } from "./public_port.ts";
 import { checkTimes } from "./registration.ts";

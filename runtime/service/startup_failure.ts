@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { formatFor, LOG_FORMATS, type LogFormat, machineLogger, noteInLogFile } from "../system/log.ts";
-import { redactCredentials } from "../system/redact.ts";
-import type { Platform, System } from "../system/platform.ts";
-import { StartError } from "../system/start_error.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { formatFor, LOG_FORMATS, type LogFormat, machineLogger, noteInLogFile } from "../base/log/log.ts";
+import { redactCredentials } from "../base/log/redact.ts";
+import type { Platform, System } from "../base/system/platform.ts";
+import { StartError } from "../base/system/start_error.ts";
 import { UsageError } from "../config/usage_error.ts";
 
 /** Statuses that indicate a bug in the program. These errors are thrown, so that the stack trace is shown. */

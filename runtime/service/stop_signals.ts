@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { StopSignal, System } from "../system/platform.ts";
+import type { StopSignal, System } from "../base/system/platform.ts";
 
 /** How long a process may stay alive after a signal has stopped `run`, in ms. After this time it is forced to exit. */
 const FORCED_EXIT_DELAY = 3_000;

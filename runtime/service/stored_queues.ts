@@ -6,7 +6,7 @@
 
 import type { Subscription } from "../broker/broker.ts";
 import { PausableSubscription } from "../broker/pausable_subscription.ts";
-import type { LogFields, Logger } from "../system/log.ts";
+import type { LogFields, Logger } from "../base/log/log.ts";
 import type { SharedWork } from "./shared_work.ts";
 
 /** Returns the part of the given work that this node currently leaves to other nodes. Never rejects. */

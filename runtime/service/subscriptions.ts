@@ -4,15 +4,15 @@
  * @module
  */
 
-import { captureContext } from "../system/async_context.ts";
+import { captureContext } from "../base/system/async_context.ts";
 import type { DeliveryResult, Subscription } from "../broker/broker.ts";
 import { PausableSubscription } from "../broker/pausable_subscription.ts";
 import { brokerOf } from "../broker/routes.ts";
-import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
-import { type ListedQueue, sumOfQueues } from "../model/event.ts";
-import type { Timer } from "../system/clock.ts";
-import { redactCredentials } from "../system/redact.ts";
+import type { ServiceDefinition, SubscriptionDefinition } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { type ListedQueue, sumOfQueues } from "../base/model/event.ts";
+import type { Timer } from "../base/system/clock.ts";
+import { redactCredentials } from "../base/log/redact.ts";
 import { SubscriptionStats } from "../events/event_stats.ts";
 import { eventHandler } from "../events/event_handler.ts";
 import { withoutPostponing } from "../events/postponing.ts";
@@ -34,7 +34,7 @@ import type { ServiceRuntimeOptions } from "./start_options.ts";
 import type { Readiness } from "./readiness.ts";
 import { queueWork, type SharedWork } from "./shared_work.ts";
 import type { StoredQueues } from "./stored_queues.ts";
-import { scoped } from "../system/scopes.ts";
+import { scoped } from "../base/system/scopes.ts";
 
 /** How often to check for subscriptions that cannot receive events, in ms. */
 const PROBLEM_POLL_INTERVAL = 2_000;

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { createService, SILENT } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
-import { sleep } from "../system/clock.ts";
+import { sleep } from "../base/system/clock.ts";
 
 /** Starts a service on a broker that takes 3 s for a subscription, and lets 3 s pass. */
 async function start(topics) {

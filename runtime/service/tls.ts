@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import type { TlsOptions } from "../system/host.ts";
-import type { System, TlsFault } from "../system/platform.ts";
-import { StartError } from "../system/start_error.ts";
-import { isLoopback } from "../system/host_port.ts";
+import { MuonError } from "../base/model/errors.ts";
+import type { TlsOptions } from "../base/http/host.ts";
+import type { System, TlsFault } from "../base/system/platform.ts";
+import { StartError } from "../base/system/start_error.ts";
+import { isLoopback } from "../base/system/host_port.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
 import { Origins, type Setting } from "../config/setting_source.ts";
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Host } from "../system/host.ts";
-import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
+import type { Host } from "../base/http/host.ts";
+import type { Logger } from "../base/log/log.ts";
+import type { System } from "../base/system/platform.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
 import { checkTls, listenTls } from "./tls.ts";

@@ -3,7 +3,7 @@ import { connect } from "node:tls";
 import { test } from "node:test";
 import { ownSystem } from "../../tests/support/own_adapter.ts";
 import { CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
-import { jsonLogger } from "../system/log.ts";
+import { jsonLogger } from "../base/log/log.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { Origins } from "../config/setting_source.ts";
 import { RENEWAL, renewTls } from "./tls_renewal.ts";

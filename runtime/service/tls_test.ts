@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MuonError } from "../model/errors.ts";
+import { MuonError } from "../base/model/errors.ts";
 import { Origins } from "../config/setting_source.ts";
 import { UsageError } from "../config/usage_error.ts";
 import { checkExposure, listenTls } from "./tls.ts";

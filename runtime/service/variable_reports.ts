@@ -5,8 +5,8 @@
  */
 
 import type { TrackedVariables } from "../config/unknown_variables.ts";
-import type { Clock } from "../system/clock.ts";
-import type { Logger } from "../system/log.ts";
+import type { Clock } from "../base/system/clock.ts";
+import type { Logger } from "../base/log/log.ts";
 
 /**
  * How long after the start the unread variables are listed, in ms. This gives resources that are not in `uses` time to

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { type Clock, sleep } from "../system/clock.ts";
-import { checkServiceName } from "../model/definition.ts";
-import { MuonError, type Status, textOf } from "../model/errors.ts";
-import type { Logger } from "../system/log.ts";
-import { CALL_POLICY } from "../model/policy.ts";
+import { type Clock, sleep } from "../base/system/clock.ts";
+import { checkServiceName } from "../base/model/definition.ts";
+import { MuonError, type Status, textOf } from "../base/model/errors.ts";
+import type { Logger } from "../base/log/log.ts";
+import { CALL_POLICY } from "../base/model/policy.ts";
 import { DECISION, expiredText } from "../selector/decision.ts";
 import type { Decision } from "../selector/selector.ts";
 import { MAX_DURATION } from "../config/flag_values.ts";

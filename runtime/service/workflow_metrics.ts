@@ -5,11 +5,11 @@
  */
 
 import type { MeshCore } from "../mesh/mesh_core.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
-import { storedNameOf } from "../model/job.ts";
-import type { WorkflowBacklog, WorkflowInspector } from "../model/workflow.ts";
-import type { Clock } from "../system/clock.ts";
-import { counter, gauge, type Labels } from "../util/metrics_text.ts";
+import type { ServiceDefinition } from "../base/model/definition.ts";
+import { storedNameOf } from "../base/model/job.ts";
+import type { WorkflowBacklog, WorkflowInspector } from "../base/model/workflow.ts";
+import type { Clock } from "../base/system/clock.ts";
+import { counter, gauge, type Labels } from "../base/util/metrics_text.ts";
 import { CachedCount } from "./backlog.ts";
 
 /** The values from which the metrics of one workflow are written. */

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { isKey, isValue, Metadata } from "../model/metadata.ts";
-import type { SpanEnd, SpanStart } from "../model/span.ts";
-import { isSyntheticTrace, traceIdOf, TRACEPARENT } from "../model/trace.ts";
-import type { Logger } from "../system/log.ts";
-import { loadPackage, rethrow } from "../system/packages.ts";
+import { isKey, isValue, Metadata } from "../base/model/metadata.ts";
+import type { SpanEnd, SpanStart } from "../base/model/span.ts";
+import { isSyntheticTrace, traceIdOf, TRACEPARENT } from "../base/model/trace.ts";
+import type { Logger } from "../base/log/log.ts";
+import { loadPackage, rethrow } from "../base/system/packages.ts";
 import { type Attributes, spanAtEnd, spanAtStart } from "./span_conventions.ts";
 
 /** The part of `@opentelemetry/api` that muon uses. */

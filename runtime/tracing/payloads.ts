@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { OpenSpan, PayloadRecorder, PayloadTap, Recent, Span, ValueCodec } from "../model/span.ts";
-import { isSecret, REDACTED } from "../system/redact.ts";
+import type { OpenSpan, PayloadRecorder, PayloadTap, Recent, Span, ValueCodec } from "../base/model/span.ts";
+import { isSecret, REDACTED } from "../base/log/redact.ts";
 import { PayloadText } from "./payload_text.ts";
 
 /** The number of latest calls whose payloads are stored. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { isError } from "../model/errors.ts";
-import type { Metadata } from "../model/metadata.ts";
+import { isError } from "../base/model/errors.ts";
+import type { Metadata } from "../base/model/metadata.ts";
 import type {
   OpenSpan,
   Recent,
@@ -16,17 +16,17 @@ import type {
   SpanEnd,
   SpanRecorder,
   SpanStart,
-} from "../model/span.ts";
-import { isSampled, traceIdOf } from "../model/trace.ts";
-import { importApart } from "../system/async_context.ts";
-import { sleep } from "../system/clock.ts";
-import { jsonLine, type Logger, type LogLine, messageText } from "../system/log.ts";
-import { hasTelemetry } from "../system/packages.ts";
-import type { System } from "../system/platform.ts";
-import { redact, stackOf } from "../system/redact.ts";
-import { untilAborted } from "../util/async.ts";
-import { toHex } from "../util/bytes.ts";
-import { RingBuffer } from "../util/ring.ts";
+} from "../base/model/span.ts";
+import { isSampled, traceIdOf } from "../base/model/trace.ts";
+import { importApart } from "../base/system/async_context.ts";
+import { sleep } from "../base/system/clock.ts";
+import { jsonLine, type Logger, type LogLine, messageText } from "../base/log/log.ts";
+import { hasTelemetry } from "../base/system/packages.ts";
+import type { System } from "../base/system/platform.ts";
+import { redact, stackOf } from "../base/log/redact.ts";
+import { untilAborted } from "../base/util/async.ts";
+import { toHex } from "../base/util/bytes.ts";
+import { RingBuffer } from "../base/util/ring.ts";
 import type { OpenTelemetry, TelemetryOptions, TelemetrySpan } from "./open_telemetry.ts";
 import type { Payloads } from "./payloads.ts";
 

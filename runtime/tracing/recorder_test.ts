@@ -19,11 +19,11 @@ import {
 } from "../../mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
 import { system } from "../../preset.ts";
-import type { Decision } from "../model/selection.ts";
-import type { Recent, Span } from "../model/span.ts";
+import type { Decision } from "../base/model/selection.ts";
+import type { Recent, Span } from "../base/model/span.ts";
 import { debugEntries } from "../server/debug.ts";
-import type { System } from "../system/platform.ts";
-import { PROOF, subjectOf, UserKey } from "../system/user_key.ts";
+import type { System } from "../base/system/platform.ts";
+import { PROOF, subjectOf, UserKey } from "../base/system/user_key.ts";
 
 const home = await mkdtemp(join(tmpdir(), "muon-recorder-"));
 process.env.XDG_STATE_HOME = home;

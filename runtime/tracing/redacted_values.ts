@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isSecret, isSecretField, redact, REDACTED } from "../system/redact.ts";
+import { isSecret, isSecretField, redact, REDACTED } from "../base/log/redact.ts";
 
 const JWT_PATTERN = /\beyJ[\w-]{8,}\.[\w.-]*/g;
 /** The fields that may hold the name of a sibling field `value`, as in a list of headers or in protobuf's `oneof`. */

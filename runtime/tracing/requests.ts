@@ -5,13 +5,13 @@
  * @module
  */
 
-import type { RecordedRequest } from "../model/span.ts";
-import { traceIdOf, validTraceparent } from "../model/trace.ts";
-import type { BareRequest, Peer } from "../system/host.ts";
-import { hasTelemetry } from "../system/packages.ts";
-import type { System } from "../system/platform.ts";
-import { pathOfUrl } from "../system/request_path.ts";
-import { toHex } from "../util/bytes.ts";
+import type { RecordedRequest } from "../base/model/span.ts";
+import { traceIdOf, validTraceparent } from "../base/model/trace.ts";
+import type { BareRequest, Peer } from "../base/http/host.ts";
+import { hasTelemetry } from "../base/system/packages.ts";
+import type { System } from "../base/system/platform.ts";
+import { pathOfUrl } from "../base/http/request_path.ts";
+import { toHex } from "../base/util/bytes.ts";
 
 /** The maximum length of each recorded string, in characters. */
 const MAX_TEXT_LENGTH = 200;

@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { Status } from "../model/errors.ts";
-import type { SpanEnd, SpanStart } from "../model/span.ts";
+import type { Status } from "../base/model/errors.ts";
+import type { SpanEnd, SpanStart } from "../base/model/span.ts";
 
 /** Attributes of a span. */
 export type Attributes = Readonly<Record<string, string | number>>;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ErrorReason } from "../model/error_reason.ts";
+import type { ErrorReason } from "../base/model/error_reason.ts";
 import {
   codeOf,
   type ErrorDetail,
@@ -12,10 +12,10 @@ import {
   type MuonErrorOptions,
   type Status,
   textOf,
-} from "../model/errors.ts";
-import { LIMITS } from "../model/policy.ts";
-import { fromBase64, isBytes, toBase64 } from "../util/bytes.ts";
-import { writeJson } from "../util/json.ts";
+} from "../base/model/errors.ts";
+import { LIMITS } from "../base/model/policy.ts";
+import { fromBase64, isBytes, toBase64 } from "../base/util/bytes.ts";
+import { writeJson } from "../base/util/json.ts";
 
 /** Name of the metadata entry that carries the fields of a muon error that Connect and gRPC do not have. */
 export const MUON_ERROR = "muon-error";

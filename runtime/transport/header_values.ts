@@ -4,8 +4,8 @@
  * @module
  */
 
-import { isValue } from "../model/metadata.ts";
-import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
+import { isValue } from "../base/model/metadata.ts";
+import { fromBase64, text, toBase64, utf8 } from "../base/util/bytes.ts";
 
 const APPLICATION_PREFIX = "application/";
 const PROTOBUF_CONTENT_TYPE = "application/protobuf";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Peer, RequestHead } from "../system/host.ts";
+import type { Peer, RequestHead } from "../base/http/host.ts";
 import type { ServedProtocol } from "./transport.ts";
 
 /** A server that handles HTTP requests. */

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError, withReason } from "../model/errors.ts";
-import type { Metadata } from "../model/metadata.ts";
-import { isTrace, TRACEPARENT } from "../model/trace.ts";
+import { MuonError, withReason } from "../base/model/errors.ts";
+import type { Metadata } from "../base/model/metadata.ts";
+import { isTrace, TRACEPARENT } from "../base/model/trace.ts";
 
 /**
  * Most entries of metadata in the headers of a message. Runtimes limit the number of all headers: Deno's fetch accepts

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
-import { AUTHORITY } from "../model/record/foreign_nodes.ts";
-import type { Node } from "../model/record/record.ts";
-import { isAuthority } from "../system/host_port.ts";
+import { MuonError } from "../base/model/errors.ts";
+import { AUTHORITY } from "../base/model/record/foreign_nodes.ts";
+import type { Node } from "../base/model/record/record.ts";
+import { isAuthority } from "../base/system/host_port.ts";
 
 /**
  * Returns a node's authority as a root URL, or `undefined` if the node has only its address.

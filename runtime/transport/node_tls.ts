@@ -4,10 +4,10 @@
  * @module
  */
 
-import { SERVER_NAMES } from "../model/record/foreign_nodes.ts";
-import type { Node } from "../model/record/record.ts";
-import { withNodeName, withServerNames } from "../system/fetch.ts";
-import type { DialTlsOptions, PeerTlsOptions } from "../system/platform.ts";
+import { SERVER_NAMES } from "../base/model/record/foreign_nodes.ts";
+import type { Node } from "../base/model/record/record.ts";
+import { withNodeName, withServerNames } from "../base/http/fetch.ts";
+import type { DialTlsOptions, PeerTlsOptions } from "../base/system/platform.ts";
 import { authorityUrlOf } from "./node_authority.ts";
 
 /**

@@ -6,11 +6,11 @@
  * @module
  */
 
-import { detailEncoderOf } from "../model/detail_types.ts";
-import { type ErrorDetail, MuonError } from "../model/errors.ts";
-import { concat, isBytes, utf8 } from "../util/bytes.ts";
-import { readJson } from "../util/json.ts";
-import { bytesField, varintField } from "../util/protobuf_fields.ts";
+import { detailEncoderOf } from "../base/model/detail_types.ts";
+import { type ErrorDetail, MuonError } from "../base/model/errors.ts";
+import { concat, isBytes, utf8 } from "../base/util/bytes.ts";
+import { readJson } from "../base/util/json.ts";
+import { bytesField, varintField } from "../base/util/protobuf_fields.ts";
 import { detailJson } from "./error_fields.ts";
 
 /** Encodes a value as the protobuf field with the given number. Throws if the value does not fit the field's type. */

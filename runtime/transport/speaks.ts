@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Node } from "../model/record/record.ts";
+import type { Node } from "../base/model/record/record.ts";
 
 /** Whether a node's record lists a transport, or a protocol, of this name. */
 export function speaksOf({ metadata }: Pick<Node, "metadata">, name: string): boolean {

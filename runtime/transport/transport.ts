@@ -7,12 +7,12 @@
  * @module
  */
 
-import type { Kind } from "../model/endpoint.ts";
-import type { MuonError, Status } from "../model/errors.ts";
-import type { Peer, Protocol } from "../system/host.ts";
-import type { Metadata } from "../model/metadata.ts";
-import type { Node } from "../model/record/record.ts";
-import type { Traced } from "../model/trace.ts";
+import type { Kind } from "../base/model/endpoint.ts";
+import type { MuonError, Status } from "../base/model/errors.ts";
+import type { Peer, Protocol } from "../base/http/host.ts";
+import type { Metadata } from "../base/model/metadata.ts";
+import type { Node } from "../base/model/record/record.ts";
+import type { Traced } from "../base/model/trace.ts";
 import type { Marshal, PackingLimits } from "../codec/codec.ts";
 
 /** What a call sends before its input. */

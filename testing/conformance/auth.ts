@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { createHmac, generateKeyPairSync, sign } from "node:crypto";
 import { describe, test } from "node:test";
 import type { Auth } from "../../os/auth/authenticator.ts";
-import { fromBase64Url, looseText, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
+import { fromBase64Url, looseText, toBase64Url, utf8 } from "../../runtime/base/util/bytes.ts";
 
 /** A token issuer, and a process that verifies the issuer's tokens on a virtual clock. */
 export interface AuthHarness extends AsyncDisposable {
@@ -131,4 +131,4 @@ export function testAuth({ name, create }: AuthSuite): void {
 export type { Account, IssueOptions, NewAccount } from "../../os/auth/auth.ts";
 export type { Auth } from "../../os/auth/authenticator.ts";
 export type { Called, Rule } from "../../os/auth/rules.ts";
-export type { AuthorOptions } from "../../os/changes.ts";
+export type { AuthorOptions } from "../../os/shared/changes.ts";

@@ -6,9 +6,9 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { giveBack } from "../../runtime/util/message_buffer.ts";
+import { giveBack } from "../../runtime/base/util/message_buffer.ts";
 import type { Codec } from "../../runtime/codec/codec.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { ifApplicable, notApplicable } from "./not_applicable.ts";
 
 /** Options of {@link testCodec}. */

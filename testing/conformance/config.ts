@@ -9,8 +9,8 @@ import { randomUUID } from "node:crypto";
 import { describe, test } from "node:test";
 import { type Config, config } from "../../os/config/config.ts";
 import type { ConfigStore } from "../../os/config/store.ts";
-import type { Caller } from "../../runtime/model/context.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { Caller } from "../../runtime/base/model/context.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 
 /** Two processes that share a store. */
 export interface ConfigHarness extends AsyncDisposable {

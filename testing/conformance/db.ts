@@ -9,7 +9,7 @@ import { describe } from "node:test";
 import type { Db, DbAbilities } from "../../os/store/db.ts";
 import type { AnyQuery } from "../../os/store/query.ts";
 import { type Table, table } from "../../os/db/table.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { testDbCompound } from "./db_compound.ts";
 import { testDbDefaults } from "./db_defaults.ts";
 import { testDbOptions } from "./db_options.ts";

@@ -9,8 +9,8 @@ import { describe } from "node:test";
 import { table } from "../../os/db/table.ts";
 import type { DbAbilities } from "../../os/store/db.ts";
 import type { Query } from "../../os/store/query.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { createTestDefiner, type KvSuite, StoreUser } from "./store_user.ts";
 
 interface Ranked {

@@ -12,7 +12,7 @@ import type { Db } from "../../os/store/db.ts";
 import type { KvStep } from "../../os/store/kv.ts";
 import type { Query } from "../../os/store/query.ts";
 import { duplicateField } from "../../os/store/unique.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";
 import { notApplicable } from "./not_applicable.ts";
 import { anyValueSchema, createTestDefiner, StoreUser, UNIMPLEMENTED_ERROR } from "./store_user.ts";

@@ -12,7 +12,7 @@ import { storeWeaknessOf } from "../../os/store/abilities.ts";
 import { kv } from "../../os/kv/bucket.ts";
 import { byUtf8, type Kv, type KvChange, type KvEntry } from "../../os/store/kv.ts";
 import { lock } from "../../os/sync/lock.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import {
   anyValueSchema,
   createTestDefiner,

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { kv } from "../../os/kv/bucket.ts";
 import { lock } from "../../os/sync/lock.ts";
 import { LOCK_QUEUE_SUFFIX } from "../../os/sync/lock_queue.ts";
-import { text } from "../../runtime/util/bytes.ts";
+import { text } from "../../runtime/base/util/bytes.ts";
 import { until } from "./real_time.ts";
 import type { KvSuite } from "./kv.ts";
 import { anyValueSchema, createTestDefiner, StoreUser } from "./store_user.ts";

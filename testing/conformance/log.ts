@@ -88,4 +88,4 @@ export function testLogs(suite: PartSuite<Logs>): void {
 
 // Re-export these types, so that a user's declaration files can name them in inferred types.
 export type { LogQuery } from "../../os/log/log.ts";
-export type { RecordedLine } from "../../runtime/model/span.ts";
+export type { RecordedLine } from "../../runtime/base/model/span.ts";

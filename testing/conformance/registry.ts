@@ -7,8 +7,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { type Registry, renewOrRegister } from "../../runtime/registry/registry.ts";
-import { LACKS } from "../../runtime/model/record/node_endpoints.ts";
-import type { EndpointRecord, Node, ServiceRecord } from "../../runtime/model/record/record.ts";
+import { LACKS } from "../../runtime/base/model/record/node_endpoints.ts";
+import type { EndpointRecord, Node, ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import { shape, watching } from "./registry_watching.ts";
 import { ifApplicable, notApplicable } from "./not_applicable.ts";
 

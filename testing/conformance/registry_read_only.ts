@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { watching } from "./registry_watching.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import { applyEvent } from "../../runtime/registry/hub.ts";
 import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
 

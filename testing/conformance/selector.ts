@@ -6,10 +6,10 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError, type MuonErrorOptions } from "../../runtime/model/errors.ts";
+import { MuonError, type MuonErrorOptions } from "../../runtime/base/model/errors.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
-import { type Random, seeded } from "../../runtime/system/random.ts";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import { type Random, seeded } from "../../runtime/base/system/random.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import type {
   Candidate,

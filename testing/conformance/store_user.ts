@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { connect, type Mesh, MuonError, SILENT } from "../../mod.ts";
 import { type Db, DB_METHODS } from "../../os/store/db.ts";
 import type { Kv } from "../../os/store/kv.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { inMemory } from "../in_memory.ts";
 import { VirtualClock } from "../virtual_clock.ts";

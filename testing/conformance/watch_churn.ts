@@ -6,8 +6,8 @@
  */
 
 import type { Kv } from "../../os/store/kv.ts";
-import { below, seeded } from "../../runtime/system/random.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { below, seeded } from "../../runtime/base/system/random.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { until } from "./real_time.ts";
 import type { KvHarness } from "./store_user.ts";
 

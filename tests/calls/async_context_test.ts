@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { connect as connectHttp2 } from "node:http2";
 import { connect as connectTcp } from "node:net";
 import { after, before, describe, test } from "node:test";
-import type { AnySchema } from "../../runtime/model/schema/schema.ts";
+import type { AnySchema } from "../../runtime/base/schema/schema.ts";
 import { connect, createService, type Interceptor, Method, MuonError } from "../../mod.ts";
 import type { Filter } from "../../runtime/selector/mod.ts";
 import { type Mesh, Service, SILENT, Subscribe } from "../../mod.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { connect, createService, type Interceptor, type Mesh, MuonError, SILENT, system } from "../../mod.ts";
-import type { Platform } from "../../runtime/system/platform.ts";
+import type { Platform } from "../../runtime/base/system/platform.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 
 const memory = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;

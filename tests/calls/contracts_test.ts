@@ -16,7 +16,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import { once, Workflow, workflows } from "../../os/mod.ts";
-import { message, proto } from "../../protobuf/mod.ts";
+import { message, proto } from "../../interop/protobuf/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { CartService, ItemSchema, Shop } from "../fixtures/proto/shop_pb.ts";

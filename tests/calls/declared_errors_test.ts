@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import {
   connect,
   createService,
@@ -14,10 +14,10 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { DECLARED_ERROR_DETAIL, declaredOf } from "../../runtime/model/declared_detail.ts";
+import { DECLARED_ERROR_DETAIL, declaredOf } from "../../runtime/base/model/declared_detail.ts";
 import { declaredError } from "../../runtime/server/declared_error.ts";
-import { lineLogger } from "../../runtime/system/loggers.ts";
-import { seeded } from "../../runtime/system/random.ts";
+import { lineLogger } from "../../runtime/base/log/loggers.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import { inMemory } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { defineWeb } from "../../web/site/mod.ts";

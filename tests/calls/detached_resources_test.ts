@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { type Context, createService, SILENT } from "../../mod.ts";
 import { config, eventHistory, kv, lock, once, table } from "../../os/mod.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { elapse } from "../support/elapse.ts";
 import { twoNodes } from "../support/worlds/shortcuts.ts";

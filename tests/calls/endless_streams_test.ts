@@ -13,8 +13,8 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { IGNORE_CUT_STREAMS, isEndless } from "../../runtime/model/endless.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { IGNORE_CUT_STREAMS, isEndless } from "../../runtime/base/model/endless.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { simulate } from "../../testing.ts";
 
 const MESH = { registry: "file", broker: "memory", log: SILENT };

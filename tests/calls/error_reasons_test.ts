@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { EngineError } from "../../runtime/engine_support/errors.ts";
-import { errorReason, withReason } from "../../runtime/model/errors.ts";
-import { errorForOutside } from "../../runtime/rest/outside_error.ts";
+import { EngineError } from "../../runtime/base/system/server_errors.ts";
+import { errorReason, withReason } from "../../runtime/base/model/errors.ts";
+import { errorForOutside } from "../../web/rest/outside_error.ts";
 import { parseError, stringifyError } from "../../runtime/transport/requests/errors.ts";
 import { failureOf } from "../../toolkit/cli/errors.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";

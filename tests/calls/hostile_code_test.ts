@@ -9,8 +9,8 @@ import {
   MuonError,
   SILENT,
 } from "../../mod.ts";
-import type { EndpointDefinition } from "../../runtime/model/definition.ts";
-import type { AnySchema } from "../../runtime/model/schema/schema.ts";
+import type { EndpointDefinition } from "../../runtime/base/model/definition.ts";
+import type { AnySchema } from "../../runtime/base/schema/schema.ts";
 
 const fail = () => {
   throw new Error("do not read me");

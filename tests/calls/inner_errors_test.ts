@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { connect, type Context, createService, Method, MuonError, Service } from "../../mod.ts";
-import { lineLogger } from "../../runtime/system/loggers.ts";
+import { lineLogger } from "../../runtime/base/log/loggers.ts";
 
 @Service("secret-users")
 class Users {

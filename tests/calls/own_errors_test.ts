@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { allow, kv, once, Workflow, workflows } from "../../os/mod.ts";
-import { hasUnknownOutcome, isRaisedByMuon } from "../../runtime/model/own_errors.ts";
+import { hasUnknownOutcome, isRaisedByMuon } from "../../runtime/base/model/own_errors.ts";
 
 const notes = kv("notes", z.string());
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
 import { connect, contract, createService, lastEventIdOf, MuonError, Service, SILENT } from "../../mod.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { simulate } from "../../testing.ts";
 
 const MESH = { registry: "file", broker: "memory", log: SILENT };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, Method, Service } from "../../mod.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { simulate } from "../../testing.ts";
 
 const TIMED_OUT = { status: "deadline_exceeded" };

@@ -167,7 +167,7 @@ describe("machines in memory", () => {
 
 describe("a virtual machine's fetch", () => {
   test("fetch to a port where nobody listens fails with connection refused", async () => {
-    const { neverConnected } = await import("../../runtime/system/fetch.ts");
+    const { neverConnected } = await import("../../runtime/base/http/fetch.ts");
     const fetch = createVirtualSystem().platform.fetchWith();
     for (const url of ["http://127.0.0.1:1/", "https://127.0.0.1:1/"]) {
       await assert.rejects(fetch(url), (error) => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import {
   bind,
   type Context,

@@ -9,9 +9,13 @@ import { open } from "../../engines/postgres/test_support/brokers.ts";
 import { createService, Service, Subscribe, system, topic } from "../../mod.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { event, kv, Workflow, workflows } from "../../os/mod.ts";
-import { saveStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import {
+  saveStatements,
+  SLOW_POLL_INTERVAL,
+  timeUntilPollTick,
+} from "../../runtime/base/system/poll_tick.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, system } from "../../mod.ts";
 import { kv } from "../../os/mod.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import { without } from "../../tools/programs.ts";
 import type { Setup } from "../../tools/servers/kind.ts";
 import { startServer } from "../../tools/servers/server.ts";

@@ -1,7 +1,7 @@
 /** Services find and call each other, and watches go on, whichever member of a cluster is dead or silent. */
 import { test } from "node:test";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { CLUSTERS, startCluster } from "../../tools/servers/clusters.ts";

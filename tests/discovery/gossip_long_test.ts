@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { machinePeers } from "../../adapters/net/peers.ts";
 import { machineEntropy } from "../../adapters/machine/random.ts";
-import { parseAddress } from "../../runtime/system/host_port.ts";
+import { parseAddress } from "../../runtime/base/system/host_port.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";

@@ -6,7 +6,7 @@ import { Hono } from "hono";
 import * as z from "zod";
 import { type Context, createService, fetchHandler, Method, Service } from "../../mod.ts";
 import { cached, once } from "../../os/mod.ts";
-import { clientAddressOf } from "../../runtime/system/peer_address.ts";
+import { clientAddressOf } from "../../runtime/base/http/peer_address.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { defineWeb } from "../../web/site/mod.ts";

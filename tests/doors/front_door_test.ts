@@ -13,7 +13,7 @@ import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
 import { accountOf, allow, allowAnyone, allowPublic, auth } from "../../os/mod.ts";
 import { serveOs } from "../../os/services.ts";
-import { redact } from "../../runtime/system/redact.ts";
+import { redact } from "../../runtime/base/log/redact.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon, startMuon } from "../support/command.ts";
 import { defineWeb } from "../../web/site/mod.ts";

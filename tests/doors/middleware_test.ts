@@ -14,7 +14,7 @@ import { etag } from "hono/etag";
 import { secureHeaders } from "hono/secure-headers";
 import { WebSocket } from "ws";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { cached, once as onlyOnce } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";

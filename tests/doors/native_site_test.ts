@@ -17,7 +17,7 @@ import { streamText } from "hono/streaming";
 import { WebSocket } from "ws";
 import { z } from "zod";
 import { jsonLogger, Method, Service, system } from "../../mod.ts";
-import { below, seeded } from "../../runtime/system/random.ts";
+import { below, seeded } from "../../runtime/base/system/random.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { proxy } from "../../web/gateway/mod.ts";

@@ -1,7 +1,7 @@
 /** No entry point starts, looks healthy, and then refuses its domain. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge, leanEdge, withRoutes } from "../../edge.ts";
+import { edge, leanEdge, withRoutes } from "../../edge/mod.ts";
 import { connect, createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { createGateway } from "../../web/gateway/mod.ts";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocket, WebSocketServer } from "ws";
-import { system as edgeSystem } from "../../edge.ts";
+import { system as edgeSystem } from "../../edge/mod.ts";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { allow, allowPublic, auth } from "../../os/mod.ts";
 import { RECHECK_INTERVAL } from "../../runtime/server/rechecks.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { connect, createService } from "../../mod.ts";
-import { jsonLogger } from "../../runtime/system/log.ts";
+import { jsonLogger } from "../../runtime/base/log/log.ts";
 import { definition } from "../support/worlds/service_world.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 

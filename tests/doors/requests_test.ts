@@ -5,7 +5,7 @@ import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { z } from "zod";
 import { type Context, createService, definitionOf, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { proto } from "../../protobuf/mod.ts";
+import { proto } from "../../interop/protobuf/mod.ts";
 import { Mirror } from "../fixtures/proto/fields_pb.ts";
 import { startMuon } from "../support/command.ts";
 import { rawRequest } from "../support/raw_http.ts";

@@ -8,7 +8,7 @@ import { Hono } from "hono";
 import { cors } from "hono/cors";
 import { streamText } from "hono/streaming";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { createService, fetchHandler, jsonLogger, Method, Service, SILENT, Subscribe } from "../../mod.ts";
 import { kv, setTokenCookie, transaction } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { Hono } from "hono";
 import { validator } from "hono/validator";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { Method, Service, SILENT } from "../../mod.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { defineWeb, typedCalls } from "../../web/site/mod.ts";

@@ -11,7 +11,7 @@ import { z } from "zod";
 import { createService, Method, Service, SILENT, Subscribe, system } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { apiDoor, doorAt, HAS_NATIVE_SERVER, publicDoor } from "../support/doors.ts";

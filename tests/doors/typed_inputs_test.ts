@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { Method, Service, SILENT } from "../../mod.ts";
-import { seeded } from "../../runtime/system/random.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { fetchDoor } from "../support/doors.ts";

@@ -7,7 +7,7 @@ import { HTTPException } from "hono/http-exception";
 import { methodOverride } from "hono/method-override";
 import { z } from "zod";
 import { contract } from "../../decorators/contract.ts";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { defineWeb, openApiDocument, typedCalls } from "../../web/site/mod.ts";

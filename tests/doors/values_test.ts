@@ -7,7 +7,7 @@ import { Hono } from "hono";
 import { z } from "zod";
 import { Method, Service } from "../../mod.ts";
 import { Workflow } from "../../os/mod.ts";
-import { seeded } from "../../runtime/system/random.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { defineWeb, typedCalls } from "../../web/site/mod.ts";

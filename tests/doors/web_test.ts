@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { Hono } from "hono";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { clientAddressOf, defineWeb, openApiDocument, staticFiles, typedCalls } from "../../web/site/mod.ts";

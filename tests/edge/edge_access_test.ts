@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
-import { edge, Method, Service, Subscribe, system } from "../../edge.ts";
+import { edge, Method, Service, Subscribe, system } from "../../edge/mod.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
-import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
-import { SILENT } from "../../runtime/system/log.ts";
+import { EDGE_PROOF, EdgeKey } from "../../runtime/base/system/edge_key.ts";
+import { SILENT } from "../../runtime/base/log/log.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { hosted } from "../support/edge.ts";

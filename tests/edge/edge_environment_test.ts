@@ -1,10 +1,10 @@
 /** An isolate outlives its `env`: Cloudflare keeps it through a deployment that changes only secrets or bindings. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fromEnv, Method, Service } from "../../edge.ts";
+import { fromEnv, Method, Service } from "../../edge/mod.ts";
 import { limit } from "../../os/mod.ts";
-import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
-import { lineLogger, SILENT } from "../../runtime/system/log.ts";
+import { EDGE_PROOF, EdgeKey } from "../../runtime/base/system/edge_key.ts";
+import { lineLogger, SILENT } from "../../runtime/base/log/log.ts";
 import { webClock } from "../../adapters/workers/clock.ts";
 import { openEdge } from "../support/edge.ts";
 

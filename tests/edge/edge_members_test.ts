@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { edge, leanEdge, Method, Service, Subscribe, withCalls, withRoutes } from "../../edge.ts";
+import { edge, leanEdge, Method, Service, Subscribe, withCalls, withRoutes } from "../../edge/mod.ts";
 import { createService } from "../../mod.ts";
 import { limit } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { MAX_LOOKUP_AGE } from "../../runtime/edge/lookups.ts";
-import { EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../../runtime/system/edge_key.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { MAX_LOOKUP_AGE } from "../../edge/core/lookups.ts";
+import { EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../../runtime/base/system/edge_key.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { hosted } from "../support/edge.ts";
 

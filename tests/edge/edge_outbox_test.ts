@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
-import { type Context, Method, Service, system, topic } from "../../edge.ts";
+import { type Context, Method, Service, system, topic } from "../../edge/mod.ts";
 import memory from "../../os/store/drivers/memory.ts";
 import { event, kv } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";

@@ -5,11 +5,20 @@ import { test } from "node:test";
 import { canWarmUp } from "../../adapters/workers/hosting.ts";
 import { headOf } from "../../adapters/workers/request.ts";
 import { createSystem } from "../../adapters/workers/mod.ts";
-import { definitionOf, edge, ipOf, Method, MuonError, Service, Subscribe, withRoutes } from "../../edge.ts";
+import {
+  definitionOf,
+  edge,
+  ipOf,
+  Method,
+  MuonError,
+  Service,
+  Subscribe,
+  withRoutes,
+} from "../../edge/mod.ts";
 import { limit } from "../../os/mod.ts";
-import { calls } from "../../runtime/edge/parts.ts";
-import { warmUp } from "../../runtime/edge/warm_up.ts";
-import { lineLogger, SILENT } from "../../runtime/system/log.ts";
+import { calls } from "../../edge/core/parts.ts";
+import { warmUp } from "../../edge/core/warm_up.ts";
+import { lineLogger, SILENT } from "../../runtime/base/log/log.ts";
 import { openEdge } from "../support/edge.ts";
 
 const CONTEXT = { waitUntil() {} };

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { edge, Method, MuonError, Service } from "../../edge.ts";
+import { edge, Method, MuonError, Service } from "../../edge/mod.ts";
 import { connect, SILENT } from "../../mod.ts";
 import { auth, event, kv, osCredentials, table, traces } from "../../os/mod.ts";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";

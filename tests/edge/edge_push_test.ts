@@ -4,11 +4,11 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
-import { leanEdge, Method, Service, Subscribe, withEvents } from "../../edge.ts";
+import { leanEdge, Method, Service, Subscribe, withEvents } from "../../edge/mod.ts";
 import { SILENT } from "../../mod.ts";
 import { limit, traces } from "../../os/mod.ts";
-import { PUSH_ROUTE, signAnnouncement, verifiedAnnouncement } from "../../runtime/edge/push_wire.ts";
-import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
+import { PUSH_ROUTE, signAnnouncement, verifiedAnnouncement } from "../../edge/bridge/wire.ts";
+import { EDGE_PROOF, EdgeKey } from "../../runtime/base/system/edge_key.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { edgeSystem, SECRET } from "../support/worlds/edge_system.ts";
 import { openEdge } from "../support/edge.ts";

@@ -18,7 +18,7 @@ import { pathToFileURL } from "node:url";
 import { connect, createService, type Mesh, type MuonError, type Service } from "../../mod.ts";
 import { auth, osCredentials } from "../../os/mod.ts";
 import { serveOs } from "../../os/services.ts";
-import { SILENT } from "../../runtime/system/log.ts";
+import { SILENT } from "../../runtime/base/log/log.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
 import { forEdge } from "../../tools/build/edge.ts";
@@ -338,8 +338,8 @@ if (currentRuntime() === "node") {
         stdin: { contents, loader: "ts", resolveDir: folder },
         alias: {
           "@muon/muon": join(folder, "muon", "mod.js"),
-          "@muon/muon/edge": join(folder, "muon", "edge.js"),
-          "@muon/muon/cloudflare": join(folder, "muon", "os", "cloudflare", "mod.js"),
+          "@muon/muon/edge": join(folder, "muon", "edge", "mod.js"),
+          "@muon/muon/cloudflare": join(folder, "muon", "edge", "cloudflare", "mod.js"),
           "@muon/muon/web": join(folder, "muon", "web", "site", "mod.js"),
           zod: join(ROOT, "node_modules", "zod", "index.js"),
         },

@@ -12,9 +12,9 @@ import {
   type Registry,
   Service,
   system,
-} from "../../edge.ts";
+} from "../../edge/mod.ts";
 import { createPolledRegistry, type PolledBackend, type ServiceRecord } from "../../plugin.ts";
-import { type Logger, SILENT } from "../../runtime/system/log.ts";
+import { type Logger, SILENT } from "../../runtime/base/log/log.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 

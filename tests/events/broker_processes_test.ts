@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { createHttpBroker, type HttpBroker } from "../../runtime/broker/http/http.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { createFileRegistry } from "../../runtime/registry/file/file.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { until } from "../../testing/conformance/real_time.ts";

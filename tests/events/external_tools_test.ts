@@ -10,7 +10,7 @@ import { connect, createService, SILENT } from "../../mod.ts";
 import { routesOf } from "../../runtime/broker/routes.ts";
 import { ExternalBroker } from "../../runtime/events/external/external_broker.ts";
 import { system } from "../../preset.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { assertGolden, runMuon } from "../support/command.ts";

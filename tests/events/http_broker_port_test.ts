@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { createHttpBroker, type HttpBroker, type HttpBrokerOptions } from "../../runtime/broker/http/http.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import type { Host } from "../../runtime/system/host.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import type { Host } from "../../runtime/base/http/host.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { messageOf, testBroker } from "../../testing/conformance/broker.ts";

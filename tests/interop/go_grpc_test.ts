@@ -16,8 +16,8 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { message } from "../../protobuf/mod.ts";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import { message } from "../../interop/protobuf/mod.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import { without } from "../../tools/programs.ts";
 import { buildGo, GoPeer } from "./go.ts";
 

@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { serveNet } from "../../adapters/net/net_host.ts";
-import { limitsOf } from "../../runtime/model/policy.ts";
-import type { HostOptions } from "../../runtime/system/host.ts";
+import { limitsOf } from "../../runtime/base/model/policy.ts";
+import type { HostOptions } from "../../runtime/base/http/host.ts";
 import { without } from "../../tools/programs.ts";
 import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { spawnProgram } from "../support/processes.ts";

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { connect, SILENT } from "../../mod.ts";
-import { seeded } from "../../runtime/system/random.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { psql } from "../../tools/servers/postgres.ts";

@@ -8,8 +8,8 @@
 import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isUnavailable, type Kv, type KvStep } from "../../os/store/kv.ts";
-import { below, type Random, seeded } from "../../runtime/system/random.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { below, type Random, seeded } from "../../runtime/base/system/random.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import type { Server } from "../../tools/servers/server.ts";
 import { buildGo } from "../interop/go.ts";

@@ -6,7 +6,7 @@ import { anyPack } from "@bufbuild/protobuf/wkt";
 import { z } from "zod";
 import { connect, type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { kv, table } from "../../os/mod.ts";
-import { message } from "../../protobuf/mod.ts";
+import { message } from "../../interop/protobuf/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { FieldsSchema } from "../fixtures/proto/fields_pb.ts";
 import { ItemSchema } from "../fixtures/proto/shop_pb.ts";

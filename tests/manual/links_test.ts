@@ -16,9 +16,10 @@ import { pathsIn } from "../../tools/files.ts";
 const SOURCE_FOLDERS = [
   "adapters",
   "decorators",
+  "edge",
   "engines",
+  "interop",
   "os",
-  "protobuf",
   "runtime",
   "testing",
   "tests",

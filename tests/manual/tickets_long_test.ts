@@ -4,7 +4,7 @@
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { PACKAGE_NAMES } from "../../runtime/system/packages.ts";
+import { PACKAGE_NAMES } from "../../runtime/base/system/packages.ts";
 import { without } from "../../tools/programs.ts";
 import { writeZone } from "../../tools/servers/dns.ts";
 import { askKubernetes } from "../../tools/servers/kubernetes.ts";

@@ -18,8 +18,8 @@ import {
   topic,
 } from "../../mod.ts";
 import { config, event, Every, kv, Workflow } from "../../os/mod.ts";
-import { isCallersMistake } from "../../runtime/model/call_stats.ts";
-import { STATUSES } from "../../runtime/model/status.ts";
+import { isCallersMistake } from "../../runtime/base/model/call_stats.ts";
+import { STATUSES } from "../../runtime/base/model/status.ts";
 import { inMemory } from "../../testing.ts";
 import { COMMANDS } from "../../toolkit/cli/commands.ts";
 import { RequestStats } from "../../toolkit/serving/request_stats.ts";

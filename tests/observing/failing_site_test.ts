@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Hono } from "hono";
 import { createService, fetchHandler, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { limit } from "../../os/mod.ts";
-import { EngineError } from "../../runtime/engine_support/errors.ts";
+import { EngineError } from "../../runtime/base/system/server_errors.ts";
 import { inMemory } from "../../testing.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { runMuon } from "../support/command.ts";

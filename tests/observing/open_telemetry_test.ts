@@ -13,7 +13,7 @@ import {
 } from "@opentelemetry/sdk-trace";
 import { Hono } from "hono";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import {
   connect,
   type Context,
@@ -27,7 +27,7 @@ import {
   system,
 } from "../../mod.ts";
 import { event, Every, kv, workflows } from "../../os/mod.ts";
-import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
+import { PROOF, subjectOf, UserKey } from "../../runtime/base/system/user_key.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { contextOf, defineWeb } from "../../web/site/mod.ts";

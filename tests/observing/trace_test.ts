@@ -12,7 +12,7 @@ import {
   Subscribe,
   topic,
 } from "../../mod.ts";
-import { traceIdOf } from "../../runtime/model/trace.ts";
+import { traceIdOf } from "../../runtime/base/model/trace.ts";
 import { openEdge } from "../support/edge.ts";
 
 const packed = topic("trace.packed", z.object({ id: z.string() }));

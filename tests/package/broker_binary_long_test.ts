@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { PACKAGE_NAMES } from "../../runtime/system/packages.ts";
+import { PACKAGE_NAMES } from "../../runtime/base/system/packages.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT, RUNTIMES } from "../../tools/runtimes.ts";
 import { emulatorVariables } from "../../tools/servers/pubsub.ts";

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { cp } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { PACKAGE_NAMES } from "../../runtime/system/packages.ts";
+import { PACKAGE_NAMES } from "../../runtime/base/system/packages.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { blockWith, Project } from "../support/project.ts";
 

@@ -36,11 +36,11 @@ async function loadedWith(
 const DEFAULTS = [
   "mod.ts",
   "runtime/registry/file/file.ts",
-  "runtime/broker/sqlite/sqlite.ts",
+  "engines/sqlite/broker/sqlite.ts",
   "runtime/transport/ws/ws.ts",
   "runtime/transport/http/http.ts",
-  "runtime/transport/mucp/mucp.ts",
-  "runtime/transport/grpc/grpc.ts",
+  "interop/go_micro/mucp/mucp.ts",
+  "interop/grpc/grpc.ts",
   "adapters/node/mod.ts",
 ];
 
@@ -48,7 +48,7 @@ test("a service that uses the defaults loads no code of other registries and bro
   const loaded = await loadedWith(DEFAULTS);
   assert.ok(loaded.has("runtime/transport/http/server.ts"));
   const others = [...loaded].filter((file) =>
-    /^engines|^toolkit|^web|protobuf\/|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|runtime\/http2|(mucp|grpc)\/(server|connection)/
+    /^engines\/(?!sqlite\/(broker|client)|shared\/data_loss)|^toolkit|^web|^edge|protobuf\/|^testing|mdns|registry\/(memory|denokv)|broker\/(memory|http)|http2\/|(mucp|grpc)\/(internal\/)?(server|connection)/
       .test(
         file,
       )
@@ -58,7 +58,10 @@ test("a service that uses the defaults loads no code of other registries and bro
 
 test("importing muon loads the default plugins but the broker, so that a start waits for no further files", async () => {
   const loaded = await loadedWith(["mod.ts"]);
-  assert.deepEqual(DEFAULTS.filter((file) => /registry|transport/.test(file) && !loaded.has(file)), []);
+  assert.deepEqual(
+    DEFAULTS.filter((file) => /registry|transport|interop/.test(file) && !loaded.has(file)),
+    [],
+  );
   assertSize("source: modules that mod.ts loads", loaded.size);
 });
 
@@ -75,7 +78,7 @@ test("importing the OS loads only the decorator and the client of workflows, and
 test("importing the OS does not load the delivery of events to the edge, which only muon.event runs", async () => {
   const loaded = [...await loadedWith(["os/mod.ts"])];
   assert.ok(loaded.includes("os/event/history.ts"));
-  assert.deepEqual(loaded.filter((file) => file.startsWith("os/event/edge_")), []);
+  assert.deepEqual(loaded.filter((file) => /^edge\/bridge\/(directory|pushes|site)/.test(file)), []);
 });
 
 test("a bundle imports only those of Node's modules that load quickly on Bun", async () => {
@@ -92,12 +95,12 @@ test("a bundle imports only those of Node's modules that load quickly on Bun", a
 });
 
 test("a bundle for the edge has no packed CBOR", async () => {
-  const bundled = [...await loadedWith(["edge.ts"], undefined, ALL_IMPORTS)];
+  const bundled = [...await loadedWith(["edge/mod.ts"], undefined, ALL_IMPORTS)];
   assert.ok(bundled.includes("runtime/codec/cbor/cbor.ts"));
   assert.deepEqual(bundled.filter((file) => file.startsWith("runtime/codec/packed/")), []);
 });
 
 test("the test entry loads the default plugins, as a virtual clock does not wait for an import", async () => {
   const loaded = await loadedWith(["testing.ts"]);
-  assert.deepEqual(DEFAULTS.filter((file) => file.startsWith("runtime/") && !loaded.has(file)), []);
+  assert.deepEqual(DEFAULTS.filter((file) => !/^(mod|adapters)/.test(file) && !loaded.has(file)), []);
 });

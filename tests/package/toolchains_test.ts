@@ -10,7 +10,7 @@ import process from "node:process";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { build, stop } from "esbuild";
-import { PACKAGE_NAMES } from "../../runtime/system/packages.ts";
+import { PACKAGE_NAMES } from "../../runtime/base/system/packages.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 
 const folder = await mkdtemp(join(tmpdir(), "muon-toolchains-"));

@@ -37,14 +37,14 @@ const SUITES = [
 const OWN_SUITES = {
   deno: [],
   bun: [
-    { file: "runtime/broker/sqlite/sqlite_test.ts", only: "backup" },
+    { file: "engines/sqlite/broker/sqlite_test.ts", only: "backup" },
     { file: "tests/process/environment_test.ts", only: "no proxy" },
     { file: "tests/transports/large_messages_test.ts" },
     { file: "tests/transports/own_host_test.ts", only: "refuses a subprotocol" },
     { file: "tests/transports/tls_test.ts", only: "by its address|suggest TLS|sends its certificate" },
     { file: "toolkit/dashboard/server_test.ts" },
   ],
-  node: [{ file: "runtime/broker/sqlite/sqlite_test.ts" }],
+  node: [{ file: "engines/sqlite/broker/sqlite_test.ts" }],
 };
 
 /** Downloads a version of a runtime, and returns the path of its binary. */

@@ -10,8 +10,10 @@ import { ROOT } from "../../tools/runtimes.ts";
 const paths = await pathsIn(ROOT);
 
 test("no statement for SQLite has a numbered parameter, which Node 22.18 and 24.2 cannot bind", async () => {
-  const sources = paths.filter((path) => /^(os|runtime|adapters)\/.*sql.*(?<!_test)\.ts$/.test(path));
-  assert.ok(sources.includes("runtime/broker/sqlite/store.ts"));
+  const sources = paths.filter((path) =>
+    /^(os|runtime|adapters|engines(?=\/sqlite)|edge)\/.*sql.*(?<!_test)\.ts$/.test(path)
+  );
+  assert.ok(sources.includes("engines/sqlite/broker/store.ts"));
   for (const path of sources) {
     assert.doesNotMatch(await readFile(join(ROOT, path), "utf8"), /[ =<>(]\?\d/, path);
   }

@@ -8,9 +8,9 @@ import { test } from "node:test";
 import { currentRuntime, runCommand } from "../../tools/runtimes.ts";
 import { spawnProgram } from "../support/processes.ts";
 import { NEEDS_POSIX, systemError } from "../support/systems.ts";
-import { loadOnce } from "../../runtime/util/async.ts";
+import { loadOnce } from "../../runtime/base/util/async.ts";
 import { loadPlugin } from "../../runtime/config/plugin_catalog.ts";
-import { fileError } from "../../runtime/broker/sqlite/writer.ts";
+import { fileError } from "../../engines/sqlite/client/writer.ts";
 
 async function errorsWithout(what, spare = 0) {
   const cwd = await mkdtemp(join(tmpdir(), "muon-refused-"));

@@ -1,7 +1,7 @@
 /** The option `edition` has no effect. Records and descriptions name the edition for gateways of 0.1.0. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { createService, definitionOf, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
 import { Workflow } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";

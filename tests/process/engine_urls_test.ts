@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { definePlugin } from "../../plugin.ts";
-import { EdgeSettings } from "../../runtime/edge/settings.ts";
+import { EdgeSettings } from "../../edge/core/settings.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";
 

@@ -16,7 +16,7 @@ import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";
 import { projectNamespace } from "../../toolkit/cli/project.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
-import { SILENT } from "../../runtime/system/log.ts";
+import { SILENT } from "../../runtime/base/log/log.ts";
 import { serverOrSkip } from "../support/server.ts";
 
 const [nats, redis, etcd, postgres] = await Promise.all(

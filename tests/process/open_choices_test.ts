@@ -1,7 +1,7 @@
 /** A program that leaves a choice open, or has an unknown option, does not start. The error says what to write. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { createService, definitionOf, Method, Service, SILENT, Subscribe } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 

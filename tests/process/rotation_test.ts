@@ -16,8 +16,8 @@ import { KubernetesClient } from "../../engines/kubernetes/client/kubernetes.ts"
 import { connectNats } from "../../engines/nats/client/nats.ts";
 import { loadPostgres, PostgresClient } from "../../engines/postgres/client/postgres.ts";
 import { readPostgresAddress } from "../../engines/postgres/client/address.ts";
-import { SILENT } from "../../runtime/system/log.ts";
-import { providePackages } from "../../runtime/system/packages.ts";
+import { SILENT } from "../../runtime/base/log/log.ts";
+import { providePackages } from "../../runtime/base/system/packages.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";

@@ -15,7 +15,7 @@ const details = [
 ];
 
 async function load(folder) {
-  const paths = ["mod.ts", "protobuf/mod.ts"].map((path) => pathToFileURL(join(folder, path)).href);
+  const paths = ["mod.ts", "interop/protobuf/mod.ts"].map((path) => pathToFileURL(join(folder, path)).href);
   const [muon, { proto }] = await Promise.all(paths.map((path) => import(path)));
   const { CartService } = await import("../fixtures/proto/shop_pb.ts");
   return { ...muon, cart: proto(CartService), options: { registry: "memory", log: muon.SILENT } };

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { LIMITS } from "../../runtime/model/policy.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { openStreams, startFeed } from "../support/feed.ts";
 import { lastRelease } from "../support/releases.ts";

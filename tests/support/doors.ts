@@ -7,7 +7,7 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { createService, type Peer, type ServiceOptions, SILENT, system } from "../../mod.ts";
 import { webOptionsOf } from "../../web/site/define.ts";
 import { defineWeb, type Web } from "../../web/site/mod.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Edge, edge, type EdgeOptions, type EdgeSettings, system } from "../../edge.ts";
+import { type Edge, edge, type EdgeOptions, type EdgeSettings, system } from "../../edge/mod.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import type { System } from "../../plugin.ts";

@@ -7,8 +7,8 @@
 import { connect, system } from "../../mod.ts";
 import type { Kv } from "../../os/store/kv.ts";
 import { stores } from "../../os/kv/stores.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
-import { text } from "../../runtime/util/bytes.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
+import { text } from "../../runtime/base/util/bytes.ts";
 import { withStore } from "./stores.ts";
 
 /** The store of a process of its own, with what it has logged. `env`: all its variables. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Metadata } from "../../runtime/model/metadata.ts";
-import { readTrace, TRACE_BYTES } from "../../runtime/model/trace.ts";
+import type { Metadata } from "../../runtime/base/model/metadata.ts";
+import { readTrace, TRACE_BYTES } from "../../runtime/base/model/trace.ts";
 import * as frames from "../../runtime/transport/muon_v1/frames.ts";
 import { KeysIn, RoutesIn } from "../../runtime/transport/muon_v1/header_table.ts";
 import { ProtocolError, Reader } from "../../runtime/transport/muon_v1/reader.ts";

@@ -6,7 +6,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { machineClock } from "../../adapters/machine/clock.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 
 /** How often to poll with {@link manualTime}, in real ms. Each `advance` takes that long. */
 export const POLL = 20;

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { connect, createService, jsonLogger, type MeshOptions, type Resource, system } from "../../mod.ts";
 import { type OsPart, serveOs } from "../../os/services.ts";
-import { seeded } from "../../runtime/system/random.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import type { PartHarness } from "../../testing/conformance/part.ts";
 import { runningClock } from "./running_clock.ts";
 import { VirtualCluster } from "./worlds/virtual_cluster.ts";

@@ -5,7 +5,7 @@
  */
 
 import process from "node:process";
-import type { System } from "../../runtime/system/platform.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 
 /** The current runtime. */
 export const runtime: "deno" | "bun" | "node" = process.versions.deno !== undefined

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
+import { PROOF, subjectOf, UserKey } from "../../runtime/base/system/user_key.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import type { AuthWorld } from "./worlds/auth_world.ts";
 

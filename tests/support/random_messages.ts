@@ -5,8 +5,8 @@
  */
 
 import { type DescField, ScalarType } from "@bufbuild/protobuf";
-import type { Fields } from "../../runtime/protobuf/message_type.ts";
-import { below, type Random } from "../../runtime/system/random.ts";
+import type { Fields } from "../../interop/protobuf/derived/message_type.ts";
+import { below, type Random } from "../../runtime/base/system/random.ts";
 import { FieldsSchema } from "../fixtures/proto/fields_pb.ts";
 
 function pick<T>(random: Random, choices: readonly T[]): T {

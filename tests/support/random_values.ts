@@ -4,7 +4,7 @@
  * @module
  */
 
-import { below, type Random, seeded } from "../../runtime/system/random.ts";
+import { below, type Random, seeded } from "../../runtime/base/system/random.ts";
 
 class Money {
   cents = 150;

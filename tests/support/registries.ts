@@ -7,8 +7,8 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Registry } from "../../runtime/registry/registry.ts";
-import { lineLogger, type Logger } from "../../runtime/system/log.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import { lineLogger, type Logger } from "../../runtime/base/log/log.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import type { RegistryHarness } from "../../testing/conformance/registry.ts";
 import { type RegistryWatch, watching } from "../../testing/conformance/registry_watching.ts";
 import { until } from "../../testing/conformance/real_time.ts";

@@ -6,8 +6,8 @@
 
 import { machineClock } from "../../adapters/machine/clock.ts";
 import { system } from "../../preset.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 
 /** Time between two readings while nothing else happens, in ms. */
 const BEAT = 10;

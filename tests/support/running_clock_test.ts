@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { runningClock } from "./running_clock.ts";
 
 test("a timer does not count the time in which the process stood still", async () => {

@@ -14,9 +14,9 @@ import {
   createSqliteBroker,
   type SqliteBroker,
   type SqliteBrokerOptions,
-} from "../../runtime/broker/sqlite/sqlite.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { seeded } from "../../runtime/system/random.ts";
+} from "../../engines/sqlite/broker/sqlite.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { NEEDS_POSIX } from "./systems.ts";

@@ -5,9 +5,9 @@
  */
 
 import { setImmediate } from "node:timers/promises";
-import { type LogFields, type Logger, SILENT } from "../../runtime/system/log.ts";
+import { type LogFields, type Logger, SILENT } from "../../runtime/base/log/log.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import type { Timer } from "../../runtime/system/clock.ts";
+import type { Timer } from "../../runtime/base/system/clock.ts";
 
 /** A virtual clock that lets all work without I/O finish before and after each timer. */
 export class SteppedClock extends VirtualClock {

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type MeshOptions, SILENT, system } from "../../mod.ts";
 import { databases } from "../../os/db/databases.ts";
 import { stores } from "../../os/kv/stores.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 import { inMemory } from "../../testing.ts";
 import { type KvHarness, type KvSuite, testKv } from "../../testing/conformance/kv.ts";
 import { testLock } from "../../testing/conformance/lock.ts";

@@ -17,7 +17,7 @@ import { after, before, describe, test } from "node:test";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { connect, createService, SILENT } from "../../mod.ts";
 import { COMPRESSED, envelope } from "../../runtime/transport/http/envelope.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { type Item, Shop } from "../fixtures/proto/shop_pb.ts";
 import { ProtoShop, ShopService } from "../fixtures/proto_shop.ts";
 

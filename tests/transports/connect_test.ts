@@ -50,7 +50,7 @@ import {
   type ServiceDefinition,
   SILENT,
 } from "../../mod.ts";
-import { keepAbortable } from "../../runtime/system/fetch.ts";
+import { keepAbortable } from "../../runtime/base/http/fetch.ts";
 import { runtime } from "../support/own_adapter.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { until } from "../../testing/conformance/real_time.ts";

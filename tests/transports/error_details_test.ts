@@ -11,7 +11,7 @@ import {
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { createService, MuonError, SILENT } from "../../mod.ts";
-import { text, toHex } from "../../runtime/util/bytes.ts";
+import { text, toHex } from "../../runtime/base/util/bytes.ts";
 import { ItemSchema, OfferSchema, Shop } from "../fixtures/proto/shop_pb.ts";
 import { ShopService } from "../fixtures/proto_shop.ts";
 

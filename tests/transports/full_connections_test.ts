@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { system } from "../../mod.ts";
 import { PROGRESS_CHECK_INTERVAL } from "../../runtime/client/unanswered_calls.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { createMemoryTransport } from "../../runtime/transport/memory/memory.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { openStreams, startFeed } from "../support/feed.ts";

@@ -5,8 +5,15 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
 import { connect, SILENT } from "../../mod.ts";
-import { Flag, Frame, FRAME_HEADER, PREFACE, readUint32, Setting } from "../../runtime/http2/frames.ts";
-import { concat, EMPTY, utf8 } from "../../runtime/util/bytes.ts";
+import {
+  Flag,
+  Frame,
+  FRAME_HEADER,
+  PREFACE,
+  readUint32,
+  Setting,
+} from "../../runtime/base/http/http2/frames.ts";
+import { concat, EMPTY, utf8 } from "../../runtime/base/util/bytes.ts";
 import { block, frame, setting, uint32s } from "../support/fakes/http2.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;

@@ -14,7 +14,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import type { System } from "../../plugin.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { simulate } from "../../testing.ts";
 import { runtime } from "../support/own_adapter.ts";
 import { ProtoShop } from "../fixtures/proto_shop.ts";

@@ -9,8 +9,8 @@ import { setTimeout } from "node:timers/promises";
 import { Hono } from "hono";
 import { serveNet } from "../../adapters/net/net_host.ts";
 import { createService, SILENT } from "../../mod.ts";
-import { Frame, PREFACE } from "../../runtime/http2/frames.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { Frame, PREFACE } from "../../runtime/base/http/http2/frames.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { ProtoShop } from "../fixtures/proto_shop.ts";
 
 function client(address: string) {

@@ -17,12 +17,12 @@ import {
   type Service as MuonService,
   SILENT,
 } from "../../mod.ts";
-import { concat, text, utf8 } from "../../runtime/util/bytes.ts";
-import { Metadata } from "../../runtime/model/metadata.ts";
+import { concat, text, utf8 } from "../../runtime/base/util/bytes.ts";
+import { Metadata } from "../../runtime/base/model/metadata.ts";
 import { CONNECT_STREAM } from "../../runtime/transport/http/stream_protocol.ts";
 import { envelope, EnvelopeReader } from "../../runtime/transport/http/envelope.ts";
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
-import { createMucpTransport } from "../../runtime/transport/mucp/mucp.ts";
+import { createMucpTransport } from "../../interop/go_micro/mucp/mucp.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import { ownSystem, runtime } from "../support/own_adapter.ts";
 import { until } from "../../testing/conformance/real_time.ts";

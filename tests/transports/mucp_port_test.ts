@@ -17,8 +17,8 @@ import {
   type Service as MuonService,
   SILENT,
 } from "../../mod.ts";
-import { fetchOf } from "../../runtime/system/fetch.ts";
-import { createMucpTransport } from "../../runtime/transport/mucp/mucp.ts";
+import { fetchOf } from "../../runtime/base/http/fetch.ts";
+import { createMucpTransport } from "../../interop/go_micro/mucp/mucp.ts";
 import { ownSystem } from "../support/own_adapter.ts";
 import { testMetadata } from "../../testing/conformance/transport.ts";
 

@@ -4,7 +4,7 @@
 // test: every runtime
 import { dialWs } from "../../adapters/net/dial.ts";
 import { serveNet } from "../../adapters/net/net_host.ts";
-import type { HostOptions } from "../../runtime/system/host.ts";
+import type { HostOptions } from "../../runtime/base/http/host.ts";
 import { testClientCertificates, testMachineHost } from "../support/suites/machine_host.ts";
 import { ownSystem, runtime } from "../support/own_adapter.ts";
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createMemoryTransport } from "../../runtime/transport/memory/memory.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
-import { STALL_TIMEOUT } from "../../runtime/util/backlog.ts";
+import { STALL_TIMEOUT } from "../../runtime/base/util/backlog.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { testHead } from "../support/worlds/muon_v1.ts";
 

@@ -7,11 +7,11 @@
 import { z } from "zod";
 import { Method } from "../../decorators/method.ts";
 import { Service } from "../../decorators/service.ts";
-import type { Client, StreamCall, UnaryCall } from "../../runtime/model/call.ts";
-import type { Caller, Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { Metadata } from "../../runtime/model/metadata.ts";
-import type { Receipt } from "../../runtime/model/call.ts";
+import type { Client, StreamCall, UnaryCall } from "../../runtime/base/model/call.ts";
+import type { Caller, Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { Metadata } from "../../runtime/base/model/metadata.ts";
+import type { Receipt } from "../../runtime/base/model/call.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { type Equal, is } from "./equal.ts";
 import type { Faithful, Kinds, userCreated } from "./use.ts";

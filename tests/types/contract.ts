@@ -12,18 +12,18 @@ import { Service } from "../../decorators/service.ts";
 import { workflows } from "../../os/workflow/client.ts";
 import type { Flow } from "../../os/workflow/flow.ts";
 import { Workflow } from "../../os/workflow/workflow.ts";
-import { message } from "../../protobuf/message.ts";
+import { message } from "../../interop/protobuf/message.ts";
 import {
   proto,
   type ProtoMethodOptions,
   type ProtoOptions,
   type ProtoService,
-} from "../../protobuf/proto.ts";
-import type { Client, StreamCall, UnaryCall } from "../../runtime/model/call.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import { safe, type Throws } from "../../runtime/model/declared_errors.ts";
-import type { Interceptor } from "../../runtime/model/interceptor.ts";
-import type { Input } from "../../runtime/model/schema/input.ts";
+} from "../../interop/protobuf/proto.ts";
+import type { Client, StreamCall, UnaryCall } from "../../runtime/base/model/call.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { safe, type Throws } from "../../runtime/base/model/declared_errors.ts";
+import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
+import type { Input } from "../../runtime/base/schema/input.ts";
 import type { Service as Served } from "../../runtime/service/service.ts";
 import { createClient } from "../../web/client/mod.ts";
 import { createQueries } from "../../web/client/queries.ts";

@@ -7,9 +7,9 @@
 import { z } from "zod";
 import { Method } from "../../decorators/method.ts";
 import { Service } from "../../decorators/service.ts";
-import type { Client, UnaryCall } from "../../runtime/model/call.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import { isDeclared, safe, type Throws } from "../../runtime/model/declared_errors.ts";
+import type { Client, UnaryCall } from "../../runtime/base/model/call.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import { isDeclared, safe, type Throws } from "../../runtime/base/model/declared_errors.ts";
 import { type Equal, is } from "./equal.ts";
 
 const errors = {

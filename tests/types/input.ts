@@ -11,9 +11,9 @@ import { Method } from "../../decorators/method.ts";
 import { definitionOf } from "../../decorators/scan.ts";
 import { Service } from "../../decorators/service.ts";
 import { Subscribe } from "../../decorators/subscribe.ts";
-import type { Caller, Context } from "../../runtime/model/context.ts";
-import type { Input } from "../../runtime/model/schema/input.ts";
-import type { LogFields } from "../../runtime/system/log.ts";
+import type { Caller, Context } from "../../runtime/base/model/context.ts";
+import type { Input } from "../../runtime/base/schema/input.ts";
+import type { LogFields } from "../../runtime/base/log/log.ts";
 import { type Equal, is } from "./equal.ts";
 
 const Plain = z.object({ name: z.string() });

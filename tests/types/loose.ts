@@ -8,8 +8,8 @@
 import { z } from "zod";
 import { Method } from "../../decorators/method.ts";
 import { Service } from "../../decorators/service.ts";
-import type { Caller, Context } from "../../runtime/model/context.ts";
-import type { Input } from "../../runtime/model/schema/input.ts";
+import type { Caller, Context } from "../../runtime/base/model/context.ts";
+import type { Input } from "../../runtime/base/schema/input.ts";
 
 const To = z.object({ to: z.number() });
 const N = z.object({ n: z.number() });

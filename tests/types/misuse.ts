@@ -9,7 +9,7 @@ import { Method } from "../../decorators/method.ts";
 import { Service } from "../../decorators/service.ts";
 import { Subscribe } from "../../decorators/subscribe.ts";
 import { topic } from "../../decorators/topic.ts";
-import type { Context } from "../../runtime/model/context.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
 
 const Name = z.object({ name: z.string() });
 const Text = z.object({ text: z.string() });

@@ -2,7 +2,7 @@
 import * as z from "zod";
 import { Subscribe } from "../../decorators/subscribe.ts";
 import { topic } from "../../decorators/topic.ts";
-import type { Context } from "../../runtime/model/context.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
 import type { Service } from "../../runtime/service/service.ts";
 
 const input = z.string();

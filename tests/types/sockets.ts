@@ -6,8 +6,8 @@
 
 import { z } from "zod";
 import { contract } from "../../decorators/contract.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { Throws } from "../../runtime/model/declared_errors.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { Throws } from "../../runtime/base/model/declared_errors.ts";
 import { isDeclared, safe } from "../../web/client/mod.ts";
 import { createSocketClient } from "../../web/client/sockets.ts";
 import { type Equal, is } from "./equal.ts";

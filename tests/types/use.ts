@@ -13,8 +13,8 @@ import { Service } from "../../decorators/service.ts";
 import { Subscribe } from "../../decorators/subscribe.ts";
 import { topic } from "../../decorators/topic.ts";
 import type { Runnable } from "../../decorators/types.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
 import { type Equal, is } from "./equal.ts";
 
 export const Name = z.object({ name: z.string() });

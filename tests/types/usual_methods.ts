@@ -6,9 +6,9 @@
 
 // deno-lint-ignore-file no-explicit-any
 import type { ExplainedFit, Fit } from "../../decorators/types.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { Input } from "../../runtime/model/schema/input.ts";
-import type { StandardSchemaV1 as Schema } from "../../runtime/model/schema/schema.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { Input } from "../../runtime/base/schema/input.ts";
+import type { StandardSchemaV1 as Schema } from "../../runtime/base/schema/schema.ts";
 
 type Name = { name: string };
 type WithDefault = Schema<{ name?: string }, Name>;

@@ -5,7 +5,7 @@
  */
 
 import { createBsonCodec } from "../../runtime/codec/bson.ts";
-import { createBsonRpcCodec } from "../../runtime/codec/bson_rpc.ts";
+import { createBsonRpcCodec } from "../../interop/go_micro/bson_rpc_codec.ts";
 import { cbor } from "../../runtime/codec/cbor/cbor.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
@@ -13,8 +13,8 @@ import { json } from "../../runtime/codec/json.ts";
 import { createMsgpackCodec } from "../../runtime/codec/msgpack.ts";
 import { JSON_OUTPUT_MARK, PACKED_MARK } from "../../runtime/codec/packed/format.ts";
 import { decodeEvent, type EncodedEvent, encodeEvent } from "../../runtime/events/event_codec.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import { Value } from "../../runtime/protobuf/well_known.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import { Value } from "../../interop/protobuf/derived/well_known.ts";
 import * as responses from "../../os/responses/response.ts";
 import * as facts from "../../os/workflow/replay/journal_entries.ts";
 import { tag, untag } from "../../web/client/tagged_json.ts";

@@ -6,7 +6,7 @@
  */
 
 import { Buffer } from "node:buffer";
-import { below, type Random, seeded } from "../../runtime/system/random.ts";
+import { below, type Random, seeded } from "../../runtime/base/system/random.ts";
 import { nested, pick, rowsOf } from "../support/random_values.ts";
 
 class Parcel {

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { createService } from "../../mod.ts";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import { createFileRegistry } from "../../runtime/registry/file/file.ts";
 import { applyEvent } from "../../runtime/registry/hub.ts";
 import type { Simulation } from "../../testing.ts";

@@ -6,7 +6,7 @@
  */
 
 import { asksForHelp } from "../../runtime/config/command_line.ts";
-import { nearest } from "../../runtime/util/suggest.ts";
+import { nearest } from "../../runtime/base/util/suggest.ts";
 import { CommandError, type Io, wrongUse } from "../cli/command.ts";
 import { COMMANDS, findCommand } from "../cli/commands.ts";
 import { showCommandHelp } from "../cli/commands/help.ts";
@@ -20,7 +20,7 @@ import { allServices, type KnownService, methodNameOf, methodsOf } from "../cli/
 import { sanitize } from "../cli/view/style.ts";
 import { objectOrEmpty } from "../dashboard/stats.ts";
 import { wordsOf } from "./words.ts";
-import { fromBase64, looseText } from "../../runtime/util/bytes.ts";
+import { fromBase64, looseText } from "../../runtime/base/util/bytes.ts";
 
 /** The endpoint of Go Micro's command services. Source: micro/micro 1.0, `bot/proto/bot.proto`. */
 const EXEC_ENDPOINT = { name: "Command.Exec", request: null, response: null, metadata: {} };

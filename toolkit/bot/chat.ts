@@ -5,8 +5,8 @@
  * @module
  */
 
-import { redact } from "../../runtime/system/redact.ts";
-import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
+import { redact } from "../../runtime/base/log/redact.ts";
+import { iterateUntil, untilAborted } from "../../runtime/base/util/async.ts";
 import type { Io } from "../cli/command.ts";
 import { throwNoStdinError } from "../cli/input.ts";
 import { networkReason } from "../process/network_error.ts";

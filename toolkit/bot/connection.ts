@@ -6,8 +6,8 @@
 
 import { WebSocket } from "ws";
 import { sleep } from "../../plugin.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import { PushIterator } from "../../runtime/base/util/push_iterator.ts";
 import { CommandError } from "../cli/command.ts";
 import { networkReason } from "../process/network_error.ts";
 import { objectOrEmpty } from "../dashboard/stats.ts";

@@ -6,7 +6,7 @@
 
 import process from "node:process";
 import { createInterface } from "node:readline";
-import { iterateUntil } from "../../runtime/util/async.ts";
+import { iterateUntil } from "../../runtime/base/util/async.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { type Io, wrongUse } from "../cli/command.ts";
 import { completionCandidates } from "../cli/commands/completion.ts";

@@ -7,7 +7,7 @@
 
 import type { BulkAction, BulkOutcome } from "../../os/workflow/inspect/messages.ts";
 import { EMPTY_BULK_OUTCOME } from "../../os/workflow/inspect/outcomes.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { BulkChange } from "../inspect/bulk_change.ts";
 import type { Io } from "./command.ts";
 import { confirmChange } from "./confirm.ts";

@@ -4,8 +4,12 @@
  * @module
  */
 
-import { processKey } from "../../os/nodes/registered_nodes.ts";
-import { type RecentTotals, SLOW_CALL_THRESHOLD, sumOfTotals } from "../../runtime/model/recent_counts.ts";
+import { processKey } from "../../os/shared/registered_nodes.ts";
+import {
+  type RecentTotals,
+  SLOW_CALL_THRESHOLD,
+  sumOfTotals,
+} from "../../runtime/base/model/recent_counts.ts";
 import { type NodeStatistics, recentActivityOf } from "../dashboard/stats.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
 import type { NodeResponse } from "./nodes.ts";

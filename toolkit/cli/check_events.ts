@@ -5,8 +5,8 @@
  */
 
 import type { ServiceRecord } from "../../plugin.ts";
-import { failureOf as engineFailureOf } from "../../runtime/engine_support/errors.ts";
-import { ANY_BROKER, type LetterList, stuckSince } from "../../runtime/model/event.ts";
+import { failureOf as engineFailureOf } from "../../runtime/base/system/server_errors.ts";
+import { ANY_BROKER, type LetterList, stuckSince } from "../../runtime/base/model/event.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
 import type { Health } from "../../runtime/server/debug.ts";
 import { mergeUnreadBrokers } from "../inspect/brokers.ts";

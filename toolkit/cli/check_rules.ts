@@ -10,7 +10,7 @@ import { ruleProblem, scopeProblem } from "../../os/auth/rule_check.ts";
 import { matches, parseRule, type Rule } from "../../os/auth/rules.ts";
 import { stores } from "../../os/kv/stores.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { openAuthenticator } from "../../web/access/tokens.ts";
 import { existingDefaultFile } from "../inspect/backlog.ts";
 import { readResourceUsage } from "../inspect/resources.ts";

@@ -7,7 +7,7 @@
 import { authenticator, authenticatorWithRules } from "../../os/auth/authenticator.ts";
 import { AUTH_BUCKET } from "../../os/auth/layout.ts";
 import { parseStoreUrls } from "../../os/kv/urls.ts";
-import { queryEachNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
+import { queryEachNode, registeredNodesOf } from "../../os/shared/registered_nodes.ts";
 import type { Node, ResourceReport } from "../../plugin.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { readResourceUsage } from "../inspect/resources.ts";

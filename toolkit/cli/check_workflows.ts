@@ -4,10 +4,10 @@
  * @module
  */
 
-import { isOnEdge } from "../../os/nodes/registered_nodes.ts";
+import { isOnEdge } from "../../os/shared/registered_nodes.ts";
 import type { FailureGroup, RunPage } from "../../os/workflow/inspect/messages.ts";
 import { taskLabelOf } from "../../os/workflow/replay/tasks.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import {
   type DeployedWorkflow,
   isUnreachable,

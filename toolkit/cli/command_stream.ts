@@ -6,9 +6,9 @@
 
 import type { Clock } from "../../plugin.ts";
 import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { Io } from "./command.ts";
 import { type Failure, writeFailure } from "./errors.ts";
 import { type CommandOutput, KEEP_ALIVE_INTERVAL, OUTPUT_CONTENT_TYPE } from "./proxy.ts";

@@ -7,7 +7,7 @@
  */
 
 import { system } from "../../preset.ts";
-import type { Platform, System } from "../../runtime/system/platform.ts";
+import type { Platform, System } from "../../runtime/base/system/platform.ts";
 
 /**
  * Returns the `System` of this process. If its `importModule` cannot load a file, it may relaunch the command in

@@ -8,11 +8,11 @@
 import { IGNORED_FACT, STORE_FACT, versionNote } from "../../os/config/live.ts";
 import { CONFIG_BUCKET } from "../../os/config/store.ts";
 import { isWithin } from "../../os/config/tree.ts";
-import { queryEachNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
+import { queryEachNode, registeredNodesOf } from "../../os/shared/registered_nodes.ts";
 import { type ResourceReport, type ServiceRecord, sleep } from "../../plugin.ts";
 import { until } from "../../runtime/mesh/phases.ts";
-import { abortAfter } from "../../runtime/system/clock.ts";
-import { nearest } from "../../runtime/util/suggest.ts";
+import { abortAfter } from "../../runtime/base/system/clock.ts";
+import { nearest } from "../../runtime/base/util/suggest.ts";
 import { readResourceUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { COMMON_FLAGS, Io } from "./command.ts";

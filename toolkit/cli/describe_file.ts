@@ -7,7 +7,7 @@
 import { execFile } from "node:child_process";
 import { resolve } from "node:path";
 import process from "node:process";
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import { CommandError } from "./command.ts";
 import { WORKER_PRELUDE, workerScript } from "./describe_worker.ts";
 import { fallbackRuntimeFor, initialRuntimeFor, nodeCanLoad } from "./dev/file_runtime.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { errorReason, MuonError } from "../../runtime/model/errors.ts";
+import { errorReason, MuonError } from "../../runtime/base/model/errors.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
-import { redactForCaller } from "../../runtime/system/redact.ts";
-import { StartError } from "../../runtime/system/start_error.ts";
+import { redactForCaller } from "../../runtime/base/log/redact.ts";
+import { StartError } from "../../runtime/base/system/start_error.ts";
 import { pathOf } from "../../runtime/transport/http/paths.ts";
 import type { Status } from "../../plugin.ts";
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
+import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
 import { CommandError, type Io, WORKER_COMMANDS } from "./command.ts";
 import type { CommandFlags } from "./global_flags.ts";
 import { methodNameOfEndpoint } from "./services.ts";

@@ -6,12 +6,12 @@
 
 import { INSPECT_ONLY } from "../../runtime/broker/routes.ts";
 import { parseValue } from "../../runtime/config/flag_values.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { ReadOptions } from "../../runtime/model/event.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { ReadOptions } from "../../runtime/base/model/event.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { BrokerHistory } from "../../os/event/broker_history.ts";
 import { eventHistory } from "../../os/event/history.ts";
-import { dateOf } from "../../runtime/model/schema/json_input.ts";
+import { dateOf } from "../../runtime/base/schema/json_input.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";
 import { sanitize, styleOf } from "./view/style.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { readRecordings, type Recording, spansOf } from "../../os/nodes/recordings.ts";
-import { isCallersMistake } from "../../runtime/model/call_stats.ts";
+import { readRecordings, type Recording, spansOf } from "../../os/shared/recordings.ts";
+import { isCallersMistake } from "../../runtime/base/model/call_stats.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
 import { nodeAccessOf } from "./recordings.ts";
 

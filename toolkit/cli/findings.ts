@@ -5,7 +5,7 @@
  */
 
 import type { Node, Registry, ServiceRecord } from "../../plugin.ts";
-import type { LetterList } from "../../runtime/model/event.ts";
+import type { LetterList } from "../../runtime/base/model/event.ts";
 import type { NodeStatistics } from "../dashboard/stats.ts";
 import type { Backlog } from "../inspect/backlog.ts";
 import type { NodeQueryOptions } from "../inspect/dead_letters.ts";

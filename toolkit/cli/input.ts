@@ -6,10 +6,10 @@
 
 import { Buffer } from "node:buffer";
 import { createReadStream } from "node:fs";
-import { readJson } from "../../runtime/util/json.ts";
+import { readJson } from "../../runtime/base/util/json.ts";
 import type { ValueRecord } from "../../plugin.ts";
-import { fileText, NOT_JSON } from "../../runtime/util/text_file.ts";
-import { describeFileError } from "../../runtime/system/file_error.ts";
+import { fileText, NOT_JSON } from "../../runtime/base/util/text_file.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { linesOf } from "../lines.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 

@@ -5,8 +5,8 @@
  */
 
 import { statSync } from "node:fs";
-import { isMissing } from "../../runtime/system/system_error.ts";
-import { describeFileError } from "../../runtime/system/file_error.ts";
+import { isMissing } from "../../runtime/base/system/system_error.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { type CommandError, wrongUse } from "./command.ts";
 
 /**

@@ -5,7 +5,7 @@
  */
 
 import { asksForHelp, takesValue, tokensOf } from "../../runtime/config/command_line.ts";
-import { nearest } from "../../runtime/util/suggest.ts";
+import { nearest } from "../../runtime/base/util/suggest.ts";
 import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
 import { globalFlagTakesValue } from "./global_flags.ts";

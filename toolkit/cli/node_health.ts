@@ -5,7 +5,7 @@
  */
 
 import type { ServiceRecord } from "../../plugin.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
 import type { Health } from "../../runtime/server/debug.ts";
 import { callEachNode, type NodeResponse } from "./nodes.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import {
   isWebServer,
@@ -12,7 +12,7 @@ import {
   pinToNodeOptions,
   queryEachNode,
   registeredNodesOf,
-} from "../../os/nodes/registered_nodes.ts";
+} from "../../os/shared/registered_nodes.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 import { type DescribedRecord, describeRecord } from "../inspect/describe_record.ts";
 import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";

@@ -10,7 +10,7 @@ import { normalizedServerName } from "../../runtime/events/broker_name.ts";
 import { until } from "../../runtime/mesh/phases.ts";
 import { localStoreId } from "../../runtime/service/local_store.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
-import { abortAfter } from "../../runtime/system/clock.ts";
+import { abortAfter } from "../../runtime/base/system/clock.ts";
 import { readResourceUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { COMMON_FLAGS, Io } from "./command.ts";

@@ -5,7 +5,7 @@
  */
 
 import { writeFile } from "node:fs/promises";
-import { describeFileError } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import type { Io } from "./command.ts";
 import { wrongUse } from "./command.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
+import { BROKER_SERVICE } from "../../runtime/base/model/record/record.ts";
 import type { Registry, ServiceRecord } from "../../plugin.ts";
 
 /**

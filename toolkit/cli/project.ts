@@ -9,7 +9,7 @@ import { dirname, join } from "node:path";
 import process from "node:process";
 import { parseValue } from "../../runtime/config/flag_values.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
-import { describeFileError } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { PROJECT_FILE } from "../../runtime/service/project_namespace.ts";
 
 /**

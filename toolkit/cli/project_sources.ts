@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isNamespace } from "../../runtime/system/namespace.ts";
+import { isNamespace } from "../../runtime/base/system/namespace.ts";
 import { PROJECT_FILE } from "../../runtime/service/project_namespace.ts";
 
 /** The contents of files, by file name. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isLoopback } from "../../runtime/system/host_port.ts";
+import { isLoopback } from "../../runtime/base/system/host_port.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { networkReason } from "../process/network_error.ts";

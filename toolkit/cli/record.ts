@@ -4,8 +4,8 @@
  * @module
  */
 
-import { checkServiceName } from "../../runtime/model/definition.ts";
-import { parseRecord } from "../../runtime/model/record/record.ts";
+import { checkServiceName } from "../../runtime/base/model/definition.ts";
+import { parseRecord } from "../../runtime/base/model/record/record.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { type Io, wrongUse } from "./command.ts";
 import { readInput } from "./input.ts";

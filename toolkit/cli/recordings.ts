@@ -4,16 +4,16 @@
  * @module
  */
 
-import type { RecentRequest } from "../../runtime/model/span.ts";
+import type { RecentRequest } from "../../runtime/base/model/span.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { processesOf } from "../../os/nodes/registered_nodes.ts";
+import { processesOf } from "../../os/shared/registered_nodes.ts";
 import {
   type NodeReadFailure,
   readRecordings as read,
   type Recording,
   unreadNodes,
-} from "../../os/nodes/recordings.ts";
-import type { NodeAccess } from "../../os/nodes/owner_call.ts";
+} from "../../os/shared/recordings.ts";
+import type { NodeAccess } from "../../os/shared/owner_call.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { CommandError, type COMMON_FLAGS, type Io } from "./command.ts";
 import { writeNote } from "./errors.ts";

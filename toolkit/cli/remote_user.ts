@@ -7,8 +7,8 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { errorReason } from "../../runtime/model/errors.ts";
-import { redactForCaller } from "../../runtime/system/redact.ts";
+import { errorReason } from "../../runtime/base/model/errors.ts";
+import { redactForCaller } from "../../runtime/base/log/redact.ts";
 import type { CommandLine, ServiceOverrides } from "../process/command_line.ts";
 import { errorForOutside, redactedError } from "../../web/gateway/outside_error.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
@@ -24,7 +24,7 @@ import {
 import { findCommand } from "./commands.ts";
 import { type Failure, failureOf, writeFailure } from "./errors.ts";
 import { findMethod, methodNameOf } from "./services.ts";
-import { toHex } from "../../runtime/util/bytes.ts";
+import { toHex } from "../../runtime/base/util/bytes.ts";
 
 /** The permissions of a remote user, and the mesh in which the user's commands run. */
 export interface RemoteUser {

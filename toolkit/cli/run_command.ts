@@ -6,8 +6,8 @@
  */
 
 import { UsageError } from "../../runtime/config/usage_error.ts";
-import { noteInLogFile } from "../../runtime/system/log.ts";
-import { StartError } from "../../runtime/system/start_error.ts";
+import { noteInLogFile } from "../../runtime/base/log/log.ts";
+import { StartError } from "../../runtime/base/system/start_error.ts";
 import { argsBeforeDoubleDash } from "../../runtime/config/command_line.ts";
 import { type CommandLine, readCommandLine } from "../process/command_line.ts";
 import type { MeshOptions } from "../../mod.ts";

@@ -6,11 +6,11 @@
  */
 
 import { readFile, writeFile } from "node:fs/promises";
-import { isObject } from "../../runtime/model/record/record.ts";
-import { checkFormat } from "../../runtime/model/stored_format.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import { checkFormat } from "../../runtime/base/model/stored_format.ts";
 import type { Description } from "../../runtime/server/debug.ts";
-import { describeFileError } from "../../runtime/system/file_error.ts";
-import { fileText } from "../../runtime/util/text_file.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
+import { fileText } from "../../runtime/base/util/text_file.ts";
 import { wrongUse } from "./command.ts";
 import { pathExists } from "./local_file.ts";
 

@@ -21,7 +21,7 @@ table("rows", z.object({ text: z.string(), at: z.number().default(Math.random) }
 `;
 const PROCESS = `${CLASSES} await run([Notes, Users]);`;
 const WORKER = `${CLASSES} import { DurableObject, env } from "cloudflare:workers";
-import { cloudflare } from "../../os/cloudflare/mod.ts";
+import { cloudflare } from "../../edge/cloudflare/mod.ts";
 export class Room extends DurableObject { static size = env.SIZE; }
 export default { fetch: cloudflare([Notes, Users]).fetch };`;
 
@@ -105,7 +105,7 @@ test("a method that has lost its last guard is a warning, and the exit code stay
   const { saved, check } = await setUp(t);
   const program = (methods, start = "await run(Notes);") =>
     `import { Method, run, Service } from "../../mod.ts";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { allow, allowPublic, describeGuard } from "../../os/mod.ts";
 const own = describeGuard((next) => next, { accepts: ["basic"] });
 @Service("notes") class Notes {

@@ -5,14 +5,14 @@
  * @module
  */
 
-import { mayRunElsewhere } from "../../runtime/system/namespace.ts";
-import { endpointOf } from "../../runtime/model/definition.ts";
-import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
-import { nearest } from "../../runtime/util/suggest.ts";
+import { mayRunElsewhere } from "../../runtime/base/system/namespace.ts";
+import { endpointOf } from "../../runtime/base/model/definition.ts";
+import { BROKER_SERVICE } from "../../runtime/base/model/record/record.ts";
+import { nearest } from "../../runtime/base/util/suggest.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { EndpointRecord, Node, Registry, ServiceRecord } from "../../plugin.ts";
 import { CommandError, wrongUse } from "./command.ts";
-import { hasProtocol, isDatabase, UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
+import { hasProtocol, isDatabase, UNLISTED } from "../../runtime/base/model/record/foreign_nodes.ts";
 
 /** A service with its registry records, one for each version. */
 export interface KnownService {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 

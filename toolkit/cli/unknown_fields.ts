@@ -5,9 +5,9 @@
  * @module
  */
 
-import { isPlainObject } from "../../os/freeze.ts";
-import type { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { nearest } from "../../runtime/util/suggest.ts";
+import { isPlainObject } from "../../os/shared/freeze.ts";
+import type { Shape } from "../../runtime/base/schema/json_shape.ts";
+import { nearest } from "../../runtime/base/util/suggest.ts";
 import { wrongUse } from "./command.ts";
 
 /**

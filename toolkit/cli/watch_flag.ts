@@ -4,7 +4,7 @@
  * @module
  */
 
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { Io } from "./command.ts";
 

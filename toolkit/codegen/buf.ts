@@ -8,7 +8,7 @@ import { execFile } from "node:child_process";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import process from "node:process";
-import { installCommand } from "../../runtime/system/installer.ts";
+import { installCommand } from "../../runtime/base/system/installer.ts";
 import { CommandError } from "../cli/command.ts";
 import { RUNTIME_VARIABLES, runtimeArgumentsFor } from "../cli/dev/program.ts";
 

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { describeEndpoint } from "../../runtime/model/schema/description.ts";
-import { protoSources } from "../../runtime/protobuf/print.ts";
+import { describeEndpoint } from "../../runtime/base/schema/description.ts";
+import { protoSources } from "../../interop/protobuf/derived/print.ts";
 import { definition, endpoints, name, serviceOf, version } from "../../tests/fixtures/described_services.ts";
 import { SCHEMAS } from "../../tests/fixtures/schemas.ts";
 import { typeText } from "../cli/view/type.ts";

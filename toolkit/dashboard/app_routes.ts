@@ -4,7 +4,7 @@
  * @module
  */
 
-import { callAsOwner } from "../../os/nodes/owner_call.ts";
+import { callAsOwner } from "../../os/shared/owner_call.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { objectOrEmpty } from "./stats.ts";
 

@@ -6,7 +6,7 @@ import { z } from "zod";
 import { connect, createService, Method, Service } from "../../mod.ts";
 import { event, kv } from "../../os/mod.ts";
 import type { Stats } from "../../plugin.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/command.ts";

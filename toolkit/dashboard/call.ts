@@ -9,13 +9,13 @@ import type { CommandLine } from "../process/command_line.ts";
 import { type CallOptions, type Decision, type Mesh, MuonError } from "../../mod.ts";
 import { isOsService } from "../../os/auth/auth.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
+import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
 import { pinToNodeOptions } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
 import { objectOrEmpty } from "./stats.ts";
-import { toHex } from "../../runtime/util/bytes.ts";
+import { toHex } from "../../runtime/base/util/bytes.ts";
 
 /** The line width, in columns, for the JSON values that the page shows. */
 const JSON_WIDTH = 48;

@@ -5,8 +5,8 @@
  */
 
 import { MuonError } from "../../mod.ts";
-import { recordsOf } from "../../os/nodes/registered_nodes.ts";
-import type { LetterList } from "../../runtime/model/event.ts";
+import { recordsOf } from "../../os/shared/registered_nodes.ts";
+import type { LetterList } from "../../runtime/base/model/event.ts";
 import { readDeadLetters, redriveDeadLetters, type UnreadSources } from "../inspect/dead_letters.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { LetterCount, LetterPage } from "./model.ts";

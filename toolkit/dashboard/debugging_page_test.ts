@@ -7,7 +7,7 @@ import { after, before, describe, test } from "node:test";
 import type { Page } from "puppeteer-core";
 import { z } from "zod";
 import { connect, type Context, createService, type Mesh, Method, Service } from "../../mod.ts";
-import { recordingOf } from "../../os/nodes/recordings.ts";
+import { recordingOf } from "../../os/shared/recordings.ts";
 import { system } from "../../preset.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isObject } from "../../runtime/model/record/record.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
 
 /** The most characters that are shown of one field, and of all the fields of a log line together. */
 const MAX_LENGTH = { field: 600, all: 3_000 } as const;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { RingBuffer } from "../../runtime/util/ring.ts";
+import { RingBuffer } from "../../runtime/base/util/ring.ts";
 import type { Line, LogPage } from "./model.ts";
 
 /** The most lines that are stored of one service. Each has its own limit, so that a noisy one displaces no other. */

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { createService, Method, Service } from "../../mod.ts";
-import { lineLogger } from "../../runtime/system/log.ts";
+import { lineLogger } from "../../runtime/base/log/log.ts";
 import { realLimit } from "../../testing/conformance/real_time.ts";
 import { openDashboard } from "../../tests/support/dashboard.ts";
 import { startWeb } from "../../tests/support/shop.ts";

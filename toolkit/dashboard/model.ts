@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { ListedDeadLetter } from "../../runtime/model/event.ts";
-import type { Span } from "../../runtime/model/span.ts";
+import type { ListedDeadLetter } from "../../runtime/base/model/event.ts";
+import type { Span } from "../../runtime/base/model/span.ts";
 import type { Finding } from "../cli/findings.ts";
 import type { Backlog } from "../inspect/backlog.ts";
 

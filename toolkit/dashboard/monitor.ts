@@ -4,14 +4,14 @@
  * @module
  */
 
-import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
+import { BROKER_SERVICE } from "../../runtime/base/model/record/record.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
 import type { Mesh } from "../../mod.ts";
 import { type ServiceRecord, sleep, type Timer } from "../../plugin.ts";
-import type { LetterList } from "../../runtime/model/event.ts";
-import { hasProtocol, isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
+import type { LetterList } from "../../runtime/base/model/event.ts";
+import { hasProtocol, isDatabase } from "../../runtime/base/model/record/foreign_nodes.ts";
 import { type Backlog, readBacklog } from "../inspect/backlog.ts";
 import { registryFailureFinding } from "../cli/check_records.ts";
 import { isAlive, type NodeResponse } from "../cli/nodes.ts";

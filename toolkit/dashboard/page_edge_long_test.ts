@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type Context, Method, Service, Subscribe } from "../../edge.ts";
+import { type Context, Method, Service, Subscribe } from "../../edge/mod.ts";
 import { kv } from "../../os/mod.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { startWeb } from "../../tests/support/shop.ts";

@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { RecordedValues } from "../../runtime/model/span.ts";
+import type { RecordedValues } from "../../runtime/base/model/span.ts";
 import { jsonText } from "../cli/view/json.ts";
-import { readJson } from "../../runtime/util/json.ts";
+import { readJson } from "../../runtime/base/util/json.ts";
 import type { PayloadView } from "./model.ts";
 import { objectOrEmpty } from "./stats.ts";
 

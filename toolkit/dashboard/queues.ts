@@ -5,7 +5,7 @@
  */
 
 import { QueueOperator } from "../../runtime/events/queue_operator.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 
 /**

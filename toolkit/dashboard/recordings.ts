@@ -5,10 +5,10 @@
  */
 
 import type { CommandLine } from "../process/command_line.ts";
-import { readRecordings, recordingOf } from "../../os/nodes/recordings.ts";
+import { readRecordings, recordingOf } from "../../os/shared/recordings.ts";
 import { MuonError, type ServiceRecord } from "../../plugin.ts";
-import { isCallersMistake } from "../../runtime/model/call_stats.ts";
-import type { RecordedLine, Span } from "../../runtime/model/span.ts";
+import { isCallersMistake } from "../../runtime/base/model/call_stats.ts";
+import type { RecordedLine, Span } from "../../runtime/base/model/span.ts";
 import { formatLogFields, printable } from "./log_fields.ts";
 import type { Line, SpanView } from "./model.ts";
 import { processOf, type RegisteredNode } from "./targets.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { RecordedRequest, Span } from "../../runtime/model/span.ts";
+import type { RecordedRequest, Span } from "../../runtime/base/model/span.ts";
 import { objectOrEmpty } from "./stats.ts";
 
 /** The most requests that are stored. */

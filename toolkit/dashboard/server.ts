@@ -4,17 +4,17 @@
  * @module
  */
 
-import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
-import { readJson } from "../../runtime/util/json.ts";
+import { BROKER_SERVICE } from "../../runtime/base/model/record/record.ts";
+import { readJson } from "../../runtime/base/util/json.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { httpStatus, MuonError } from "../../mod.ts";
-import { recordsOf } from "../../os/nodes/registered_nodes.ts";
+import { recordsOf } from "../../os/shared/registered_nodes.ts";
 import type { OperatorRequest } from "../../os/workflow/inspect/messages.ts";
-import { isSecret, REDACTED } from "../../runtime/system/redact.ts";
+import { isSecret, REDACTED } from "../../runtime/base/log/redact.ts";
 import { redactValue } from "../../runtime/tracing/redacted_values.ts";
 import { recordedValuesOf } from "../../os/workflow/inspect/values.ts";
-import { readBody } from "../../runtime/util/body.ts";
-import { looseText } from "../../runtime/util/bytes.ts";
+import { readBody } from "../../runtime/base/http/body.ts";
+import { looseText } from "../../runtime/base/util/bytes.ts";
 import { CommandError } from "../cli/command.ts";
 import { pinToNodeOptions } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";

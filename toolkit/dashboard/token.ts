@@ -5,7 +5,7 @@
  */
 
 import { OptionError } from "../../runtime/config/option_error.ts";
-import { UserKey } from "../../runtime/system/user_key.ts";
+import { UserKey } from "../../runtime/base/system/user_key.ts";
 import type { CommandLine } from "../process/command_line.ts";
 
 /** The flag of the commands that serve the dashboard. */

@@ -5,8 +5,8 @@
  */
 
 import type { ServiceRecord } from "../../plugin.ts";
-import { UNREADY } from "../../runtime/model/record/readiness.ts";
-import { sumOfTotals } from "../../runtime/model/recent_counts.ts";
+import { UNREADY } from "../../runtime/base/model/record/readiness.ts";
+import { sumOfTotals } from "../../runtime/base/model/recent_counts.ts";
 import { isAlive, type NodeResponse, shortReasonOf } from "../cli/nodes.ts";
 import { methodNameOf, methodsOf, shortNodeIdsOf } from "../cli/services.ts";
 import { isReadOnlyMethod } from "./descriptions.ts";

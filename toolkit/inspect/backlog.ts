@@ -7,8 +7,8 @@
 
 import { KV_STORE_KIND } from "../../os/kv/kinds.ts";
 import { stores } from "../../os/kv/stores.ts";
-import { lacksEndpoint } from "../../os/nodes/registered_nodes.ts";
-import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
+import { lacksEndpoint } from "../../os/shared/registered_nodes.ts";
+import type { NodeReadFailure } from "../../os/shared/recordings.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import { allBrokersOf, brokerOf, brokersForTopic, routesOf } from "../../runtime/broker/routes.ts";
 import {
@@ -17,11 +17,11 @@ import {
   type NodeBacklog,
   type OutboxState,
   sumOfQueues,
-} from "../../runtime/model/event.ts";
+} from "../../runtime/base/model/event.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
-import { fileInNamespace } from "../../runtime/system/namespace.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { fileInNamespace } from "../../runtime/base/system/namespace.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { queryBrokers, type UnreadBroker } from "./brokers.ts";
 import { type NodeQueryOptions, queryEachProcess } from "./dead_letters.ts";
@@ -193,7 +193,7 @@ async function eventsLeftInDefaultBroker(
     ? undefined
     : await existingDefaultFile(line, "events.db");
   if (path === undefined) return undefined;
-  const { createSqliteBroker } = await import("../../runtime/broker/sqlite/sqlite.ts");
+  const { createSqliteBroker } = await import("../../engines/sqlite/broker/sqlite.ts");
   await using broker = createSqliteBroker({ system: line.system, path });
   const queues = (await broker.queues?.() ?? []).filter(({ members, waiting }) =>
     members === 0 && waiting > 0

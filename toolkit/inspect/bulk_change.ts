@@ -15,8 +15,8 @@ import {
   type SelectedRun,
 } from "../../os/workflow/inspect/messages.ts";
 import { EMPTY_BULK_OUTCOME, sumOfOutcomes } from "../../os/workflow/inspect/outcomes.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { type DeployedWorkflow, isUnreachable, WorkflowOperatorClient } from "./workflows.ts";
 

@@ -14,12 +14,12 @@ import {
   removeDeadLetters,
 } from "../../runtime/events/dead_letters.ts";
 import { ExternalBroker } from "../../runtime/events/external/external_broker.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { LetterList, LetterQuery, Redriven } from "../../runtime/model/event.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { LetterList, LetterQuery, Redriven } from "../../runtime/base/model/event.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { callAsOwner } from "../../os/nodes/owner_call.ts";
-import { isOnEdge, processesOf, queryEachNode } from "../../os/nodes/registered_nodes.ts";
-import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
+import { callAsOwner } from "../../os/shared/owner_call.ts";
+import { isOnEdge, processesOf, queryEachNode } from "../../os/shared/registered_nodes.ts";
+import type { NodeReadFailure } from "../../os/shared/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { queryBrokers, type UnreadBroker } from "./brokers.ts";
 import { ownQueuesOn } from "./own_queues.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { processesOf, queryEachNode } from "../../os/nodes/registered_nodes.ts";
-import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
+import { processesOf, queryEachNode } from "../../os/shared/registered_nodes.ts";
+import type { NodeReadFailure } from "../../os/shared/recordings.ts";
 import {
   type DelayedEventSource,
   deliverNow,
@@ -14,9 +14,9 @@ import {
   mergeDelayedEventLists,
   scheduledQueryOf,
 } from "../../runtime/events/delayed_events.ts";
-import type { LaterList, ScheduledQuery } from "../../runtime/model/event.ts";
-import { redact } from "../../runtime/system/redact.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { LaterList, ScheduledQuery } from "../../runtime/base/model/event.ts";
+import { redact } from "../../runtime/base/log/redact.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { withKvOutboxes } from "./backlog.ts";
 import { type NodeQueryOptions, queryEachProcess } from "./dead_letters.ts";

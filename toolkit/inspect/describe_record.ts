@@ -4,11 +4,11 @@
  * @module
  */
 
-import { pinToNodeOptions } from "../../os/nodes/registered_nodes.ts";
+import { pinToNodeOptions } from "../../os/shared/registered_nodes.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import type { CallOptions } from "../../runtime/model/call.ts";
-import type { Caller } from "../../runtime/model/context.ts";
-import { UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
+import type { CallOptions } from "../../runtime/base/model/call.ts";
+import type { Caller } from "../../runtime/base/model/context.ts";
+import { UNLISTED } from "../../runtime/base/model/record/foreign_nodes.ts";
 import type { Description } from "../../runtime/server/debug.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { describeNodes } from "../../web/gateway/describe_nodes.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { textOf } from "../../runtime/model/errors.ts";
-import { readableCheckReason } from "../../runtime/model/record/readiness.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
+import { textOf } from "../../runtime/base/model/errors.ts";
+import { readableCheckReason } from "../../runtime/base/model/record/readiness.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
 
 /** The most characters of the formatted text. */
 const MAX_TEXT_LENGTH = 500;

@@ -5,13 +5,13 @@
  * @module
  */
 
-import { pinToNodeOptions, queryEachNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
-import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
+import { pinToNodeOptions, queryEachNode, registeredNodesOf } from "../../os/shared/registered_nodes.ts";
+import type { NodeReadFailure } from "../../os/shared/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import type { Broker, DeadLetter } from "../../runtime/broker/broker.ts";
 import { patternsOverlap } from "../../runtime/broker/patterns.ts";
 import { externalBrokerOf } from "../../runtime/broker/routes.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Stats } from "../../runtime/server/debug.ts";
 import type { CommandLine } from "../process/command_line.ts";
 

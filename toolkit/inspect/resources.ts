@@ -4,10 +4,10 @@
  * @module
  */
 
-import { isOnEdge } from "../../os/nodes/registered_nodes.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { isOnEdge } from "../../os/shared/registered_nodes.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { callAsOwner } from "../../os/nodes/owner_call.ts";
+import { callAsOwner } from "../../os/shared/owner_call.ts";
 import type { ResourceReport, ServiceRecord } from "../../plugin.ts";
 
 /** The resources that one node of a service uses. */

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { type NodeAccess, streamAsOwner } from "../../os/nodes/owner_call.ts";
-import { isOnEdge, type RegisteredNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
+import { type NodeAccess, streamAsOwner } from "../../os/shared/owner_call.ts";
+import { isOnEdge, type RegisteredNode, registeredNodesOf } from "../../os/shared/registered_nodes.ts";
 import { countFailures } from "../../os/workflow/inspect/failure_groups.ts";
 import {
   type FailureCount,
@@ -22,10 +22,10 @@ import {
 import { sendPauseRequest } from "../../os/workflow/inspect/pause_call.ts";
 import type { PauseState } from "../../os/workflow/store/pause_flag.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { WORKFLOW } from "../../runtime/model/workflow.ts";
+import { WORKFLOW } from "../../runtime/base/model/workflow.ts";
 import { CommandError } from "../../runtime/config/command_error.ts";
 import { type CommandLineWithTimeout, describeRecord } from "./describe_record.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 

@@ -6,7 +6,7 @@
  */
 
 import type { EndpointDescription, EndpointRecord } from "../../plugin.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import {
   type Fields,
   fieldsOf,
@@ -18,8 +18,8 @@ import {
   toJsonRepresentation,
   unionMembersOf,
 } from "../../web/openapi/json_schema.ts";
-import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
-import { Shape } from "../../runtime/model/schema/json_shape.ts";
+import { withNativeTypes } from "../../runtime/base/schema/json_input.ts";
+import { Shape } from "../../runtime/base/schema/json_shape.ts";
 import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 
 /** The schema of a tool's arguments, and their conversion to the method's input. */

@@ -15,8 +15,8 @@ import {
   identifyAndRemember,
   metadataOf,
 } from "../../web/access/authorize.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
-import { responseOf } from "../../runtime/system/response.ts";
+import { refuseRestRequest } from "../../web/rest/rest_server.ts";
+import { responseOf } from "../../runtime/base/http/response.ts";
 import { McpServer } from "./protocol.ts";
 import { MeshTools, type MeshToolsOptions } from "./tools.ts";
 

@@ -5,8 +5,8 @@
  */
 
 import { randomUUID } from "node:crypto";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { readBody } from "../../runtime/util/body.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { readBody } from "../../runtime/base/http/body.ts";
 import { JSON_RPC_ERROR_CODES, MAX_MCP_MESSAGE_SIZE, type McpServer } from "./protocol.ts";
 
 const SESSION_HEADER = "mcp-session-id";

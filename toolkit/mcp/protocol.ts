@@ -5,13 +5,13 @@
  * @module
  */
 
-import { MAX_BATCH } from "../../runtime/transport/mucp/json_rpc_2.ts";
+import { MAX_BATCH } from "../../interop/go_micro/mucp/json_rpc_2.ts";
 import { VERSION } from "../cli/version.ts";
 import { jsonLine } from "../cli/view/json.ts";
-import { readJson } from "../../runtime/util/json.ts";
+import { readJson } from "../../runtime/base/util/json.ts";
 import { isObject } from "../../web/openapi/json_schema.ts";
 import { errorForOutside } from "../../web/gateway/outside_error.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { MeshTools } from "./tools.ts";
 
 /** The protocol version that has no `initialize` handshake. Each request names its version instead. */

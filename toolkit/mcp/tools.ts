@@ -7,7 +7,7 @@
 import { type Mesh, MuonError } from "../../mod.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
 import type { Clock, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
+import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import type { Called } from "../../web/access/authorize.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";

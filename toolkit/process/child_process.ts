@@ -10,8 +10,8 @@ import { rm, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { STOP_FILE } from "../../runtime/system/stop_file.ts";
-import { hasCode } from "../../runtime/system/system_error.ts";
+import { STOP_FILE } from "../../runtime/base/system/stop_file.ts";
+import { hasCode } from "../../runtime/base/system/system_error.ts";
 
 const stopFiles = new WeakMap<ChildProcess, string>();
 
@@ -33,7 +33,7 @@ export function stoppable<Child extends ChildProcess>(
 }
 
 /**
- * Requests that a process stop: with SIGTERM, or on Windows through the stop file that `runtime/system/stop_file.ts`
+ * Requests that a process stop: with SIGTERM, or on Windows through the stop file that `runtime/base/system/stop_file.ts`
  * describes. On every system, a process that does not listen for the request ends at once.
  *
  * @param options `afterCtrlC` means that the console has already sent Ctrl-C to the child, so on Windows the child is

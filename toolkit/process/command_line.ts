@@ -8,22 +8,22 @@
 import { BUILT_IN, system as systemOfRuntime } from "../../preset.ts";
 import { flagsAsVariables } from "../../runtime/config/command_line.ts";
 import { readOwnFlags, readSettings, withSettings } from "../../runtime/config/flags.ts";
-import type { OwnFlags, OwnFlagValues } from "../../runtime/model/custom_flags.ts";
+import type { OwnFlags, OwnFlagValues } from "../../runtime/base/model/custom_flags.ts";
 import { type MeshOptions, type ServiceOptions } from "../../runtime/config/options.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
 import { isConfigured } from "../../runtime/plugin/plugin.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
-import type { Decision } from "../../runtime/model/selection.ts";
-import type { ExplainRequest } from "../../runtime/model/span.ts";
+import type { Decision } from "../../runtime/base/model/selection.ts";
+import type { ExplainRequest } from "../../runtime/base/model/span.ts";
 import type { Mesh } from "../../runtime/mesh/mesh.ts";
 import type { MeshCore } from "../../runtime/mesh/mesh_core.ts";
 import { openRegistry } from "../../runtime/mesh/part_factory.ts";
 import { PluginCatalog } from "../../runtime/config/plugin_catalog.ts";
 import type { Service } from "../../runtime/service/service.ts";
-import type { ServiceRecord } from "../../runtime/model/record/record.ts";
-import { type Logger, loggerFor } from "../../runtime/system/log.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import { type Logger, loggerFor } from "../../runtime/base/log/log.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 
 /** The names of command flags that a plugin may also define. The plugin's flag then takes precedence over the command's. */
 const PLUGIN_OVERRIDABLE_FLAGS: readonly string[] = ["worker", "save", "against", "sidecar_concurrency"];
@@ -173,7 +173,7 @@ export async function readCommandLine<const F extends OwnFlags>(
       const flag = conflictingVariable?.slice("MUON_".length).toLowerCase() ?? "proxy_address";
       throw new UsageError(`--worker and --${flag} name different places: leave one out`);
     }
-    const { settingsForWorker } = await import("../../runtime/service/worker/settings.ts");
+    const { settingsForWorker } = await import("../../edge/cloudflare/remote/settings.ts");
     parsedSettings = await settingsForWorker(parsedSettings.own.worker, {
       settings: parsedSettings,
       code,

@@ -16,12 +16,12 @@
  */
 
 import { createHash, timingSafeEqual } from "node:crypto";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { isLoopback } from "../../runtime/system/host_port.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { isLoopback } from "../../runtime/base/system/host_port.ts";
 import { httpStatus, type Status } from "../../mod.ts";
 import { PAGE_HEADERS, withPagePolicy } from "../../web/routing/page_policy.ts";
-import { Cors, pageHeaders } from "../../runtime/system/cors.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
+import { Cors, pageHeaders } from "../../runtime/base/http/cors.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
 
 /** How long a browser retains the cookie with the token, in seconds. */
 const TOKEN_COOKIE_MAX_AGE = 30 * 24 * 3600;

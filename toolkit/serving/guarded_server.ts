@@ -4,30 +4,30 @@
  * @module
  */
 
-import { errorReason, MuonError, withReason } from "../../runtime/model/errors.ts";
+import { errorReason, MuonError, withReason } from "../../runtime/base/model/errors.ts";
 import { listenTls } from "../../runtime/service/tls.ts";
-import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
-import { StartError } from "../../runtime/system/start_error.ts";
+import { isLoopback, parseAddress } from "../../runtime/base/system/host_port.ts";
+import { StartError } from "../../runtime/base/system/start_error.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { Peer } from "../../mod.ts";
-import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
+import { LIMITS, type Limits } from "../../runtime/base/model/policy.ts";
 import type {
   BareAnswer,
   BareRequest,
   MessageSocket,
   ProxyAnswer,
   RequestHead,
-} from "../../runtime/system/host.ts";
-import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
-import type { SiteProtocol } from "../../runtime/system/protocol_router.ts";
-import { answerOf } from "../../runtime/system/web_messages.ts";
+} from "../../runtime/base/http/host.ts";
+import type { SiteHostOptions } from "../../runtime/base/http/native_server.ts";
+import type { SiteProtocol } from "../../runtime/base/http/protocol_router.ts";
+import { answerOf } from "../../runtime/base/http/web_messages.ts";
 import { OptionError, withOptionErrors } from "../../runtime/config/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { ServerMonitoring } from "./ops.ts";
 import { ALREADY_LOGGED_ERRORS } from "../../web/gateway/outside_error.ts";
-import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import { isReadinessProbe, readinessResponse } from "../../runtime/rest/readiness_probe.ts";
-import { responseOf } from "../../runtime/system/response.ts";
+import { pathOf } from "../../web/rest/entry_checks.ts";
+import { isReadinessProbe, readinessResponse } from "../../web/rest/readiness_probe.ts";
+import { responseOf } from "../../runtime/base/http/response.ts";
 
 /** The fewest characters that a token may have. */
 const MIN_TOKEN_LENGTH = 16;

@@ -7,16 +7,16 @@
 
 import type { Mesh } from "../../mod.ts";
 import { registeredTelemetry } from "../../runtime/tracing/recorder.ts";
-import type { Host, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
-import { METRICS_CONTENT_TYPE } from "../../runtime/util/metrics_text.ts";
+import type { Host, Peer, Protocol, RequestHead } from "../../runtime/base/http/host.ts";
+import { METRICS_CONTENT_TYPE } from "../../runtime/base/util/metrics_text.ts";
 import { withOptionErrors } from "../../runtime/config/option_error.ts";
-import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
-import { StartError } from "../../runtime/system/start_error.ts";
+import { isLoopback, parseAddress } from "../../runtime/base/system/host_port.ts";
+import { StartError } from "../../runtime/base/system/start_error.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { type RouteNamer, withRequestObserver } from "../../web/routing/request_observer.ts";
 import { requestSpans } from "./request_spans.ts";
 import { RequestStats } from "./request_stats.ts";
-import { pathOfUrl, withoutQuery } from "../../runtime/system/request_path.ts";
+import { pathOfUrl, withoutQuery } from "../../runtime/base/http/request_path.ts";
 
 /** Defines the flag `--stats_address`, which every long-running command has. */
 export const STATS_ADDRESS_FLAG = {

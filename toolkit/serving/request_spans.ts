@@ -5,8 +5,8 @@
  * @module
  */
 
-import { Metadata } from "../../runtime/model/metadata.ts";
-import { TRACEPARENT, validTraceparent } from "../../runtime/model/trace.ts";
+import { Metadata } from "../../runtime/base/model/metadata.ts";
+import { TRACEPARENT, validTraceparent } from "../../runtime/base/model/trace.ts";
 import type { OpenTelemetry } from "../../runtime/tracing/open_telemetry.ts";
 import type { RequestObserver } from "../../web/routing/request_observer.ts";
 

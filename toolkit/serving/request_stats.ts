@@ -4,10 +4,10 @@
  * @module
  */
 
-import { StatsTable } from "../../runtime/model/stats_table.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { Latency } from "../../runtime/util/latency.ts";
-import { counter, histogram } from "../../runtime/util/metrics_text.ts";
+import { StatsTable } from "../../runtime/base/model/stats_table.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
+import { Latency } from "../../runtime/base/util/latency.ts";
+import { counter, histogram } from "../../runtime/base/util/metrics_text.ts";
 import type { RequestObserver } from "../../web/routing/request_observer.ts";
 
 interface RouteStats {

@@ -5,11 +5,11 @@
  */
 
 import type { Recheck } from "../../runtime/server/rechecks.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import { JSON_CODEC } from "../../runtime/rest/json.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
-import { readBody } from "../../runtime/util/body.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import { JSON_CODEC } from "../../web/rest/json.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
+import { readBody } from "../../runtime/base/http/body.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { wrongUse } from "../cli/command.ts";
 import { type RemoteUser, runAsRemoteUser } from "../cli/remote_user.ts";
 import { streamCommand } from "../cli/command_stream.ts";

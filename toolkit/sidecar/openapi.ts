@@ -5,7 +5,7 @@
  * @module
  */
 
-import { endpointOf } from "../../runtime/model/definition.ts";
+import { endpointOf } from "../../runtime/base/model/definition.ts";
 import { pathOf, routeOf } from "../../runtime/transport/http/paths.ts";
 import type { ServiceDefinition } from "../../mod.ts";
 import type { AnySchema } from "../../plugin.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { describeEndpoint } from "../../runtime/model/schema/description.ts";
+import { describeEndpoint } from "../../runtime/base/schema/description.ts";
 import { endpointsFromOpenApi } from "./openapi.ts";
 
 const documentWith = (schemas: object) => ({

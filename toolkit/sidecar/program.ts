@@ -11,7 +11,7 @@ import { constants } from "node:os";
 import process from "node:process";
 import type { Clock } from "../../plugin.ts";
 import { Terminated, wrongUse } from "../cli/command.ts";
-import { describeFileError } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { askToStop, killProcess, stoppable } from "../process/child_process.ts";
 
 /** A running program. Disposing it requests that the program stop, and kills the program after its stop timeout. */

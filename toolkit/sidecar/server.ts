@@ -13,19 +13,19 @@
  */
 
 import { eventCredentials } from "../../runtime/events/event_credentials.ts";
-import { redactCredentials } from "../../runtime/system/redact.ts";
+import { redactCredentials } from "../../runtime/base/log/redact.ts";
 import type { CommandService } from "../process/command_line.ts";
 import { MuonError, type Peer, SILENT } from "../../mod.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import { restErrorJson } from "../../runtime/rest/errors.ts";
-import { checkHostAndOrigin, type EntryPointPolicy } from "../../runtime/rest/entry_checks.ts";
-import { JSON_CODEC } from "../../runtime/rest/json.ts";
-import { refuseRestRequest, RestServer, type RestTarget } from "../../runtime/rest/rest_server.ts";
-import { Cors } from "../../runtime/system/cors.ts";
-import type { BareAnswer, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
-import { responseOf } from "../../runtime/system/response.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import { restErrorJson } from "../../web/rest/errors.ts";
+import { checkHostAndOrigin, type EntryPointPolicy } from "../../web/rest/entry_checks.ts";
+import { JSON_CODEC } from "../../web/rest/json.ts";
+import { refuseRestRequest, RestServer, type RestTarget } from "../../web/rest/rest_server.ts";
+import { Cors } from "../../runtime/base/http/cors.ts";
+import type { BareAnswer, MessageSocket, RequestHead } from "../../runtime/base/http/host.ts";
+import { responseOf } from "../../runtime/base/http/response.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";

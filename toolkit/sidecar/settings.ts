@@ -6,13 +6,13 @@
 
 import { readFile } from "node:fs/promises";
 import { advertisedAddress } from "../../runtime/config/address.ts";
-import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
+import { isLoopback, parseAddress } from "../../runtime/base/system/host_port.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { SILENT } from "../../mod.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
-import { fileJson } from "../../runtime/util/text_file.ts";
-import { describeFileError } from "../../runtime/system/file_error.ts";
+import { fileJson } from "../../runtime/base/util/text_file.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
 import { endpointsFromOpenApi } from "./openapi.ts";
 import { freePort } from "./program.ts";

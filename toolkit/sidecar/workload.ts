@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../runtime/base/system/clock.ts";
 import type { HealthCheck } from "./health.ts";
 
 /** The timeout of a health check, in ms, if the program is not busy with earlier requests. */

@@ -8,7 +8,7 @@ import { connect, createService } from "../../mod.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { event, kv } from "../../os/mod.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/command.ts";
 

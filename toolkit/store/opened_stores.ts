@@ -10,7 +10,7 @@ import { KV_STORE_KIND, type StoreKind } from "../../os/kv/kinds.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { normalizeStoreUrl } from "../../os/kv/urls.ts";
 import type { Kv } from "../../os/store/kv.ts";
-import { redactCredentials } from "../../runtime/system/redact.ts";
+import { redactCredentials } from "../../runtime/base/log/redact.ts";
 import type { TargetStore } from "./workflows.ts";
 
 /** The facts about a store that can be learned without creating or changing it. */

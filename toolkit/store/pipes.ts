@@ -8,8 +8,8 @@ import { createReadStream } from "node:fs";
 import { appendFile, mkdtemp, open, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { untilAborted } from "../../runtime/util/async.ts";
-import { describeFileError } from "../../runtime/system/file_error.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { removeOnInterruption } from "./interruption.ts";
 import { preconditionError } from "./transfer.ts";
 

@@ -8,7 +8,7 @@
 import { createHash } from "node:crypto";
 import type { LiveStore } from "../../os/store/live_store.ts";
 import { notUniqueField } from "../../os/store/unique.ts";
-import { utf8Length } from "../../runtime/util/bytes.ts";
+import { utf8Length } from "../../runtime/base/util/bytes.ts";
 import { onInterruption } from "./interruption.ts";
 import { readRestoreRecord, type RestoreRecord } from "./restore_record.ts";
 import {

@@ -8,9 +8,9 @@
 
 import type { Kv } from "../../os/store/kv.ts";
 import type { LiveStore } from "../../os/store/live_store.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { checkFormat } from "../../runtime/model/stored_format.ts";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { checkFormat } from "../../runtime/base/model/stored_format.ts";
+import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { PROBE_KEY_PREFIX, type TransferOptions } from "./transfer.ts";
 
 const RESTORE_RECORD_KEY = `${PROBE_KEY_PREFIX}restore`;

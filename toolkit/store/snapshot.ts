@@ -8,7 +8,7 @@
 import { join } from "node:path";
 import { byUtf8, type KvDumped } from "../../os/store/kv.ts";
 import type { LiveStore } from "../../os/store/live_store.ts";
-import { messageOf } from "../../runtime/model/errors.ts";
+import { messageOf } from "../../runtime/base/model/errors.ts";
 import { backupSource, writeBackup } from "./backup_file.ts";
 import { temporaryFolder } from "./pipes.ts";
 import type { TransferContext, TransferEntry } from "./transfer_types.ts";

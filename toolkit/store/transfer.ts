@@ -8,10 +8,10 @@ import { canStoreHold, storeWeaknessOf } from "../../os/store/abilities.ts";
 import { LOCKS_BUCKET } from "../../os/store/fence.ts";
 import type { Kv, KvDumped, KvEntry, KvStep } from "../../os/store/kv.ts";
 import { LOCK_QUEUE_SUFFIX } from "../../os/sync/lock_queue.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
+import { uuid } from "../../runtime/base/system/entropy.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import { onInterruption } from "./interruption.ts";
 import { bucketGroupOf } from "./selection.ts";
 import type {

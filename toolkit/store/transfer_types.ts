@@ -6,7 +6,7 @@
 
 import type { DbField } from "../../os/store/db.ts";
 import type { Kv, KvEntry } from "../../os/store/kv.ts";
-import type { System } from "../../runtime/system/platform.ts";
+import type { System } from "../../runtime/base/system/platform.ts";
 
 /** An entry that is being transferred, with its absolute expiry time. */
 export interface TransferEntry extends KvEntry {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { TransferEntry, TransferSource } from "./transfer_types.ts";
 
 /** What tells one state of an entry from another. */

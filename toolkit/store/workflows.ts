@@ -8,7 +8,7 @@ import type { Store } from "../../os/kv/stores.ts";
 import { repairRuns } from "../../os/workflow/restore/repair.ts";
 import { idOfKey, WorkflowKeys } from "../../os/workflow/store/keys.ts";
 import { checkAbilities, RunStore } from "../../os/workflow/store/run_store.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import { onInterruption } from "./interruption.ts";
 import {
   type OpenStore,

@@ -34,13 +34,13 @@ export const EDGE_CHUNKS: readonly string[] = [
  * needs are not merged with the chunk that imports it. That cycle would keep an `import()`: see `static_imports.ts`.
  */
 export const EDGE_STARTS: readonly (readonly string[])[] = [
-  ["edge.js"],
-  ["runtime/edge/system_client.js"],
-  ["runtime/edge/push.js", "runtime/edge/system_broker.js", "runtime/registry/muon/muon.js"],
-  ["runtime/edge/jobs.js"],
+  ["edge/mod.js"],
+  ["edge/core/system_client.js"],
+  ["edge/core/push.js", "edge/core/system_broker.js", "runtime/registry/muon/muon.js"],
+  ["edge/core/jobs.js"],
   ["runtime/tracing/recorder.js"],
   ["web/site/define.js"],
-  ["runtime/protobuf/protobuf.js"],
+  ["interop/grpc/services/protobuf_services.js"],
 ];
 
 const PROCESS = /^(assembler|runtime\/service\/(service_core|connect))$/;

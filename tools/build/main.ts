@@ -30,7 +30,7 @@ import { currentRuntime, ROOT } from "../runtimes.ts";
 const MAINS = ["toolkit/cli/muon.js", "toolkit/codegen/protoc_main.js"];
 
 /** What every process with the defaults loads. */
-const DEFAULTS = ["assembler.js", "runtime/broker/sqlite/sqlite.js"];
+const DEFAULTS = ["assembler.js", "engines/sqlite/broker/sqlite.js"];
 
 /** What `muon call` loads. The other commands load most of it. */
 const CALL = [
@@ -47,7 +47,7 @@ const CALL = [
 const STARTS = [
   ["mod.js", ...DEFAULTS, "adapters/node/mod.js"],
   ["mod.js", ...DEFAULTS, "adapters/bun/mod.js", "adapters/deno/mod.js"],
-  ["edge.js"],
+  ["edge/mod.js"],
   ["plugin.js"],
 ];
 
@@ -228,7 +228,7 @@ async function split() {
   return { folder, metafile: metafile! };
 }
 
-/** Writes the build of `edge.ts` in this folder. Users bundle it again, so only what their bundles all have is merged. */
+/** Writes the build of `tools/build/edge.ts` in this folder. Users bundle it again, so only what their bundles all have is merged. */
 async function buildForEdge(): Promise<void> {
   const entries = Object.entries(exports).flatMap(([name, target]) =>
     typeof target !== "string" && EDGE_EXPORTS.test(name) ? target.default.replace("./dist/", "") : []
@@ -260,7 +260,7 @@ async function buildForEdge(): Promise<void> {
     await writeFile(join(outdir, file), code.replaceAll(/(?<=^|[;}])import"\.[^"]+\.js";/g, ""));
   }
   // The lazy modules of the other entries are mostly drivers, of which a program should run only those that it uses.
-  await makeImportsStatic(["edge.js", "mod.js"].map((file) => join(outdir, file)));
+  await makeImportsStatic(["edge/mod.js", "mod.js"].map((file) => join(outdir, file)));
   // Outside of node_modules, Vite looks for optional packages only in the nearest manifest, and only if that has a name.
   const manifest = {
     name: "@muon/muon-workerd",

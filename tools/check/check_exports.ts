@@ -92,9 +92,6 @@ function sameExports(root: string, npm: Manifest, jsr: Manifest): string[] {
       found.push(`package.json exports "${name}", deno.json does not`);
     }
   }
-  if (existsSync(join(root, "edge.ts")) && !("./edge" in jsr.exports)) {
-    found.push(`edge.ts is not exported as "./edge"`);
-  }
   return found;
 }
 

@@ -68,7 +68,6 @@ test("each difference between package.json and deno.json is reported", async () 
   );
   await one({ "package.json": { ...NPM, types: undefined } }, /^"types" of package\.json/);
   await one({ "package.json": { ...NPM, typesVersions: { "*": { x: [] } } } }, /^"typesVersions"/);
-  await one({ "edge.ts": "" }, /edge\.ts is not exported/);
   await one(
     { "package.json": { ...NPM, devDependencies: { hono: "^4.0.0" } } },
     /hono "\^4\.0\.0": pin one version/,

@@ -3,28 +3,31 @@
  *
  * | floor | where |
  * | --- | --- |
- * | 8 | `examples/`, `tests/`, `bench/`, `docs/`, `tools/`, `testing/conformance/`, every `*_test.ts`: not part of the package |
- * | 7 | `toolkit/` |
+ * | 9 | `examples/`, `tests/`, `bench/`, `docs/`, `tools/`, `testing/conformance/`, every `*_test.ts`: not part of the package |
+ * | 8 | `toolkit/` |
+ * | 7 | `edge/` |
  * | 6 | `web/` |
- * | 5 | `os/`, `protobuf/` |
- * | 4 | `mod.ts`, `preset.ts`, `assembler.ts`, `plugin.ts`, `edge.ts`, `testing.ts`: the entry files; `testing/` |
- * | 3 | `decorators/` |
+ * | 5 | `os/`, and `edge/bridge/`, which runs in `muon os` |
+ * | 4 | `mod.ts`, `preset.ts`, `assembler.ts`, `plugin.ts`, `testing.ts`: the entry files; `testing/` |
+ * | 3 | `decorators/`, `interop/` |
  * | 2 | the folders of `runtime/` that make a mesh or a service from the concepts: {@link COMPOSITION} |
  * | 1 | `runtime/registry`, `selector`, `transport`, `broker`, `codec`, `plugin`: the concepts |
- * | 0 | `runtime/model`, `runtime/system`, `runtime/util`, `runtime/http2`, `runtime/engine_support` |
- * | leaf | `adapters/`: imported only by `preset.ts`, and `adapters/workers/` by `edge.ts` |
+ * | 0 | `runtime/base/`, `engines/shared/` |
+ * | leaf | `adapters/`: imported only by `preset.ts`, and `adapters/workers/` by `edge/mod.ts` |
+ *
+ * No folder imports the `internal/` of another. Tests, benchmarks and tools may.
  *
  * Floors 2 and 5 have layers of their own: {@link LAYERS}. So has floor 6: {@link WEB}.
  *
- * Each part of `engines/<server>/` stands where the code that it extends does: {@link ENGINE_PARTS}. No engine imports another,
- * and only {@link ENGINE_TABLES} and {@link OUTBOX_TABLE} import an engine.
+ * Each part of `engines/<server>/` stands where the code that it extends does: {@link ENGINE_PARTS}. No engine imports another.
+ * Only {@link LAZY_TABLES} and {@link STATIC_ENGINES} import an engine.
  *
  * @module
  */
 
 /** The place of a file in the project. */
 export interface Place {
-  /** Its floor, 0 to 8. `leaf`: an adapter. `none`: the file has no place yet. */
+  /** Its floor, 0 to 9. `leaf`: an adapter. `none`: the file has no place yet. */
   readonly floor: number | "leaf" | "none";
   /** The concept of a file on floor 1, such as `registry`. */
   readonly concept?: string;
@@ -32,11 +35,11 @@ export interface Place {
 
 /** The layers of floor 2, from the lowest to the highest. */
 const COMPOSITION: readonly (readonly string[])[] = [
-  ["runtime/client", "runtime/config", "runtime/protobuf", "runtime/rest"],
+  ["runtime/client", "runtime/config"],
   ["runtime/server"],
   ["runtime/events", "runtime/tracing"],
   ["runtime/mesh"],
-  ["runtime/edge", "runtime/service"],
+  ["runtime/service"],
 ];
 /** The layers of floor 5 that keep data, from the lowest to the highest. */
 const STORAGE: readonly (readonly string[])[] = [
@@ -49,7 +52,7 @@ const STORAGE: readonly (readonly string[])[] = [
 const LAYERS = [COMPOSITION, STORAGE];
 /** The layers of floor 6, from the lowest to the highest. Here, the rule also holds for types. */
 const WEB: readonly (readonly string[])[] = [
-  ["web/client"],
+  ["web/client", "web/rest"],
   ["web/routing"],
   ["web/access", "web/static"],
   ["web/calls"],
@@ -61,7 +64,7 @@ const WEB: readonly (readonly string[])[] = [
 
 /** The parts that an engine's folder can have, and the folder whose place each part takes. */
 const ENGINE_PARTS: ReadonlyMap<string, string> = new Map([
-  ["client", "runtime/engine_support"],
+  ["client", "runtime/base"],
   ["broker", "runtime/broker"],
   ["registry", "runtime/registry"],
   ["transport", "runtime/transport"],
@@ -69,33 +72,40 @@ const ENGINE_PARTS: ReadonlyMap<string, string> = new Map([
   ["outbox", "os/outbox"],
   ["test_support", "tests/support"],
 ]);
-/** The files that choose an engine by its name. They use `import()`, so that a program loads only what it has chosen. */
-const ENGINE_TABLES: readonly string[] = [
+/**
+ * The files that choose an implementation by its name. With `import()` they may load an engine, or climb the floors, so that a
+ * program loads only what it has chosen.
+ */
+const LAZY_TABLES: readonly string[] = [
   "preset.ts",
   "os/kv/kinds.ts",
   "os/db/databases.ts",
   "toolkit/cli/commands/sql.ts",
+  "toolkit/inspect/backlog.ts",
 ];
-/** Imports the outboxes of engines without `import()`, because `outbox()` takes the program's transactions at once. */
-const OUTBOX_TABLE = "os/outbox/open_outbox.ts";
+/** The files and folders that import an engine without `import()`, each with what it may import. */
+const STATIC_ENGINES: readonly (readonly [from: RegExp, to: RegExp])[] = [
+  // `outbox()` takes the program's transactions at once.
+  [/^os\/outbox\/(internal\/)?open_outbox\.ts$/, /^engines\/\w+\/outbox\//],
+  // A virtual clock does not wait for an import.
+  [/^testing\.ts$/, /^engines\/sqlite\/broker\//],
+  // A Durable Object has an SQLite database.
+  [/^edge\/cloudflare\//, /^engines\/sqlite\/store\//],
+];
 const IN_ENGINE = /^engines\/([^/]+)\/([^/]+)(?=\/)/;
 
-/** The folders of floor 7 that may import nothing from {@link TOOLKIT_PROGRAM}, not even types. */
+/** The folders of floor 8 that may import nothing from {@link TOOLKIT_PROGRAM}, not even types. */
 const TOOLKIT_LIBRARY = /^toolkit\/(?:serving|inspect)\//;
 const TOOLKIT_PROGRAM = /^toolkit\/(?:cli|dashboard)\//;
 
 const CONCEPTS = new Set(["plugin", "registry", "selector", "transport", "broker", "codec"]);
-const SHARED = new Set(["model", "system", "util", "http2", "engine_support"]);
-const ENTRIES = new Set([
-  "mod.ts",
-  "preset.ts",
-  "plugin.ts",
-  "edge.ts",
-  "testing.ts",
-  "assembler.ts",
-]);
+const ENTRIES = new Set(["mod.ts", "preset.ts", "plugin.ts", "testing.ts", "assembler.ts"]);
+/** What every bundle for the edge has. */
+const EDGE_CORE = /^edge\/(mod\.ts$|core\/)/;
 const BESIDE = new Set(["examples", "tests", "bench", "docs", "tools"]);
-const TOP = 8;
+const TOP = 9;
+/** What stands on the top floor, but must keep to the faces of other folders. */
+const IS_SHIPPED = /^(examples|testing)\/(?!.*_test\.ts$)/;
 
 /** Packages that the floors may import without `import()`. */
 const CORE_PACKAGES = /^(hono(\/.*)?|@exodus\/bytes\/.*|cbor-x\/encode)$/;
@@ -111,20 +121,22 @@ const CORE_PACKAGES = /^(hono(\/.*)?|@exodus\/bytes\/.*|cbor-x\/encode)$/;
  * ```
  */
 export function placeOf(file: string): Place {
-  const [top = "", second = "", ...rest] = besideCore(file).split("/");
+  const [top = "", second = ""] = besideCore(file).split("/");
   if (BESIDE.has(top) || file.endsWith("_test.ts") || file.startsWith("testing/conformance/")) {
     return { floor: TOP };
   }
   if (ENTRIES.has(file) || top === "testing") return { floor: 4 };
   if (top === "adapters") return { floor: "leaf" };
-  if (top === "decorators") return { floor: 3 };
-  if (top === "os" || top === "protobuf") return { floor: 5 };
+  if (top === "engines" && second === "shared") return { floor: 0 };
+  if (top === "decorators" || top === "interop") return { floor: 3 };
+  if (top === "os") return { floor: 5 };
+  if (top === "edge") return { floor: second === "bridge" ? 5 : 7 };
   if (top === "web" && (second === "inferred.ts" || WEB.flat().includes(`web/${second}`))) {
     return { floor: 6 };
   }
-  if (top === "toolkit") return { floor: 7 };
+  if (top === "toolkit") return { floor: 8 };
   if (top === "runtime") {
-    if (rest.length > 0 && SHARED.has(second)) return { floor: 0 };
+    if (second === "base") return { floor: 0 };
     if (CONCEPTS.has(second)) return { floor: 1, concept: second };
     if (COMPOSITION.flat().includes(`runtime/${second}`)) return { floor: 2 };
   }
@@ -141,14 +153,14 @@ function engineOf(file: string): string | undefined {
 }
 
 /**
- * Whether clocks, random numbers and the platform must be passed to a file. True for `runtime/`, `engines/`,
- * `decorators/`, `os/` and the entry files, but not for their tests.
+ * Whether clocks, random numbers and the platform must be passed to a file. True for the floors 0 to 5, and for what
+ * else every Worker has, but not for their tests.
  *
  * @param file Its path from the project's root.
  */
 export function isCore(file: string): boolean {
   const { floor } = placeOf(file);
-  return typeof floor === "number" && floor <= 5;
+  return typeof floor === "number" && floor < TOP && (floor <= 5 || /^(edge|web\/rest)\//.test(file));
 }
 
 /**
@@ -161,7 +173,7 @@ export function isCore(file: string): boolean {
  *
  * @example
  * ```ts
- * climbs("runtime/model/errors.ts", "runtime/codec/codec.ts"); // "runtime/model/errors.ts (floor 0) may not import …"
+ * climbs("runtime/base/model/errors.ts", "runtime/codec/codec.ts"); // "runtime/base/model/errors.ts (floor 0) may not import …"
  * ```
  */
 export function climbs(
@@ -176,38 +188,48 @@ export function climbs(
   if (here.floor === "none") {
     return `${from} stands on no floor: move it, or give its folder a place in tools/check/floors.ts`;
   }
+  const owner = /^(.*\/)internal\//.exec(to)?.[1];
+  if (owner !== undefined && !from.startsWith(owner) && (here.floor !== TOP || IS_SHIPPED.test(from))) {
+    return no(`only ${owner} imports its internal/: use a file at the top of that folder`);
+  }
   if (here.floor === TOP) {
     return from.startsWith("examples/") && there.floor === "leaf"
       ? no("an example uses what a user has, mod.ts")
       : undefined;
   }
   if (there.floor === "none") return no("that file stands on no floor (tools/check/floors.ts)");
+  const isChosen = options.lazy === true && LAZY_TABLES.includes(from);
+  if (to.startsWith("engines/shared/") && !from.startsWith("engines/")) {
+    return no("engines/shared/ is for engines alone");
+  }
   if (engineOf(to) !== undefined && engineOf(to) !== engineOf(from)) {
     if (engineOf(from) !== undefined) {
       return no(
-        "no engine imports another; what engines share belongs in runtime/engine_support or beside their interface",
+        "no engine imports another; what engines share belongs in engines/shared or beside their interface",
       );
     }
-    const isOutbox = from === OUTBOX_TABLE && folderOf(to) === "os/outbox";
-    if (!isOutbox && (!options.lazy || !ENGINE_TABLES.includes(from))) {
-      return no(`an engine is loaded only with import(), by one of ${ENGINE_TABLES.join(", ")}`);
+    if (!isChosen && !STATIC_ENGINES.some(([importer, engine]) => importer.test(from) && engine.test(to))) {
+      return no(`an engine is loaded only with import(), by one of ${LAZY_TABLES.join(", ")}`);
     }
   }
   if (here.floor === "leaf") {
     return there.floor === "leaf" || there.floor === 0
       ? undefined
-      : no("an adapter imports only adapters and floor 0: runtime/model, runtime/system and runtime/util");
+      : no("an adapter imports only adapters and runtime/base");
   }
   if (there.floor === "leaf") {
-    if (from === "preset.ts" || (from === "edge.ts" && to.startsWith("adapters/workers/"))) return undefined;
-    return no("adapters/ is imported by preset.ts alone, and adapters/workers/ by edge.ts");
+    if (from === "preset.ts" || (from === "edge/mod.ts" && to.startsWith("adapters/workers/"))) {
+      return undefined;
+    }
+    return no("adapters/ is imported by preset.ts alone, and adapters/workers/ by edge/mod.ts");
   }
   if (there.floor === TOP) return no("tests, tools and examples stand outside of the floors");
-  if (from === "edge.ts" && there.floor === 4) {
-    return no("edge.ts is the face without node:* and ws, which the other entry files bring along");
+  if (isChosen) return undefined;
+  if (EDGE_CORE.test(from) && there.floor >= 4 && !EDGE_CORE.test(to) && to !== "edge/bridge/wire.ts") {
+    // The default site is a part that a bundle may leave out.
+    if (to === "web/site/define.ts" && options.lazy) return undefined;
+    return no("every bundle for the edge has this file, so it imports only the floors 0 to 3");
   }
-  // The edge's default site is a part that a bundle may leave out.
-  if (from === "edge.ts" && to === "web/site/define.ts" && options.lazy) return undefined;
   if (there.floor > here.floor) {
     return no(`imports point down the floors, and this one climbs from ${here.floor} to ${there.floor}`);
   }
@@ -260,10 +282,10 @@ export function strays(
   }
   if (!isCore(from)) return undefined;
   if (/^(node|bun|deno|cloudflare):|^(ws|bun)(\/|$)/.test(specifier)) {
-    return `"${specifier}" names a runtime, which adapters/ alone may: take what you need from Platform or Host (runtime/system/platform.ts, runtime/system/host.ts)`;
+    return `"${specifier}" names a runtime, which adapters/ alone may: take what you need from Platform or Host (runtime/base/system/platform.ts, runtime/base/http/host.ts)`;
   }
   // Only programs with generated code import this folder, and that code imports the package, too.
-  if (from.startsWith("protobuf/") && /^@bufbuild\/protobuf(\/|$)/.test(specifier)) return undefined;
+  if (from.startsWith("interop/protobuf/") && /^@bufbuild\/protobuf(\/|$)/.test(specifier)) return undefined;
   if (!options.lazy && !options.type && !CORE_PACKAGES.test(specifier)) {
     return `"${specifier}" is not a dependency of the core: load it with import(), with an error that names the package, and let it be injected`;
   }

@@ -31,11 +31,11 @@ import {
 
 const ROOT = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
-const TIME = "take time from Clock (runtime/system/clock.ts)";
+const TIME = "take time from Clock (runtime/base/system/clock.ts)";
 const CHANCE =
-  "take chance from Random (runtime/system/random.ts), ids and keys from Entropy (runtime/system/entropy.ts)";
+  "take chance from Random (runtime/base/system/random.ts), ids and keys from Entropy (runtime/base/system/entropy.ts)";
 const MACHINE =
-  "take it from Platform or Host (runtime/system/platform.ts, runtime/system/host.ts); adapters/ alone names a runtime";
+  "take it from Platform or Host (runtime/base/system/platform.ts, runtime/base/http/host.ts); adapters/ alone names a runtime";
 
 /** Forbidden globals for time, random numbers and the platform, with what to use instead. */
 const BANNED: ReadonlyMap<string, string> = new Map([
@@ -46,11 +46,11 @@ const BANNED: ReadonlyMap<string, string> = new Map([
   ["clearTimeout", TIME],
   ["clearInterval", TIME],
   ["clearImmediate", TIME],
-  ["queueMicrotask", "use a promise, or Platform's end of the turn (runtime/system/platform.ts)"],
+  ["queueMicrotask", "use a promise, or Platform's end of the turn (runtime/base/system/platform.ts)"],
   ["performance", TIME],
   ["crypto", CHANCE],
   ["process", MACHINE],
-  ["Buffer", "use Uint8Array (runtime/util/bytes.ts)"],
+  ["Buffer", "use Uint8Array (runtime/base/util/bytes.ts)"],
   ["Deno", MACHINE],
   ["Bun", MACHINE],
 ]);
@@ -100,7 +100,7 @@ function globals(ctx: RuleContext): Visitor {
   if (!isCore(file)) return {};
   const allowed = file === "preset.ts"
     ? PRESET_MAY
-    : file === "runtime/util/shared.ts"
+    : file === "runtime/base/util/shared.ts"
     ? GLOBAL_OBJECTS
     : new Set<string>();
 
@@ -226,8 +226,8 @@ function privates(ctx: RuleContext): Visitor {
  * global `Promise`. Jest and `node:vm` have their own `Error`.
  */
 const OTHER_REALMS: ReadonlyMap<string, string> = new Map([
-  ["Promise", "isPromise (runtime/util/async.ts)"],
-  ["Error", "isError or messageOf (runtime/model/errors.ts)"],
+  ["Promise", "isPromise (runtime/base/util/async.ts)"],
+  ["Error", "isError or messageOf (runtime/base/model/errors.ts)"],
 ]);
 
 function realms(ctx: RuleContext): Visitor {
@@ -258,7 +258,7 @@ const SEARCHES: ReadonlySet<unknown> = new Set([
 /** A `message` may be that of any library, but a `detail` is the text of a `MuonError`. */
 function texts(ctx: RuleContext): Visitor {
   const file = pathOf(ctx);
-  if (!/^(runtime|os|web|toolkit)\/.*(?<!_test|old_error_texts)\.ts$/.test(file)) return {};
+  if (!/^(runtime|os|web|edge|interop|toolkit)\/.*(?<!_test|old_error_texts)\.ts$/.test(file)) return {};
   const isDetail = (part: unknown): boolean => {
     const node = part as Syntax | undefined;
     return (node?.type === "MemberExpression" ? node.property as Syntax : node)?.name === "detail";
@@ -268,7 +268,7 @@ function texts(ctx: RuleContext): Visitor {
   const report = (node: Syntax): void =>
     ctx.report({
       node,
-      message: "Decide by the reason of an error, not by its text (runtime/model/error_reason.ts)",
+      message: "Decide by the reason of an error, not by its text (runtime/base/model/error_reason.ts)",
     });
   return {
     CallExpression(node) {
@@ -287,7 +287,10 @@ const FINAL_STATUS =
   /^(invalid_argument|not_found|already_exists|permission_denied|failed_precondition|aborted|out_of_range|unimplemented|unauthenticated)$/;
 
 function sources(ctx: RuleContext): Visitor {
-  if (!/^(runtime|os|engines)\/.*(?<!_test)\.ts$/.test(pathOf(ctx))) return {};
+  if (
+    !/^(runtime|os|engines|edge\/\w+|interop\/(grpc|go_micro|protobuf\/derived)|web\/rest)\/.*(?<!_test)\.ts$/
+      .test(pathOf(ctx))
+  ) return {};
   const mayHaveId = (options: Syntax): boolean =>
     options.type !== "ObjectExpression" ||
     (options.properties as Syntax[]).some(({ key }) => key === undefined || (key as Syntax).name === "id");
@@ -298,7 +301,7 @@ function sources(ctx: RuleContext): Visitor {
       if (options !== undefined && mayHaveId(options)) return;
       ctx.report({
         node,
-        message: 'Give the error an id such as "muon.kv", or use ownError (runtime/model/own_errors.ts)',
+        message: 'Give the error an id such as "muon.kv", or use ownError (runtime/base/model/own_errors.ts)',
       });
     },
   };

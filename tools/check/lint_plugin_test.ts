@@ -12,7 +12,7 @@ import { binaryOf, ROOT } from "../runtimes.ts";
 // A small project in the shape of this one. A line that ends in `//! rule` is one that the rule must complain about;
 // every other line must pass.
 const PROJECT: Record<string, string> = {
-  "runtime/util/uses.ts": `
+  "runtime/base/util/uses.ts": `
 const t = setTimeout; //! globals
 t(() => {}, 1);
 setInterval(() => {}, 1); //! globals
@@ -45,7 +45,7 @@ const shown = \`\${process}\`; //! globals
 const byDefault = (now = Date.now) => now; //! globals
 console.log(held, shorthand, everything, keys, random, m, shown, Late, byDefault);
 `,
-  "runtime/util/passes.ts": `
+  "runtime/base/util/passes.ts": `
 import type { Foo } from "./other.ts";
 type Clock = { Date: Date; process: string; setTimeout(ms: number): void };
 interface Machine { readonly performance: typeof performance; crypto(process: string): Buffer }
@@ -78,7 +78,7 @@ new AbortController();
 label: for (;;) break label;
 console.log(when, again, run, Wheel, renamed, kept, null as unknown as Clock, null as unknown as Machine, null as unknown as Foo);
 `,
-  "runtime/util/shadowed.ts": `
+  "runtime/base/util/shadowed.ts": `
 const process = 1;
 export const double: () => number = () => process * 2; //! documented
 function other() {
@@ -88,14 +88,14 @@ function other() {
 performance.now(); //! globals
 other();
 `,
-  "runtime/util/uses_test.ts": `
+  "runtime/base/util/uses_test.ts": `
 import { readFile } from "node:fs/promises";
 setTimeout(() => readFile, 1);
 `,
   "adapters/machine/files.ts": `
 import { readFile } from "node:fs/promises";
 import { WebSocket } from "ws";
-import type { Foo } from "../../runtime/util/other.ts";
+import type { Foo } from "../../runtime/base/util/other.ts";
 import { bun } from "../bun/files.ts";
 import { registry } from "../../runtime/registry/registry.ts"; //! floors
 setTimeout(() => console.log(readFile, WebSocket, bun, registry, process, null as unknown as Foo), 1);
@@ -115,13 +115,28 @@ export { files } from "./adapters/machine/files.ts"; //! floors
 export { x } from "./os/auth/auth.ts"; //! floors
 Date.now(); //! globals
 `,
-  "edge.ts": `
-export * from "./decorators/service.ts";
-export * from "./mod.ts"; //! floors
-export { createSystem } from "./adapters/workers/mod.ts";
-export { files } from "./adapters/machine/files.ts"; //! floors
+  "edge/mod.ts": `
+export * from "../decorators/service.ts";
+export * from "../mod.ts"; //! floors
+export { createSystem } from "../adapters/workers/mod.ts";
+export { files } from "../adapters/machine/files.ts"; //! floors
+const site = () => import("../web/site/define.ts");
 Date.now(); //! globals
-crypto.randomUUID(); //! globals
+crypto.randomUUID(site); //! globals
+`,
+  "edge/cloudflare/object.ts": `
+export { Table } from "../../engines/sqlite/store/table.ts";
+export { store } from "../../engines/redis/store/redis.ts"; //! floors
+export { post } from "../../engines/shared/http.ts"; //! floors
+export { bucket } from "../../os/kv/bucket.ts";
+export { draft } from "../../os/kv/internal/draft.ts"; //! floors
+export { mailbox } from "./internal/mailbox.ts";
+`,
+  "testing/conformance/kv.ts": `
+export { draft } from "../../os/kv/internal/draft.ts"; //! floors
+`,
+  "os/kv/bucket_test.ts": `
+export { pool } from "../../runtime/client/internal/pool.ts";
 `,
   "os/auth/auth.ts": `
 import { run } from "../../mod.ts";
@@ -169,19 +184,25 @@ import { helper } from "../../tests/helper.ts"; //! floors
 import { made } from "../../somewhere/else.ts"; //! floors
 console.log(codec, client, Service, helper, made);
 `,
-  "runtime/edge/core.ts": `
-import { MeshCore } from "../mesh/mesh_core.ts";
-import { door } from "./door.ts";
+  "edge/core/core.ts": `
+import { MeshCore } from "../../runtime/mesh/mesh_core.ts";
+import { route } from "../bridge/wire.ts";
+import { pushes } from "../bridge/pushes.ts"; //! floors
+import { bucket } from "../../os/kv/bucket.ts"; //! floors
+console.log(MeshCore, route, pushes, bucket);
+`,
+  "runtime/mesh/mesh_core.ts": `
 import type { Service } from "../service/service.ts";
 import { ports } from "../service/ports.ts"; //! floors
-console.log(MeshCore, door, ports, null as unknown as Service);
+const grpc = () => import("../../interop/grpc/grpc.ts"); //! floors
+console.log(ports, grpc, null as unknown as Service);
 `,
-  "os/store/drivers/sqlite/sqlite.ts": `
-import { bucketOf } from "../../kv.ts";
-import { recent } from "../../../recent.ts";
-import { bucket } from "../../../kv/bucket.ts"; //! floors
-const lazy = () => import("../../../outbox/outbox.ts"); //! floors
-const engine = () => import("../../../../engines/redis/store/redis.ts"); //! floors
+  "os/store/drivers/memory.ts": `
+import { bucketOf } from "../kv.ts";
+import { recent } from "../../shared/recent.ts";
+import { bucket } from "../../kv/bucket.ts"; //! floors
+const lazy = () => import("../../outbox/outbox.ts"); //! floors
+const engine = () => import("../../../engines/redis/store/redis.ts"); //! floors
 console.log(bucketOf, recent, bucket, lazy, engine);
 `,
   "os/kv/kinds.ts": `
@@ -207,7 +228,7 @@ import { readFile } from "node:fs/promises"; //! packages
 console.log(createBroker, polled, store, readFile);
 `,
   "engines/redis/client/redis.ts": `
-import { address } from "../../../runtime/engine_support/address.ts";
+import { address } from "../../../engines/shared/address.ts";
 import { broker } from "../broker/redis.ts"; //! floors
 console.log(address, broker);
 `,
@@ -223,7 +244,7 @@ console.log(client);
   "runtime/registry/file/file.ts": `
 import { registry } from "../registry.ts";
 import { other } from "../memory.ts";
-import { errors } from "../../model/errors.ts";
+import { errors } from "../../base/model/errors.ts";
 import { codec } from "../../codec/codec.ts";
 import { json } from "../../codec/json.ts"; //! floors
 export { server } from "../../server/server.ts"; //! floors
@@ -231,18 +252,18 @@ const lazy = () => import("../../client/client.ts"); //! floors
 type Service = import("../../service/service.ts").Service; //! floors
 console.log(registry, other, errors, codec, json, lazy, null as unknown as Service);
 `,
-  "runtime/model/errors.ts": `
-import type { Codec } from "../codec/codec.ts"; //! floors
-import { far } from "../../../far.ts"; //! floors
+  "runtime/base/model/errors.ts": `
+import type { Codec } from "../../codec/codec.ts"; //! floors
+import { far } from "../../../../far.ts"; //! floors
 console.log(far, null as unknown as Codec);
 `,
   "runtime/unknown/thing.ts": `
-import { errors } from "../model/errors.ts"; //! floors
+import { errors } from "../base/model/errors.ts"; //! floors
 console.log(errors);
 `,
-  "runtime/model/errors_test.ts": `
-import { codec } from "../codec/json.ts";
-import { run } from "../../mod.ts";
+  "runtime/base/model/errors_test.ts": `
+import { codec } from "../../codec/json.ts";
+import { run } from "../../../mod.ts";
 console.log(codec, run);
 `,
   "examples/greeter/main.ts": `
@@ -290,7 +311,7 @@ new MuonError("aborted", "changed", { ...options });
 new MuonError("aborted", "changed", options);
 new MuonError("unavailable", "away");
 `,
-  "runtime/util/members.ts": `
+  "runtime/base/util/members.ts": `
 class Members {
   private constructor() {}
   private one = 1; //! private
@@ -302,7 +323,7 @@ class Members {
 }
 Members.make();
 `,
-  "runtime/util/realms.ts": `
+  "runtime/base/util/realms.ts": `
 const given: unknown = 1;
 console.log(given instanceof Promise); //! realms
 if (!(given instanceof Error)) console.log(given instanceof TypeError, given instanceof Date); //! realms
@@ -312,10 +333,10 @@ console.log(given instanceof Other);
   "adapters/web/realms.ts": `
 console.log((null as unknown) instanceof Promise); //! realms
 `,
-  "runtime/util/realms_test.ts": `
+  "runtime/base/util/realms_test.ts": `
 console.log((null as unknown) instanceof Promise);
 `,
-  "runtime/util/skips_test.ts": `
+  "runtime/base/util/skips_test.ts": `
 import { describe, test } from "node:test";
 describe.skip("a", () => {}); //! skips
 describe("b", { skip: "later" }, () => {}); //! skips
@@ -324,7 +345,7 @@ test("d", { todo: true }, () => {}); //! skips
 const suite = { skip: false };
 describe("e", { skip: suite.skip, timeout: 5 }, () => console.log({ skip: true }));
 `,
-  "runtime/util/exported.ts": `
+  "runtime/base/util/exported.ts": `
 /**
  * The module — its text has wide letters: 漢字 😀, so that offsets in bytes would not do.
  *
@@ -413,7 +434,7 @@ describe("the lint plugin", () => {
 
   test("says what to use instead", () => {
     const all = [...complaints.values()].flat().map(({ message }) => message);
-    assert.ok(all.some((message) => /setTimeout.*Clock \(runtime\/system\/clock\.ts\)/.test(message)));
+    assert.ok(all.some((message) => /setTimeout.*Clock \(runtime\/base\/system\/clock\.ts\)/.test(message)));
     assert.ok(all.some((message) => /climbs from 0 to 1/.test(message)));
     assert.ok(all.some((message) => /interface file alone, runtime\/codec\/codec\.ts/.test(message)));
   });

@@ -7,7 +7,7 @@
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { seeded } from "../../runtime/system/random.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import type { Settings } from "./settings.ts";
 
 /** Picks the sample from the ids of all mutants, and stores it. The same ids and seed give the same sample. */

@@ -95,7 +95,7 @@ function configureExamples() {
     imports: { zod: `npm:zod@${zod}` },
     // A linked clone asks for Hono 4.
     scopes: Object.fromEntries(
-      ["../runtime/", "../web/"].map((folder) => [folder, { hono: `npm:hono@${hono}` }]),
+      ["../runtime/", "../web/", "../edge/"].map((folder) => [folder, { hono: `npm:hono@${hono}` }]),
     ),
     nodeModulesDir: "manual",
     lock: false,

@@ -38,7 +38,7 @@ import { appendFileSync, existsSync, mkdirSync } from "node:fs";
 import process from "node:process";
 import { test } from "node:test";
 import { machineClock } from "${new URL("../../adapters/machine/clock.ts", import.meta.url)}";
-import { sharedBy } from "${new URL("../../runtime/util/shared.ts", import.meta.url)}";
+import { sharedBy } from "${new URL("../../runtime/base/util/shared.ts", import.meta.url)}";
 test("finds nothing of other files", () => {
   appendFileSync(new URL("pids", import.meta.url), process.pid + "\\n");
   assert.equal(sharedBy(machineClock, "registry", () => import.meta.url), import.meta.url);

@@ -50,7 +50,11 @@ test("no run of test sees the machine's programs", () => {
 
 test("test has a file of each part of the product", () => {
   const partsOf = (files) =>
-    new Set(files.flatMap(({ path }) => /^(adapters|os|runtime|toolkit|web)\/\w+\//.exec(path)?.[0] ?? []));
+    new Set(
+      files.flatMap(({ path }) =>
+        /^(adapters|edge|interop|os|runtime|toolkit|web)\/\w+\//.exec(path)?.[0] ?? []
+      ),
+    );
   assert.deepEqual(partsOf(files).difference(partsOf(quick)), new Set());
 });
 
@@ -67,7 +71,9 @@ test("CI runs the snippets of the manual, installs the package, and keeps the te
   const inCi = new Set(inStage("quick", "ci").filter((run) => !isPartial(run)).map(({ file }) => file.path));
   const ofServers = inStage("rest").map(({ file }) => file.path)
     .filter((path) =>
-      /^(engines|os\/(store|outbox)|runtime\/(broker|engine|registry|transport))\//.test(path)
+      /^(engines|interop\/(grpc|go_micro)|os\/(store|outbox)|runtime\/(broker|registry|transport))\//.test(
+        path,
+      )
     );
   const wanted = ["tests/manual/docs_test.ts", "tests/package/package_test.ts", ...ofServers];
   assert.deepEqual(wanted.filter((path) => !inCi.has(path)), []);

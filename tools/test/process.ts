@@ -10,7 +10,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { type Command, ROOT } from "../runtimes.ts";
-import { hasCode } from "../../runtime/system/system_error.ts";
+import { hasCode } from "../../runtime/base/system/system_error.ts";
 import { killProcess } from "../../toolkit/process/child_process.ts";
 import { configuresServices } from "./state.ts";
 

@@ -5,22 +5,22 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER } from "../../runtime/model/authorization.ts";
+import { ACCOUNT_ISSUER } from "../../runtime/base/model/authorization.ts";
 import type { Logger, Peer } from "../../mod.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Clock } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 import {
   UNKNOWN_ADDRESS,
   UNKNOWN_ADDRESS_TEXTS,
   type UnknownAddress,
-} from "../../runtime/system/peer_address.ts";
-import { isPromise } from "../../runtime/util/async.ts";
-import { type Rate, RateLimit } from "../../runtime/util/rate_limit.ts";
+} from "../../runtime/base/http/peer_address.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
+import { type Rate, RateLimit } from "../../runtime/base/util/rate_limit.ts";
 import { ANONYMOUS, checkSameAccount } from "./accounts.ts";
 import type { Account, Authorize, Called } from "./authorize.ts";
-import { networkOf } from "../../runtime/system/private_network.ts";
+import { networkOf } from "../../runtime/base/system/private_network.ts";
 import { forwardedAddress, ipOf } from "./client_address.ts";
 import type { Passed } from "../routing/handler.ts";
 import { withPublicMethods } from "./public_methods.ts";

@@ -8,12 +8,12 @@ import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { Logger } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { fileText } from "../../runtime/util/text_file.ts";
+import { fileText } from "../../runtime/base/util/text_file.ts";
 import { listOf } from "../../runtime/config/flag_list.ts";
 import { OptionError } from "../../runtime/config/option_error.ts";
 import { methodPatterns } from "../routing/exposure.ts";
-import { describeFileError } from "../../runtime/system/file_error.ts";
-import { toHex } from "../../runtime/util/bytes.ts";
+import { describeFileError } from "../../runtime/base/system/file_error.ts";
+import { toHex } from "../../runtime/base/util/bytes.ts";
 
 /** The entry of an API key in the key file. */
 export interface ApiKey {

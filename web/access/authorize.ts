@@ -5,16 +5,16 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER } from "../../runtime/model/authorization.ts";
+import { ACCOUNT_ISSUER } from "../../runtime/base/model/authorization.ts";
 import { statSync } from "node:fs";
 import { type Mesh, MuonError } from "../../mod.ts";
 import { invalidToken } from "../../os/auth/auth.ts";
 import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
 import { denialReasonOf } from "../../os/auth/rules.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
-import { schemeOf, tokenIn } from "../../runtime/model/token_scheme.ts";
-import { endpointOf } from "../../runtime/model/definition.ts";
+import { isValue as isMetadataValue } from "../../runtime/base/model/metadata.ts";
+import { schemeOf, tokenIn } from "../../runtime/base/model/token_scheme.ts";
+import { endpointOf } from "../../runtime/base/model/definition.ts";
 import { OptionError } from "../../runtime/config/option_error.ts";
 import type { Exposure } from "../routing/exposure.ts";
 import { type ApiKey, type FindKey, openApiKeyFile } from "./api_keys.ts";

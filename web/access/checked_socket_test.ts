@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../mod.ts";
-import { text } from "../../runtime/util/bytes.ts";
+import { text } from "../../runtime/base/util/bytes.ts";
 import { VirtualClock } from "../../testing.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { checkedSocket } from "./checked_socket.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { IGNORES_TOKEN } from "../../runtime/base/model/authorization.ts";
 import type { Authorize } from "./authorize.ts";
 
 /**

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import type { BareRequest, RequestHead } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { Shape } from "../../runtime/base/schema/json_shape.ts";
+import type { BareRequest, RequestHead } from "../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 
 const TOKEN_PARAMETER = "access_token";

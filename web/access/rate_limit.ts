@@ -5,7 +5,7 @@
  */
 
 import { OptionError } from "../../runtime/config/option_error.ts";
-import { type Rate, readRate } from "../../runtime/util/rate_limit.ts";
+import { type Rate, readRate } from "../../runtime/base/util/rate_limit.ts";
 
 /**
  * Reads a rate, such as `50/s`, `300/m` or `1000/h`.

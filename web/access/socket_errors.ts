@@ -5,10 +5,10 @@
  * @module
  */
 
-import { isEndlessStreamStop } from "../../runtime/model/endless.ts";
-import type { MuonError } from "../../runtime/model/errors.ts";
-import type { MessageSocket } from "../../runtime/system/host.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { isEndlessStreamStop } from "../../runtime/base/model/endless.ts";
+import type { MuonError } from "../../runtime/base/model/errors.ts";
+import type { MessageSocket } from "../../runtime/base/http/host.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 
 /** The close code after which a client should not connect again with the same credentials. */
 export const POLICY_VIOLATION = 1008;

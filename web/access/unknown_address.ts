@@ -6,8 +6,8 @@
  */
 
 import { OptionError } from "../../runtime/config/option_error.ts";
-import type { Peer } from "../../runtime/system/host.ts";
-import type { UnknownAddress } from "../../runtime/system/peer_address.ts";
+import type { Peer } from "../../runtime/base/http/host.ts";
+import type { UnknownAddress } from "../../runtime/base/http/peer_address.ts";
 import { forwardedAddress } from "./client_address.ts";
 
 /** The headers in which a proxy reports the client's address. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { createService, fetchHandler, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
 import { ServiceCore } from "../../runtime/service/service_core.ts";
 import { inMemory } from "../../testing.ts";

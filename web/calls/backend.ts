@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { CallSettings } from "../../runtime/rest/rest_server.ts";
+import type { CallSettings } from "../rest/rest_server.ts";
 import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { Unrouted } from "../routing/handler.ts";
 import type { ExposedMethod } from "../routing/routes.ts";

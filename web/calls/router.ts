@@ -4,9 +4,9 @@
  * @module
  */
 
-import { pathOf, routeMethod } from "../../runtime/rest/entry_checks.ts";
-import type { RouteMatch } from "../../runtime/rest/route_table.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
+import { pathOf, routeMethod } from "../rest/entry_checks.ts";
+import type { RouteMatch } from "../rest/route_table.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { TIMEOUT_PATH } from "../client/silence.ts";
 import { isTaggedCallByName } from "../routing/by_name.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
+import { PushIterator } from "../../runtime/base/util/push_iterator.ts";
 
 /** The approximate memory that a buffered message takes in addition to its content, in bytes. */
 export const MESSAGE_OVERHEAD = 256;

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
-import { PING_INTERVAL, type PingableSocket } from "../../runtime/system/pings.ts";
+import type { Clock, Timer } from "../../runtime/base/system/clock.ts";
+import { PING_INTERVAL, type PingableSocket } from "../../runtime/base/http/pings.ts";
 
 /**
  * The number of ping intervals without a sign of life after which a client counts as gone. It has then been silent for

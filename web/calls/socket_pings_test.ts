@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PING_INTERVAL } from "../../runtime/system/pings.ts";
+import { PING_INTERVAL } from "../../runtime/base/http/pings.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { SocketPings } from "./socket_pings.ts";
 

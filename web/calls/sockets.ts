@@ -5,18 +5,18 @@
  */
 
 import type { Metadata, Peer } from "../../mod.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { TYPED_OUTPUT_MARK } from "../../runtime/model/call.ts";
-import type { SocketNotice } from "../../runtime/model/typed_socket.ts";
-import type { Limits } from "../../runtime/model/policy.ts";
-import { errorForCaller, refusal, restErrorJson } from "../../runtime/rest/errors.ts";
-import { type InputTarget, restInputOf } from "../../runtime/rest/input.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
-import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import type { PingableSocket } from "../../runtime/system/pings.ts";
-import { EMPTY, utf8 } from "../../runtime/util/bytes.ts";
-import { MappedStream } from "../../runtime/util/map_stream.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { TYPED_OUTPUT_MARK } from "../../runtime/base/model/call.ts";
+import type { SocketNotice } from "../../runtime/base/model/typed_socket.ts";
+import type { Limits } from "../../runtime/base/model/policy.ts";
+import { errorForCaller, refusal, restErrorJson } from "../rest/errors.ts";
+import { type InputTarget, restInputOf } from "../rest/input.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
+import type { BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
+import type { PingableSocket } from "../../runtime/base/http/pings.ts";
+import { EMPTY, utf8 } from "../../runtime/base/util/bytes.ts";
+import { MappedStream } from "../../runtime/base/util/map_stream.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";
 import { closeCodeOf, closeWithError, POLICY_VIOLATION } from "../access/socket_errors.ts";
 import { MESSAGE_OVERHEAD, SocketInbox } from "./socket_inbox.ts";

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
-import { isGetOrHead } from "../../runtime/rest/body.ts";
-import { matchesTypedCallHeader } from "../../runtime/rest/written_request.ts";
+import { TYPED_CALL_HEADER } from "../../runtime/base/model/call.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import { isGetOrHead } from "../rest/body.ts";
+import { matchesTypedCallHeader } from "../rest/written_request.ts";
 import {
   ENDLESS_HEADER,
   RESUMES_HEADER,
@@ -17,11 +17,11 @@ import {
   type TypedCallHeader,
   urlTextsOf,
 } from "../client/route_protocol.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { type AdmittedRequest, pathOf } from "../../runtime/rest/entry_checks.ts";
-import { refuseRestRequest, type RestCallOptions } from "../../runtime/rest/rest_server.ts";
-import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { type AdmittedRequest, pathOf } from "../rest/entry_checks.ts";
+import { refuseRestRequest, type RestCallOptions } from "../rest/rest_server.ts";
+import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { adaptForCallByName, isTaggedCallByName } from "../routing/by_name.ts";

@@ -5,22 +5,22 @@
  * @module
  */
 
-import { MuonError, withReason } from "../../runtime/model/errors.ts";
-import { LARGEST_MESSAGE, type Limits } from "../../runtime/model/policy.ts";
-import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
-import type { Metadata } from "../../runtime/model/metadata.ts";
-import { isStreamInterruption } from "../../runtime/rest/reconnect.ts";
-import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
+import { MuonError, withReason } from "../../runtime/base/model/errors.ts";
+import { LARGEST_MESSAGE, type Limits } from "../../runtime/base/model/policy.ts";
+import { IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
+import type { Metadata } from "../../runtime/base/model/metadata.ts";
+import { isStreamInterruption } from "../rest/reconnect.ts";
+import { alwaysReconnects } from "../rest/route_events.ts";
 import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
 import type { RepeatHint } from "../client/route_protocol.ts";
 import { TIMEOUT_PATH } from "../client/silence.ts";
-import { refusal } from "../../runtime/rest/errors.ts";
-import { jsonForInputs, jsonForOutputs } from "../../runtime/rest/json.ts";
+import { refusal } from "../rest/errors.ts";
+import { jsonForInputs, jsonForOutputs } from "../rest/json.ts";
 import { createGetHandler, type GatewayHandler } from "../routing/handler.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { tag, untag } from "../client/tagged_json.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
-import { sizeWithoutBase64 } from "../../runtime/util/body.ts";
+import { sizeWithoutBase64 } from "../../runtime/base/http/body.ts";
 
 /** The additional fields of an error from which the typed client decides whether to repeat a call. */
 interface RetryHints {

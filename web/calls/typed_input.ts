@@ -7,18 +7,18 @@
  * @module
  */
 
-import { isObject } from "../../runtime/model/record/record.ts";
-import { isJsonContentType, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
-import { invalidFieldError, refusal, unsupportedMediaError } from "../../runtime/rest/errors.ts";
-import type { RequestParts } from "../../runtime/rest/input.ts";
-import { checkPathSpellings } from "../../runtime/rest/path_spelling.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import { isJsonContentType, type Reading, type RequestBody } from "../rest/body.ts";
+import { invalidFieldError, refusal, unsupportedMediaError } from "../rest/errors.ts";
+import type { RequestParts } from "../rest/input.ts";
+import { checkPathSpellings } from "../rest/path_spelling.ts";
 import { TAGS_IN_BODY, type TypedCallHeader, urlTextsOf } from "../client/route_protocol.ts";
 import { tag } from "../client/tagged_json.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { fieldTextOf } from "../../runtime/rest/field_value.ts";
-import { readUrlEncodedFields } from "../../runtime/rest/fields.ts";
-import { jsonForInputs } from "../../runtime/rest/json.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { fieldTextOf } from "../rest/field_value.ts";
+import { readUrlEncodedFields } from "../rest/fields.ts";
+import { jsonForInputs } from "../rest/json.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { untagInput } from "./typed_client.ts";
 
 /** A parsed `muon-call` header. Its `http` holds only the route, and the long lists are moved to `longListTypes`. */

@@ -1,15 +1,15 @@
 /**
- * Reads the subprotocols with which the browser's typed client opens a WebSocket. `runtime/model/typed_socket.ts` describes
+ * Reads the subprotocols with which the browser's typed client opens a WebSocket. `runtime/base/model/typed_socket.ts` describes
  * them.
  *
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { METHOD_PREFIX, TOKEN_PREFIX, TYPED_SOCKET } from "../../runtime/model/typed_socket.ts";
-import { type Cors, pageHeaders } from "../../runtime/system/cors.ts";
-import type { BareHeaders, BareRequest, MessageSocket, ProxyAnswer } from "../../runtime/system/host.ts";
-import { subprotocols } from "../../runtime/system/protocol_router.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { METHOD_PREFIX, TOKEN_PREFIX, TYPED_SOCKET } from "../../runtime/base/model/typed_socket.ts";
+import { type Cors, pageHeaders } from "../../runtime/base/http/cors.ts";
+import type { BareHeaders, BareRequest, MessageSocket, ProxyAnswer } from "../../runtime/base/http/host.ts";
+import { subprotocols } from "../../runtime/base/http/protocol_router.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { closeWithError, POLICY_VIOLATION } from "../access/socket_errors.ts";
 import { wantsSocket } from "./sockets.ts";

@@ -11,9 +11,9 @@ export type {
   ErrorsOf,
   MayFailWith,
   SafeResult,
-} from "../../runtime/model/declared_errors.ts";
-export type { Returned, Sendable, SentAs } from "../../runtime/model/schema/input.ts";
-export type { Status } from "../../runtime/model/status.ts";
+} from "../../runtime/base/model/declared_errors.ts";
+export type { Returned, Sendable, SentAs } from "../../runtime/base/schema/input.ts";
+export type { Status } from "../../runtime/base/model/status.ts";
 export type {
   DeclaredIn,
   FailsWith,

@@ -4,10 +4,14 @@
  * @module
  */
 
-import { RESERVED_MEMBERS, TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
-import { encodeEventId, isEventId, LAST_EVENT_ID } from "../../runtime/model/resume.ts";
+import { RESERVED_MEMBERS, TYPED_CALL_HEADER } from "../../runtime/base/model/call.ts";
+import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
+import {
+  IDEMPOTENCY_KEY,
+  IDEMPOTENCY_KEY_RULE,
+  isIdempotencyKey,
+} from "../../runtime/base/model/idempotency.ts";
+import { encodeEventId, isEventId, LAST_EVENT_ID } from "../../runtime/base/model/resume.ts";
 import { checkOptions } from "./options.ts";
 import { type OpenedResponse, openWithReconnect } from "./reopen.ts";
 import {
@@ -33,8 +37,8 @@ import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
 import { type CallToken, createTokenSource } from "./tokens.ts";
 import type { CallOptions, Client, ClientOptions, NamedContract, Stream } from "./types.ts";
 
-export { isDeclared, safe } from "../../runtime/model/declared_errors.ts";
-export type { Status } from "../../runtime/model/status.ts";
+export { isDeclared, safe } from "../../runtime/base/model/declared_errors.ts";
+export type { Status } from "../../runtime/base/model/status.ts";
 export { CallError, type CallErrorOptions } from "./response.ts";
 export type { CallOptions, Client, ClientOptions, Stream } from "./types.ts";
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { RESERVED_MEMBERS } from "../../runtime/model/call.ts";
-import { generatedKeyOf } from "../../runtime/model/idempotency.ts";
-import { type Entropy, uuid } from "../../runtime/system/entropy.ts";
+import { RESERVED_MEMBERS } from "../../runtime/base/model/call.ts";
+import { generatedKeyOf } from "../../runtime/base/model/idempotency.ts";
+import { type Entropy, uuid } from "../../runtime/base/system/entropy.ts";
 import type { MethodQueries, Queries, QueryKey } from "./query_types.ts";
 import { tag } from "./tagged_json.ts";
 import type { CallOptions, Stream } from "./types.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { MayFailWith } from "../../runtime/model/declared_errors.ts";
+import type { MayFailWith } from "../../runtime/base/model/declared_errors.ts";
 import type { CallError } from "./response.ts";
 import type { CallOptions } from "./types.ts";
 

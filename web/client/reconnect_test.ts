@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Hono } from "hono";
 import * as z from "zod";
 import { contract } from "../../decorators/contract.ts";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { IN_PROCESS } from "../../tests/support/doors.ts";
 import { defineWeb, typedCalls } from "../site/mod.ts";

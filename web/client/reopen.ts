@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ENDLESS_ID } from "../../runtime/model/call.ts";
+import { ENDLESS_ID } from "../../runtime/base/model/call.ts";
 import { CallError, SITE_ERROR_HINTS } from "./response.ts";
 import type { CallToken } from "./tokens.ts";
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { TYPED_OUTPUT_MARK } from "../../runtime/model/call.ts";
-import { type Status, STATUSES, statusOf } from "../../runtime/model/status.ts";
+import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
+import { TYPED_OUTPUT_MARK } from "../../runtime/base/model/call.ts";
+import { type Status, STATUSES, statusOf } from "../../runtime/base/model/status.ts";
 import type { RepeatHint } from "./route_protocol.ts";
 import { SILENCE_TIMEOUT, withSilenceTimeout } from "./silence.ts";
 import { untag } from "./tagged_json.ts";

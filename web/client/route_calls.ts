@@ -5,7 +5,7 @@
  * @module
  */
 
-import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
+import { TYPED_CALL_HEADER } from "../../runtime/base/model/call.ts";
 import type { OpenedResponse } from "./reopen.ts";
 import {
   buildOrRefuse,

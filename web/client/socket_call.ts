@@ -5,8 +5,8 @@
  * @module
  */
 
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { LinkedList } from "../../runtime/util/linked_list.ts";
+import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
+import { LinkedList } from "../../runtime/base/util/linked_list.ts";
 import { type OpenedResponse, openWithReconnect } from "./reopen.ts";
 import {
   abortError,

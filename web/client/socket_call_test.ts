@@ -5,7 +5,7 @@ import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { WebSocketServer } from "ws";
-import { TYPED_OUTPUT_MARK } from "../../runtime/model/call.ts";
+import { TYPED_OUTPUT_MARK } from "../../runtime/base/model/call.ts";
 import { createSocketClient } from "./sockets.ts";
 
 const MEBIBYTE = "x".repeat(1_048_576);

@@ -1,16 +1,16 @@
 /**
- * One WebSocket of a call. `runtime/model/typed_socket.ts` describes its messages.
+ * One WebSocket of a call. `runtime/base/model/typed_socket.ts` describes its messages.
  *
  * @module
  */
 
-import { TYPED_OUTPUT_MARK } from "../../runtime/model/call.ts";
+import { TYPED_OUTPUT_MARK } from "../../runtime/base/model/call.ts";
 import {
   METHOD_PREFIX,
   type SocketNotice,
   TOKEN_PREFIX,
   TYPED_SOCKET,
-} from "../../runtime/model/typed_socket.ts";
+} from "../../runtime/base/model/typed_socket.ts";
 import {
   buildOrRefuse,
   CallError,

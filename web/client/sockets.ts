@@ -4,9 +4,9 @@
  * @module
  */
 
-import { RESERVED_MEMBERS } from "../../runtime/model/call.ts";
-import type { Declared } from "../../runtime/model/declared_errors.ts";
-import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
+import { RESERVED_MEMBERS } from "../../runtime/base/model/call.ts";
+import type { Declared } from "../../runtime/base/model/declared_errors.ts";
+import type { Returned, Sendable } from "../../runtime/base/schema/input.ts";
 import { checkOptions } from "./options.ts";
 import type { CallError } from "./response.ts";
 import type { RouteList } from "./route_calls.ts";

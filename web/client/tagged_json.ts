@@ -9,7 +9,7 @@
  * @module
  */
 
-import { bytesOfBase64 } from "../../runtime/model/declared_detail.ts";
+import { bytesOfBase64 } from "../../runtime/base/model/declared_detail.ts";
 
 /**
  * The content type of a request in tagged JSON. It does not end in `+json`, so that a server that does not know the

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Declared } from "../../runtime/model/declared_errors.ts";
-import type { Returned, Sendable, WithBlobs } from "../../runtime/model/schema/input.ts";
+import type { Declared } from "../../runtime/base/model/declared_errors.ts";
+import type { Returned, Sendable, WithBlobs } from "../../runtime/base/schema/input.ts";
 import type { CallError } from "./response.ts";
 
 /** Options of a call, the second argument of a client's methods. */

@@ -4,38 +4,34 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { readRequestBody } from "../../runtime/rest/body.ts";
-import { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
-import { restErrorJson } from "../../runtime/rest/errors.ts";
-import { fieldTextOf } from "../../runtime/rest/field_value.ts";
-import { readUrlEncodedFields } from "../../runtime/rest/fields.ts";
-import {
-  type AdmittedRequest,
-  checkHostAndOrigin,
-  type ResponseOrPromise,
-} from "../../runtime/rest/entry_checks.ts";
-import { isEventSource, withRetryForEventSource } from "../../runtime/rest/reconnect.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { readRequestBody } from "../rest/body.ts";
+import { headersWithCookieToken, requestWithCookieToken } from "../rest/cookie_token.ts";
+import { restErrorJson } from "../rest/errors.ts";
+import { fieldTextOf } from "../rest/field_value.ts";
+import { readUrlEncodedFields } from "../rest/fields.ts";
+import { type AdmittedRequest, checkHostAndOrigin, type ResponseOrPromise } from "../rest/entry_checks.ts";
+import { isEventSource, withRetryForEventSource } from "../rest/reconnect.ts";
 import {
   refuseRestRequest,
   RestServer,
   ROUTES_ONLY_HEADER,
   withoutInternalMetadata,
-} from "../../runtime/rest/rest_server.ts";
-import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
-import type { RouteMatch } from "../../runtime/rest/route_table.ts";
-import { pageHeaders } from "../../runtime/system/cors.ts";
+} from "../rest/rest_server.ts";
+import { alwaysReconnects } from "../rest/route_events.ts";
+import type { RouteMatch } from "../rest/route_table.ts";
+import { pageHeaders } from "../../runtime/base/http/cors.ts";
 import type {
   BareAnswer,
   BareHeaders,
   BareRequest,
   MessageSocket,
   RequestHead,
-} from "../../runtime/system/host.ts";
-import { selectSubprotocol, subprotocols } from "../../runtime/system/protocol_router.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+} from "../../runtime/base/http/host.ts";
+import { selectSubprotocol, subprotocols } from "../../runtime/base/http/protocol_router.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
-import { andThen, isPromise } from "../../runtime/util/async.ts";
+import { andThen, isPromise } from "../../runtime/base/util/async.ts";
 import { callOfSite, NO_METHOD, SITE_NAME } from "../access/admission.ts";
 import type { Called } from "../access/authorize.ts";
 import { checkedSocket } from "../access/checked_socket.ts";

@@ -4,12 +4,12 @@
  * @module
  */
 
-import { TRACEPARENT } from "../../runtime/model/trace.ts";
+import { TRACEPARENT } from "../../runtime/base/model/trace.ts";
 import { isRequestPeer } from "../../runtime/server/request_peer.ts";
-import type { BareRequest, Peer } from "../../runtime/system/host.ts";
+import type { BareRequest, Peer } from "../../runtime/base/http/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import type { Arrival } from "../../runtime/rest/web.ts";
-import { isPromise } from "../../runtime/util/async.ts";
+import type { Arrival } from "../../runtime/service/web.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
 import type { Admission } from "../access/admission.ts";
 import type { Passed } from "../routing/handler.ts";
 

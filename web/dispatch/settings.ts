@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { MuonError } from "../../runtime/model/errors.ts";
-import type { Limits } from "../../runtime/model/policy.ts";
-import type { Arrival } from "../../runtime/rest/web.ts";
-import type { EntryPointPolicy, ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
-import type { RestServerOptions } from "../../runtime/rest/rest_server.ts";
-import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
-import type { Logger } from "../../runtime/system/log.ts";
+import type { MuonError } from "../../runtime/base/model/errors.ts";
+import type { Limits } from "../../runtime/base/model/policy.ts";
+import type { Arrival } from "../../runtime/service/web.ts";
+import type { EntryPointPolicy, ResponseOrPromise } from "../rest/entry_checks.ts";
+import type { RestServerOptions } from "../rest/rest_server.ts";
+import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import type { Admission } from "../access/admission.ts";
 import type { Backend } from "../calls/backend.ts";

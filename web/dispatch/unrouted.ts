@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { responseToHead } from "../../runtime/rest/empty_response.ts";
-import { type AdmittedRequest, methodNotAllowedResponse } from "../../runtime/rest/entry_checks.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
-import type { ProxyAnswer } from "../../runtime/system/host.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { responseToHead } from "../rest/empty_response.ts";
+import { type AdmittedRequest, methodNotAllowedResponse } from "../rest/entry_checks.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
+import type { ProxyAnswer } from "../../runtime/base/http/host.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { refuseMisroutedCall } from "../calls/typed_call.ts";
 import { methodsWithoutRoutes } from "../handlers/methods_by_name.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
-import { applyChange } from "../../runtime/model/record/record_set.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import { BROKER_SERVICE } from "../../runtime/base/model/record/record.ts";
+import { applyChange } from "../../runtime/base/model/record/record_set.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 import type { Mesh } from "../../mod.ts";
 import type { Description, Node, ServiceRecord } from "../../plugin.ts";
-import { GUARDS } from "../../runtime/model/guard_description.ts";
-import { isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
+import { GUARDS } from "../../runtime/base/model/guard_description.ts";
+import { isDatabase } from "../../runtime/base/model/record/foreign_nodes.ts";
 import { MethodPoller } from "./method_poller.ts";
 import { describeNodes } from "./describe_nodes.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import type { Description, Node, ServiceRecord } from "../../plugin.ts";
-import { nodesByEndpoints } from "../../runtime/model/record/node_endpoints.ts";
+import { nodesByEndpoints } from "../../runtime/base/model/record/node_endpoints.ts";
 
 /** The merged description from the nodes of a record. */
 export interface NodesDescription {

@@ -5,25 +5,25 @@
  */
 
 import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
-import { pinToNodeOptions } from "../../os/nodes/registered_nodes.ts";
+import { pinToNodeOptions } from "../../os/shared/registered_nodes.ts";
 import type { Clock } from "../../plugin.ts";
 import {
   endlessStreamStoppedError,
   isEndlessStreamStop,
   leftEndless,
   NO_STREAM_RECONNECT,
-} from "../../runtime/model/endless.ts";
+} from "../../runtime/base/model/endless.ts";
 import type { RunningStream, RunningStreams } from "../../runtime/server/running_streams.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
-import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
-import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
-import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import type { UploadSource } from "../../runtime/model/upload.ts";
-import { restStatusOf } from "../../runtime/rest/errors.ts";
-import { jsonForInputs, jsonForOutputs } from "../../runtime/rest/json.ts";
-import { headersForRoute, withoutInternalMetadata } from "../../runtime/rest/rest_server.ts";
-import { isStream, single } from "../../runtime/util/async.ts";
-import { MappedStream } from "../../runtime/util/map_stream.ts";
+import { LIMITS, type Limits } from "../../runtime/base/model/policy.ts";
+import { withNativeTypes } from "../../runtime/base/schema/json_input.ts";
+import { Shape } from "../../runtime/base/schema/json_shape.ts";
+import type { UploadSource } from "../../runtime/base/model/upload.ts";
+import { restStatusOf } from "../rest/errors.ts";
+import { jsonForInputs, jsonForOutputs } from "../rest/json.ts";
+import { headersForRoute, withoutInternalMetadata } from "../rest/rest_server.ts";
+import { isStream, single } from "../../runtime/base/util/async.ts";
+import { MappedStream } from "../../runtime/base/util/map_stream.ts";
 import { ALREADY_LOGGED_ERRORS, errorForOutside } from "./outside_error.ts";
 import { RETRY_AFTER_SECONDS } from "../routing/missing_services.ts";
 import { taggedJson, withRetryHints, withSocketRetryHints } from "../calls/typed_client.ts";
@@ -31,8 +31,8 @@ import { jsonOfOutput, jsonOutputOptionFor } from "./json_outputs.ts";
 import type { Forward } from "./queued_calls.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";
 import type { SocketCall } from "../calls/sockets.ts";
-import { alwaysReconnects, isResumed } from "../../runtime/rest/route_events.ts";
-import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
+import { alwaysReconnects, isResumed } from "../rest/route_events.ts";
+import { ENDED_BY_STOP } from "../../runtime/base/model/http_response.ts";
 
 /** Options of {@link createForwarder}. */
 export interface ForwardOptions {

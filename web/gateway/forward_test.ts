@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { z } from "zod";
 import { connect, type Context, createService, Method, Service, SILENT, Subscribe } from "../../mod.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleep } from "../../runtime/base/system/clock.ts";
 import { simulate } from "../../testing.ts";
 import { startMuon } from "../../tests/support/command.ts";
 import { rawRequest } from "../../tests/support/raw_http.ts";

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { READINESS_PATH } from "../../runtime/rest/readiness_probe.ts";
+import { READINESS_PATH } from "../rest/readiness_probe.ts";
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock, ServiceRecord } from "../../plugin.ts";
-import { isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
+import { isUnlisted } from "../../runtime/base/model/record/foreign_nodes.ts";
 import { Exclusions } from "./exclusions.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import { type Limits, limitsOf } from "../../runtime/model/policy.ts";
-import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
-import type { NativeConnection } from "../../runtime/system/native_server.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
+import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
+import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { routeProcess } from "../../runtime/mesh/mesh_internals.ts";
 import { BackgroundWork } from "../../runtime/mesh/phases.ts";
 import type { Exposure } from "../routing/exposure.ts";
@@ -21,10 +21,10 @@ import { Admission, type AdmissionOptions } from "../access/admission.ts";
 import type { GatewayCatalog, GatewayHandler } from "../routing/handler.ts";
 import { createCallQueue, createRequestQueue } from "./queued_calls.ts";
 import type { Routes } from "../routing/routes.ts";
-import { hostsProblemOf, type Web } from "../../runtime/rest/web.ts";
+import { hostsProblemOf, type Web } from "../../runtime/service/web.ts";
 import { RunningStreams } from "../../runtime/server/running_streams.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import { untilAborted } from "../../runtime/base/util/async.ts";
 import { refuseUpgrade } from "../calls/sockets.ts";
 import { MeshBackend } from "./mesh_backend.ts";
 import { webOptionsOf } from "../site/define.ts";

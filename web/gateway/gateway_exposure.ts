@@ -6,9 +6,9 @@
  */
 
 import type { EndpointRecord } from "../../plugin.ts";
-import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
-import { GUARDS } from "../../runtime/model/guard_description.ts";
-import type { Logger } from "../../runtime/system/log.ts";
+import { IGNORES_TOKEN } from "../../runtime/base/model/authorization.ts";
+import { GUARDS } from "../../runtime/base/model/guard_description.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
 import { type Exposure, exposureOf, methodNamesOf, patternsIn } from "../routing/exposure.ts";
 
 const LEFT_OUT =

@@ -7,7 +7,7 @@
 import type { Mesh } from "../../mod.ts";
 import type { Clock, ServiceRecord } from "../../plugin.ts";
 import { registerGatewayTraffic } from "../../runtime/mesh/gateway_traffic.ts";
-import { checkServiceName } from "../../runtime/model/definition.ts";
+import { checkServiceName } from "../../runtime/base/model/definition.ts";
 import { Catalog } from "./catalog.ts";
 import type { Exposure } from "../routing/exposure.ts";
 import { Absences } from "../routing/missing_services.ts";

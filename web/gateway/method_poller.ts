@@ -5,9 +5,9 @@
  */
 
 import type { Description, ServiceRecord } from "../../plugin.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 import { isUnlisted, unlistedReasonOf, withDescribedMethods } from "./unlisted_methods.ts";
-import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
+import { hasProtocol } from "../../runtime/base/model/record/foreign_nodes.ts";
 
 /**
  * The first delay before nodes that did not respond are queried again, in ms. It doubles up to

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { MuonError } from "../../runtime/model/errors.ts";
+import type { MuonError } from "../../runtime/base/model/errors.ts";
 
-export { errorForOutside, redactedError } from "../../runtime/rest/outside_error.ts";
+export { errorForOutside, redactedError } from "../rest/outside_error.ts";
 
 /**
  * The errors for callers whose cause has already been logged. A host reports such an error a second time if it cuts off

@@ -5,12 +5,12 @@
  * @module
  */
 
-import { errorForCaller } from "../../runtime/rest/errors.ts";
+import { errorForCaller } from "../rest/errors.ts";
 import { MuonError, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { CallQueue } from "../../runtime/server/overload/call_queue.ts";
 import type { QueuedCall } from "../../runtime/server/overload/waiting_calls.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import type { QueuedRunner } from "../site/site.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import { hasProtocol, isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
+import { hasProtocol, isUnlisted } from "../../runtime/base/model/record/foreign_nodes.ts";
 import {
   HTTP_BODY,
   HTTP_CROSS_SITE,
@@ -14,14 +14,14 @@ import {
   HTTP_EVENTS,
   HTTP_STATUS,
   UPLOAD_MAX_SIZE,
-} from "../../runtime/model/http_route.ts";
-import { GUARDS } from "../../runtime/model/guard_description.ts";
-import { jsonHash, schemaHash } from "../../runtime/model/schema/description.ts";
-import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/record/value_record.ts";
-import { ENDLESS } from "../../runtime/model/endless.ts";
-import { RESUME_BY } from "../../runtime/model/resume.ts";
-import { MESH_ONLY } from "../../runtime/model/workflow.ts";
-import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
+} from "../../runtime/base/model/http_route.ts";
+import { GUARDS } from "../../runtime/base/model/guard_description.ts";
+import { jsonHash, schemaHash } from "../../runtime/base/schema/description.ts";
+import { VALUE_LEVELS, valueRecordOf } from "../../runtime/base/model/record/value_record.ts";
+import { ENDLESS } from "../../runtime/base/model/endless.ts";
+import { RESUME_BY } from "../../runtime/base/model/resume.ts";
+import { MESH_ONLY } from "../../runtime/base/model/workflow.ts";
+import { IGNORES_TOKEN } from "../../runtime/base/model/authorization.ts";
 
 export { isUnlisted };
 

@@ -6,8 +6,8 @@
  */
 
 import type { Weight } from "../../plugin.ts";
-import { preferReady } from "../../runtime/model/record/readiness.ts";
-import { Shape } from "../../runtime/model/schema/json_shape.ts";
+import { preferReady } from "../../runtime/base/model/record/readiness.ts";
+import { Shape } from "../../runtime/base/schema/json_shape.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 
 /**

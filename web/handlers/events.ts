@@ -6,12 +6,12 @@
  */
 
 import { randomUUID } from "node:crypto";
-import { UNKNOWN_ADDRESS } from "../../runtime/system/peer_address.ts";
+import { UNKNOWN_ADDRESS } from "../../runtime/base/http/peer_address.ts";
 import { type Mesh, MuonError } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/event_credentials.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 import { checkAuditTopic, encodeEventAccount } from "../access/publishing.ts";
 import { goMicroServiceOf } from "./seed_paths.ts";

@@ -5,10 +5,10 @@
  * @module
  */
 
-import type { RequestBody } from "../../runtime/rest/body.ts";
-import { unsupportedMediaError } from "../../runtime/rest/errors.ts";
-import { textReader } from "../../runtime/rest/fields.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
+import type { RequestBody } from "../rest/body.ts";
+import { unsupportedMediaError } from "../rest/errors.ts";
+import { textReader } from "../rest/fields.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 
 /** A header or a field with all its values, as Go Micro's `api.Pair`. */
 export interface GoMicroPair {

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { ResponseOrPromise } from "../rest/entry_checks.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
 import { isTaggedCallByName } from "../routing/by_name.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
 import { belowPrefix } from "../routing/prefix.ts";

@@ -6,15 +6,15 @@
  */
 
 import { type Logger, MuonError } from "../../mod.ts";
-import { isWebServer } from "../../os/nodes/registered_nodes.ts";
+import { isWebServer } from "../../os/shared/registered_nodes.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import { refuseBodyOfGet } from "../../runtime/rest/body.ts";
-import { ROUTES_ONLY_HEADER } from "../../runtime/rest/rest_server.ts";
-import { importApart } from "../../runtime/system/async_context.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import { refuseBodyOfGet } from "../rest/body.ts";
+import { ROUTES_ONLY_HEADER } from "../rest/rest_server.ts";
+import { importApart } from "../../runtime/base/system/async_context.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import type { Exposure } from "../routing/exposure.ts";
-import { isReady, preferReady } from "../../runtime/model/record/readiness.ts";
+import { isReady, preferReady } from "../../runtime/base/model/record/readiness.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { type GatewayHandler, type Passed, TUNNELING_HANDLERS, type Unrouted } from "../routing/handler.ts";

@@ -5,14 +5,14 @@
  */
 
 import { MuonError } from "../../mod.ts";
-import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
-import { formFields, isJsonContentType, type RequestBody } from "../../runtime/rest/body.ts";
-import { fieldTextOf } from "../../runtime/rest/field_value.ts";
-import { readUrlEncodedFields } from "../../runtime/rest/fields.ts";
-import { JSON_CODEC } from "../../runtime/rest/json.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
-import { readBody } from "../../runtime/util/body.ts";
-import { looseText } from "../../runtime/util/bytes.ts";
+import { LIMITS, type Limits } from "../../runtime/base/model/policy.ts";
+import { formFields, isJsonContentType, type RequestBody } from "../rest/body.ts";
+import { fieldTextOf } from "../rest/field_value.ts";
+import { readUrlEncodedFields } from "../rest/fields.ts";
+import { JSON_CODEC } from "../rest/json.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
+import { readBody } from "../../runtime/base/http/body.ts";
+import { looseText } from "../../runtime/base/util/bytes.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
 

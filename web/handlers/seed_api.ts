@@ -5,12 +5,12 @@
  * @module
  */
 
-import { charsetOf, readUrlEncodedFields } from "../../runtime/rest/fields.ts";
-import { fieldTextOf } from "../../runtime/rest/field_value.ts";
-import { JSON_CODEC } from "../../runtime/rest/json.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { charsetOf, readUrlEncodedFields } from "../rest/fields.ts";
+import { fieldTextOf } from "../rest/field_value.ts";
+import { JSON_CODEC } from "../rest/json.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 import { goMicroTargetOf } from "./seed_paths.ts";
 import { bodyText, forwardableHeadersOf, type GoMicroPairs, goMicroPairsOf } from "./go_micro_request.ts";

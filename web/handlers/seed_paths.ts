@@ -7,7 +7,7 @@
  */
 
 import { MuonError } from "../../mod.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 
 const VERSION_SEGMENT_PATTERN = /^v\d+$/;

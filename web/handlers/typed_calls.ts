@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isGetOrHead } from "../../runtime/rest/body.ts";
+import { isGetOrHead } from "../rest/body.ts";
 import { type MethodRoute, ROUTES_PATH } from "../client/route_protocol.ts";
 import { tag } from "../client/tagged_json.ts";
 import { isTaggedCallByName } from "../routing/by_name.ts";

@@ -10,8 +10,8 @@ import { type IncomingMessage, request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
 import { isIP, type Socket } from "node:net";
 import type { Writable } from "node:stream";
-import type { ProxyAnswer } from "../../runtime/system/host.ts";
-import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
+import type { ProxyAnswer } from "../../runtime/base/http/host.ts";
+import { addBackpressure } from "../../runtime/base/util/tls_backpressure.ts";
 
 /** A request to an upstream server. */
 export interface UpstreamRequest {

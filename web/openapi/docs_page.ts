@@ -4,9 +4,9 @@
  * @module
  */
 
-import { importApart } from "../../runtime/system/async_context.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
+import { importApart } from "../../runtime/base/system/async_context.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import { type GatewayHandler, withPaths } from "../routing/handler.ts";
 
 /** Serves the page `/docs` and its files. */

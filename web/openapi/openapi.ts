@@ -5,13 +5,13 @@
  */
 
 import type { Description, EndpointDescription, ServiceRecord } from "../../plugin.ts";
-import { valueText } from "../../runtime/model/errors.ts";
-import { jsonSchema } from "../../runtime/model/schema/schema.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { jsonSchema } from "../../runtime/base/schema/schema.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { fieldsOf, isVoid, type Schema } from "./json_schema.ts";
-import type { HttpRoute } from "../../runtime/model/http_route.ts";
-import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import type { HttpRoute } from "../../runtime/base/model/http_route.ts";
+import { Shape } from "../../runtime/base/schema/json_shape.ts";
+import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { schemaOfValueRecord } from "../routing/value_schema.ts";
 import { SITE_NAME } from "../access/admission.ts";
 import { createGetHandler, type GatewayCatalog, type GatewayHandler } from "../routing/handler.ts";

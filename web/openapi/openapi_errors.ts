@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError, type Status, valueText } from "../../runtime/model/errors.ts";
-import type { AnySchema } from "../../runtime/model/schema/schema.ts";
+import { MuonError, type Status, valueText } from "../../runtime/base/model/errors.ts";
+import type { AnySchema } from "../../runtime/base/schema/schema.ts";
 import { httpStatusOf as httpStatus } from "../../runtime/transport/http/errors.ts";
-import { DECLARED_ERROR_DETAIL } from "../../runtime/model/declared_detail.ts";
-import { DECLARABLE_STATUSES } from "../../runtime/model/declared_errors.ts";
+import { DECLARED_ERROR_DETAIL } from "../../runtime/base/model/declared_detail.ts";
+import { DECLARABLE_STATUSES } from "../../runtime/base/model/declared_errors.ts";
 import type { EndpointDescription } from "../../plugin.ts";
 import { mapSchema, type Schema } from "./json_schema.ts";
 

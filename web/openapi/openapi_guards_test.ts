@@ -4,7 +4,7 @@ import { Validator } from "@seriousme/openapi-schema-validator";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { edge } from "../../edge.ts";
+import { edge } from "../../edge/mod.ts";
 import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
 import { allow, allowAnyone, allowPublic, auth, describeGuard } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";

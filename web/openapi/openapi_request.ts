@@ -12,8 +12,8 @@ import {
   type Schema,
   unionMembersOf,
 } from "./json_schema.ts";
-import type { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { UPLOAD_HEADER_FIELDS } from "../../runtime/model/upload.ts";
+import type { Shape } from "../../runtime/base/schema/json_shape.ts";
+import { UPLOAD_HEADER_FIELDS } from "../../runtime/base/model/upload.ts";
 
 /** The input of a method, and its route. */
 export interface RequestPlan {

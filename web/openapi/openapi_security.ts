@@ -4,9 +4,9 @@
  * @module
  */
 
-import { TOKEN_COOKIE } from "../../runtime/model/authorization.ts";
-import type { GuardCredential, GuardDescription } from "../../runtime/model/guard_description.ts";
-import type { Status } from "../../runtime/model/status.ts";
+import { TOKEN_COOKIE } from "../../runtime/base/model/authorization.ts";
+import type { GuardCredential, GuardDescription } from "../../runtime/base/model/guard_description.ts";
+import type { Status } from "../../runtime/base/model/status.ts";
 import type { Schema } from "./json_schema.ts";
 
 const API_KEY_SCHEME = { type: "apiKey", in: "header", name: "x-api-key", description: "An API key" };

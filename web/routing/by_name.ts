@@ -4,15 +4,15 @@
  * @module
  */
 
-import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
-import { isJsonContentType, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
-import { matchesTypedCallHeader } from "../../runtime/rest/written_request.ts";
+import { TYPED_CALL_HEADER } from "../../runtime/base/model/call.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import { isJsonContentType, type Reading, type RequestBody } from "../rest/body.ts";
+import { matchesTypedCallHeader } from "../rest/written_request.ts";
 import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { TAGGED_JSON } from "../client/tagged_json.ts";
-import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import { tryParseJsonBody } from "../../runtime/rest/input.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
+import { pathOf } from "../rest/entry_checks.ts";
+import { tryParseJsonBody } from "../rest/input.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Who calls by name: the typed client of a page, a program at a sidecar, or any other client of a gateway. */

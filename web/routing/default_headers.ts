@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { BareAnswer } from "../../runtime/system/host.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
 
 /**
  * The key under which a response records its default headers. Unlike an entry in a `WeakMap`, a property survives the

@@ -5,10 +5,10 @@
  */
 
 import type { Clock, Description, ServiceRecord } from "../../plugin.ts";
-import { isGetOrHead, type RequestBody } from "../../runtime/rest/body.ts";
+import { isGetOrHead, type RequestBody } from "../rest/body.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
-import type { Limits } from "../../runtime/model/policy.ts";
-import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
+import type { Limits } from "../../runtime/base/model/policy.ts";
+import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
 import type { Absences } from "./missing_services.ts";
 import type { ExposedMethod, Routes } from "./routes.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareRequest } from "../../runtime/system/host.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 
 /** A middleware view: the request that the middleware sees, with its conversion for the entry point. */
 export interface MiddlewareView {

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
+import { isUnlisted } from "../../runtime/base/model/record/foreign_nodes.ts";
 
 /** The maximum number of missing services that are remembered. Those that left first are forgotten first. */
 const MAX_REMEMBERED_SERVICES = 1_000;

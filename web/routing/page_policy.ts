@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareAnswer } from "../../runtime/system/host.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import { isDefaultHeader, withDefaultHeaders } from "./default_headers.ts";
 
 /** The name of the header that can forbid a page to run scripts. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { BareRequest, Protocol } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import type { BareRequest, Protocol } from "../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 
 /** Names the route of a request, such as `GET /orders/:id`; `undefined` if it has none. */
 export type RouteNamer = (method: string, path: string) => string | undefined;

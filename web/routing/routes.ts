@@ -6,10 +6,10 @@
 
 import type { EndpointRecord, Node, ServiceRecord, Weight } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
-import { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
-import type { Schema } from "../../runtime/rest/input.ts";
-import { type RestTarget, routeOptions } from "../../runtime/rest/rest_server.ts";
-import { routeKey, type RouteMatch, RouteTable } from "../../runtime/rest/route_table.ts";
+import { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/base/model/http_route.ts";
+import type { Schema } from "../rest/input.ts";
+import { type RestTarget, routeOptions } from "../rest/rest_server.ts";
+import { routeKey, type RouteMatch, RouteTable } from "../rest/route_table.ts";
 import type { Exposure } from "./exposure.ts";
 import { schemaOfValueRecord } from "./value_schema.ts";
 

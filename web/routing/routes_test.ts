@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RouteTable } from "../../runtime/rest/route_table.ts";
-import { seeded } from "../../runtime/system/random.ts";
+import { RouteTable } from "../rest/route_table.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import { createExposedMethod, Routes } from "./routes.ts";
 
 const VERBS = ["GET", "POST"];

@@ -5,7 +5,7 @@
  */
 
 import type { ValueRecord } from "../../plugin.ts";
-import type { Schema } from "../../runtime/model/schema/json_shape.ts";
+import type { Schema } from "../../runtime/base/schema/json_shape.ts";
 
 const GO_TO_JSON_TYPES: readonly (readonly [RegExp, string])[] = [
   [/^u?int\d*$/, "integer"],

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { type Cors, pageHeaders } from "../../runtime/system/cors.ts";
-import { sentUrlOf, webRequestOf } from "../../runtime/system/web_messages.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
+import { type Cors, pageHeaders } from "../../runtime/base/http/cors.ts";
+import { sentUrlOf, webRequestOf } from "../../runtime/base/http/web_messages.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 import { copyRequestWith } from "../routing/middleware_view.ts";
 
 /** Matches a path and a query that a URL parser would leave unchanged. */

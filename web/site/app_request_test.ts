@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { below, seeded } from "../../runtime/system/random.ts";
+import { below, seeded } from "../../runtime/base/system/random.ts";
 import { AppRequestFactory } from "./app_request.ts";
 
 const ORIGIN = "http://shop.example";

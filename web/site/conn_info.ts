@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Peer } from "../../runtime/system/host.ts";
-import { UNKNOWN_ADDRESS_TEXTS } from "../../runtime/system/peer_address.ts";
+import type { Peer } from "../../runtime/base/http/host.ts";
+import { UNKNOWN_ADDRESS_TEXTS } from "../../runtime/base/http/peer_address.ts";
 import { ipOf } from "../access/client_address.ts";
 
 /** The client of a request, in the format of Hono's helper `getConnInfo`. */

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { isServerFailure, type SiteStats } from "../../runtime/model/site_stats.ts";
-import type { ResponseOrPromise } from "../../runtime/rest/entry_checks.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
+import { isServerFailure, type SiteStats } from "../../runtime/base/model/site_stats.ts";
+import type { ResponseOrPromise } from "../rest/entry_checks.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 import type { SiteRequestContext } from "./last_handler.ts";
 
 /** Options of {@link withResponseCounting}. */

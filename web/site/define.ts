@@ -5,7 +5,7 @@
  */
 
 import type { Context } from "hono";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
 import {
   checkWeb,
   NAMES_HOSTS,
@@ -13,13 +13,13 @@ import {
   type SiteEntryPoint,
   type SiteEntryPointOptions,
   type Web,
-} from "../../runtime/rest/web.ts";
+} from "../../runtime/service/web.ts";
 import { asRequestPeer } from "../../runtime/server/request_peer.ts";
-import type { Peer } from "../../runtime/system/host.ts";
-import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import type { SiteNeeds } from "../../runtime/system/protocol_router.ts";
+import type { Peer } from "../../runtime/base/http/host.ts";
+import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
+import type { SiteNeeds } from "../../runtime/base/http/protocol_router.ts";
 import { exposureOf, patternMatchesAnyRecord, patternsIn } from "../routing/exposure.ts";
-import { limitsOf } from "../../runtime/model/policy.ts";
+import { limitsOf } from "../../runtime/base/model/policy.ts";
 import { Admission } from "../access/admission.ts";
 import { PROXY_HEADERS, unknownAddressOf } from "../access/unknown_address.ts";
 import { refuseUpgrade, wantsSocket } from "../calls/sockets.ts";

@@ -4,16 +4,16 @@
  * @module
  */
 
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { isBodiless } from "../../runtime/model/http_response.ts";
-import { bodilessResponse, responseToHead } from "../../runtime/rest/empty_response.ts";
-import { issuesOf } from "../../runtime/rest/errors.ts";
-import type { Logger } from "../../runtime/system/log.ts";
-import { redactForCaller } from "../../runtime/system/redact.ts";
-import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import { JSON_CODEC } from "../../runtime/rest/json.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
-import { isPromise } from "../../runtime/util/async.ts";
+import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
+import { isBodiless } from "../../runtime/base/model/http_response.ts";
+import { bodilessResponse, responseToHead } from "../rest/empty_response.ts";
+import { issuesOf } from "../rest/errors.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
+import { redactForCaller } from "../../runtime/base/log/redact.ts";
+import { pathOf } from "../rest/entry_checks.ts";
+import { JSON_CODEC } from "../rest/json.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
 import type { DispatcherOptions } from "../dispatch/settings.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import type { ErrorResponse, WebOptions } from "./options.ts";

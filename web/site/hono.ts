@@ -5,9 +5,9 @@
  */
 
 import type { Context } from "hono";
-import { headerList } from "../../runtime/system/response.ts";
-import { Cors } from "../../runtime/system/cors.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
+import { headerList } from "../../runtime/base/http/response.ts";
+import { Cors } from "../../runtime/base/http/cors.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { isDefaultHeader } from "../routing/default_headers.ts";
 

@@ -6,12 +6,12 @@
  */
 
 import type { Context } from "hono";
-import { isGetOrHead } from "../../runtime/rest/body.ts";
-import { restStatusOf } from "../../runtime/rest/errors.ts";
-import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
-import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
-import type { NativeConnection } from "../../runtime/system/native_server.ts";
+import { isGetOrHead } from "../rest/body.ts";
+import { restStatusOf } from "../rest/errors.ts";
+import { pathOf } from "../rest/entry_checks.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
+import type { BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
+import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { limitsForBase64 } from "../calls/typed_client.ts";
 import type { RouteFinder } from "../calls/router.ts";
 import type { Dispatcher } from "../dispatch/dispatcher.ts";

@@ -16,8 +16,8 @@ import {
   LOG,
   logErrors,
   originalHandlerOf,
-} from "../../runtime/rest/hono_app.ts";
-import type { Logger } from "../../runtime/system/log.ts";
+} from "../../runtime/service/hono_app.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
 import { appNotFoundResponse } from "./hono.ts";
 import type { HonoApp } from "./options.ts";
 import type { Matches } from "./route_checks.ts";

@@ -6,17 +6,17 @@
  */
 
 import { joinMarshals, type Marshal, typeOf } from "../../runtime/codec/codec.ts";
-import type { EndpointDefinition, ServiceDefinition } from "../../runtime/model/definition.ts";
-import { Metadata } from "../../runtime/model/metadata.ts";
-import type { EndpointRecord, ServiceRecord } from "../../runtime/model/record/record.ts";
-import { type AnySchema, jsonSchema } from "../../runtime/model/schema/schema.ts";
-import { errorForOutside } from "../../runtime/rest/outside_error.ts";
-import type { LocalDoorOptions } from "../../runtime/rest/web.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { Metadata } from "../../runtime/base/model/metadata.ts";
+import type { EndpointRecord, ServiceRecord } from "../../runtime/base/model/record/record.ts";
+import { type AnySchema, jsonSchema } from "../../runtime/base/schema/schema.ts";
+import { errorForOutside } from "../rest/outside_error.ts";
+import type { LocalDoorOptions } from "../../runtime/service/web.ts";
 import { describeService } from "../../runtime/server/debug.ts";
 import { endpointMetadata } from "../../runtime/server/records.ts";
 import type { Exposure } from "../routing/exposure.ts";
-import type { MuonError } from "../../runtime/model/errors.ts";
-import { withoutInternalMetadata } from "../../runtime/rest/rest_server.ts";
+import type { MuonError } from "../../runtime/base/model/errors.ts";
+import { withoutInternalMetadata } from "../rest/rest_server.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import type { Backend } from "../calls/backend.ts";
 import { taggedJson, withRetryHints } from "../calls/typed_client.ts";

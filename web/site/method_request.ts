@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { SharedBodyRequest } from "../../runtime/rest/body.ts";
-import type { BareHeaders, BareSignal } from "../../runtime/system/host.ts";
+import type { SharedBodyRequest } from "../rest/body.ts";
+import type { BareHeaders, BareSignal } from "../../runtime/base/http/host.ts";
 import type { SharedBody } from "./shared_body.ts";
 
 /** A request whose body is read once, and shared between the method and the middleware. */

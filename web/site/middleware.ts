@@ -5,17 +5,17 @@
  */
 
 import type { ExecutionContext } from "hono";
-import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
-import { isGetOrHead } from "../../runtime/rest/body.ts";
-import { middlewareFor } from "../../runtime/rest/hono_app.ts";
-import type { Logger } from "../../runtime/system/log.ts";
-import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
-import type { SiteEntryPointOptions } from "../../runtime/rest/web.ts";
-import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
-import { responseOf } from "../../runtime/system/response.ts";
-import { isPromise } from "../../runtime/util/async.ts";
+import { TYPED_CALL_HEADER } from "../../runtime/base/model/call.ts";
+import { isGetOrHead } from "../rest/body.ts";
+import { middlewareFor } from "../../runtime/service/hono_app.ts";
+import type { Logger } from "../../runtime/base/log/log.ts";
+import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
+import { pathOf } from "../rest/entry_checks.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
+import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
+import type { BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
+import { responseOf } from "../../runtime/base/http/response.ts";
+import { isPromise } from "../../runtime/base/util/async.ts";
 import type { RouteFinder } from "../calls/router.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../calls/typed_socket.ts";

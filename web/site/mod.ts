@@ -11,8 +11,8 @@
  * @module
  */
 
-export type { Web } from "../../runtime/rest/web.ts";
-export { clientAddressOf } from "../../runtime/system/peer_address.ts";
+export type { Web } from "../../runtime/service/web.ts";
+export { clientAddressOf } from "../../runtime/base/http/peer_address.ts";
 export type { GatewayHandler, Unrouted } from "../routing/handler.ts";
 export { docsPage } from "../openapi/docs_page.ts";
 export { openApiDocument, openApiHandler, type OpenApiOptions } from "../openapi/openapi.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { valueText } from "../../runtime/model/errors.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 
 /** Options of {@link openRoute}. */
 export interface OpenRouteOptions {

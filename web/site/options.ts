@@ -5,13 +5,13 @@
  */
 
 import type { Context } from "hono";
-import { valueText } from "../../runtime/model/errors.ts";
-import { Metadata } from "../../runtime/model/metadata.ts";
-import { isObject } from "../../runtime/model/record/record.ts";
-import type { Status } from "../../runtime/model/status.ts";
-import type { AppRoute } from "../../runtime/rest/hono_app.ts";
-import { parseOrigin } from "../../runtime/system/cors.ts";
-import { didYouMean } from "../../runtime/util/suggest.ts";
+import { valueText } from "../../runtime/base/model/errors.ts";
+import { Metadata } from "../../runtime/base/model/metadata.ts";
+import { isObject } from "../../runtime/base/model/record/record.ts";
+import type { Status } from "../../runtime/base/model/status.ts";
+import type { AppRoute } from "../../runtime/service/hono_app.ts";
+import { parseOrigin } from "../../runtime/base/http/cors.ts";
+import { didYouMean } from "../../runtime/base/util/suggest.ts";
 import { methodPatterns } from "../routing/exposure.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 import { parseRate } from "../access/rate_limit.ts";

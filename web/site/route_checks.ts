@@ -13,19 +13,19 @@
  */
 
 import type { Context } from "hono";
-import { errorReason, MuonError, withReason } from "../../runtime/model/errors.ts";
-import type { Limits } from "../../runtime/model/policy.ts";
-import { isGetOrHead } from "../../runtime/rest/body.ts";
-import { requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
-import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import { REST_ERROR_ID } from "../../runtime/rest/errors.ts";
-import { isEventSource } from "../../runtime/rest/reconnect.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
-import { type Cors, type Page, pageHeaders } from "../../runtime/system/cors.ts";
-import type { BareAnswer, Peer } from "../../runtime/system/host.ts";
-import { responseOf } from "../../runtime/system/response.ts";
-import { andThen, isPromise } from "../../runtime/util/async.ts";
-import { tooLarge } from "../../runtime/util/body.ts";
+import { errorReason, MuonError, withReason } from "../../runtime/base/model/errors.ts";
+import type { Limits } from "../../runtime/base/model/policy.ts";
+import { isGetOrHead } from "../rest/body.ts";
+import { requestWithCookieToken } from "../rest/cookie_token.ts";
+import { pathOf } from "../rest/entry_checks.ts";
+import { REST_ERROR_ID } from "../rest/errors.ts";
+import { isEventSource } from "../rest/reconnect.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
+import { type Cors, type Page, pageHeaders } from "../../runtime/base/http/cors.ts";
+import type { BareAnswer, Peer } from "../../runtime/base/http/host.ts";
+import { responseOf } from "../../runtime/base/http/response.ts";
+import { andThen, isPromise } from "../../runtime/base/util/async.ts";
+import { tooLarge } from "../../runtime/base/http/body.ts";
 import { type Admission, callOfSite } from "../access/admission.ts";
 import type { Called } from "../access/authorize.ts";
 import { requestWithQueryToken } from "../access/query_token.ts";

@@ -6,26 +6,26 @@
 
 import type { Context as HonoContext } from "hono";
 import { isCredential } from "../../runtime/events/event_credentials.ts";
-import type { Context } from "../../runtime/model/context.ts";
-import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { checkStatus } from "../../runtime/model/http_response.ts";
+import type { Context } from "../../runtime/base/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { checkStatus } from "../../runtime/base/model/http_response.ts";
 import {
   Metadata,
   type MetadataInit,
   NEXT_COOKIE,
   SET_COOKIE,
   withHeaders,
-} from "../../runtime/model/metadata.ts";
-import type { OpenSpan } from "../../runtime/model/span.ts";
-import { isSampled, newTraceparent, TRACEPARENT, validTraceparent } from "../../runtime/model/trace.ts";
-import { headersWithCookieToken } from "../../runtime/rest/cookie_token.ts";
-import { withoutInternalMetadata } from "../../runtime/rest/rest_server.ts";
-import type { RouteProcess } from "../../runtime/rest/web.ts";
+} from "../../runtime/base/model/metadata.ts";
+import type { OpenSpan } from "../../runtime/base/model/span.ts";
+import { isSampled, newTraceparent, TRACEPARENT, validTraceparent } from "../../runtime/base/model/trace.ts";
+import { headersWithCookieToken } from "../rest/cookie_token.ts";
+import { withoutInternalMetadata } from "../rest/rest_server.ts";
+import type { RouteProcess } from "../../runtime/service/web.ts";
 import { joinSpan } from "../../runtime/server/call_span.ts";
 import { type Outgoing, type Parent, ServerCall } from "../../runtime/server/server_call.ts";
-import { type Page, pageHeaders } from "../../runtime/system/cors.ts";
+import { type Page, pageHeaders } from "../../runtime/base/http/cors.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
-import { UNKNOWN_ADDRESS } from "../../runtime/system/peer_address.ts";
+import { UNKNOWN_ADDRESS } from "../../runtime/base/http/peer_address.ts";
 import { PROXY_HEADERS, unknownAddressOf } from "../access/unknown_address.ts";
 import { nearestAddressOf } from "./conn_info.ts";
 import { middlewareCorsOf } from "./hono.ts";

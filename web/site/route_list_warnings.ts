@@ -5,7 +5,12 @@
  * @module
  */
 
-import { type AppRoute, isMiddleware, matchingPatterns, middlewareFor } from "../../runtime/rest/hono_app.ts";
+import {
+  type AppRoute,
+  isMiddleware,
+  matchingPatterns,
+  middlewareFor,
+} from "../../runtime/service/hono_app.ts";
 import { ROUTES_PATH } from "../client/route_protocol.ts";
 
 const ROUTE_LIST_HIDDEN_WARNING =

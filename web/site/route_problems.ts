@@ -12,7 +12,7 @@ import {
   matchingPatterns,
   middlewareFor,
   originalHandlerOf,
-} from "../../runtime/rest/hono_app.ts";
+} from "../../runtime/service/hono_app.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf, type Routes } from "../routing/routes.ts";
 import type { HonoApp } from "./options.ts";

@@ -10,10 +10,10 @@
  */
 
 import type { HonoRequest } from "hono";
-import type { MuonError } from "../../runtime/model/errors.ts";
-import { type BodyLimits, isGetOrHead, readRawBody } from "../../runtime/rest/body.ts";
-import { REST_ERROR_ID, restStatusOf } from "../../runtime/rest/errors.ts";
-import { tooLarge } from "../../runtime/util/body.ts";
+import type { MuonError } from "../../runtime/base/model/errors.ts";
+import { type BodyLimits, isGetOrHead, readRawBody } from "../rest/body.ts";
+import { REST_ERROR_ID, restStatusOf } from "../rest/errors.ts";
+import { tooLarge } from "../../runtime/base/http/body.ts";
 
 /** The getters of `c.req` that use `raw` only while they run, and do not expose it. */
 const RAW_GETTERS = ["url", "method"] as const;

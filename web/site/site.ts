@@ -5,20 +5,20 @@
  */
 
 import type { Hono } from "hono";
-import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
-import { responseToHead } from "../../runtime/rest/empty_response.ts";
-import { type AppRoute, pathsOf } from "../../runtime/rest/hono_app.ts";
-import type { SiteEntryPointOptions } from "../../runtime/rest/web.ts";
-import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/system/cors.ts";
-import { answerOf } from "../../runtime/system/web_messages.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { pathOf, refuseHost, type ResponseOrPromise, routeMethod } from "../../runtime/rest/entry_checks.ts";
-import { isReadinessProbe, READINESS_PATH, readinessResponse } from "../../runtime/rest/readiness_probe.ts";
-import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
-import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../runtime/system/host.ts";
-import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import { withoutQuery } from "../../runtime/system/request_path.ts";
-import { responseOf } from "../../runtime/system/response.ts";
+import { HTTP_METHODS } from "../../runtime/base/model/http_route.ts";
+import { responseToHead } from "../rest/empty_response.ts";
+import { type AppRoute, pathsOf } from "../../runtime/service/hono_app.ts";
+import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
+import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/base/http/cors.ts";
+import { answerOf } from "../../runtime/base/http/web_messages.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { pathOf, refuseHost, type ResponseOrPromise, routeMethod } from "../rest/entry_checks.ts";
+import { isReadinessProbe, READINESS_PATH, readinessResponse } from "../rest/readiness_probe.ts";
+import { refuseRestRequest } from "../rest/rest_server.ts";
+import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../runtime/base/http/host.ts";
+import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
+import { withoutQuery } from "../../runtime/base/http/request_path.ts";
+import { responseOf } from "../../runtime/base/http/response.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { wantsSocket } from "../calls/sockets.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
-import { STATUSES, statusOf } from "../../runtime/model/status.ts";
+import { TYPED_CALL_HEADER } from "../../runtime/base/model/call.ts";
+import { STATUSES, statusOf } from "../../runtime/base/model/status.ts";
 import { ROUTES_PATH } from "../client/route_protocol.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { BareRequest } from "../../runtime/system/host.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
 import { withoutBodyHeaders } from "../routing/middleware_view.ts";
 
 /** How far a call of the typed client has progressed. Once its stage is `refused`, the entry point no longer accepts it. */

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { applyConditionalHeaders } from "../../runtime/rest/conditional.ts";
-import { applyRangeHeader } from "../../runtime/rest/ranges.ts";
-import { refusal } from "../../runtime/rest/errors.ts";
-import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
+import { applyConditionalHeaders } from "../rest/conditional.ts";
+import { applyRangeHeader } from "../rest/ranges.ts";
+import { refusal } from "../rest/errors.ts";
+import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
 import type { FileSource } from "./folder.ts";
 
 /** The Worker's binding for its static assets. */

@@ -6,9 +6,9 @@
  * @module
  */
 
-import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { pathOf } from "../rest/entry_checks.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import type { Unrouted } from "../routing/handler.ts";
 
 const PERCENT_ESCAPE_PATTERN = /%[\da-f]{2}/gi;

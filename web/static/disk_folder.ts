@@ -7,10 +7,10 @@
 
 import { getMimeType, mimes } from "hono/utils/mime";
 import type { Stats } from "node:fs";
-import { applyConditionalHeaders } from "../../runtime/rest/conditional.ts";
-import { applyRangeHeader, type ByteRange } from "../../runtime/rest/ranges.ts";
-import { UNDER_DEV } from "../../runtime/system/under_dev.ts";
-import { concat } from "../../runtime/util/bytes.ts";
+import { applyConditionalHeaders } from "../rest/conditional.ts";
+import { applyRangeHeader, type ByteRange } from "../rest/ranges.ts";
+import { UNDER_DEV } from "../../runtime/base/system/under_dev.ts";
+import { concat } from "../../runtime/base/util/bytes.ts";
 import { WHOLE_BODY_READERS } from "../routing/handler.ts";
 import { type FileSource, FORBIDDEN_NAME } from "./folder.ts";
 import { canonicalPathOf, redirectTo } from "./canonical_path.ts";

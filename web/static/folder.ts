@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareAnswer } from "../../runtime/system/host.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import type { Unrouted } from "../routing/handler.ts";
 
 /**

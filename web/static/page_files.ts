@@ -8,7 +8,7 @@
  * @module
  */
 
-import { importApart } from "../../runtime/system/async_context.ts";
+import { importApart } from "../../runtime/base/system/async_context.ts";
 
 /** A file, as a browser gets it. */
 export interface PageFile {

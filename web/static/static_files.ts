@@ -4,11 +4,11 @@
  * @module
  */
 
-import { bodilessResponse, responseToHead } from "../../runtime/rest/empty_response.ts";
-import { checkOptionNames } from "../../runtime/util/unknown_options.ts";
-import { pathOf } from "../../runtime/rest/entry_checks.ts";
-import type { BareAnswer } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { bodilessResponse, responseToHead } from "../rest/empty_response.ts";
+import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import { pathOf } from "../rest/entry_checks.ts";
+import type { BareAnswer } from "../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import { withDefaultHeaders } from "../routing/default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
 import { assetsFolder, isUnderVite } from "./assets_folder.ts";

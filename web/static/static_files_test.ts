@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
-import { seeded } from "../../runtime/system/random.ts";
+import { seeded } from "../../runtime/base/system/random.ts";
 import type { Unrouted } from "../routing/handler.ts";
 import { defineWeb, openApiDocument } from "../site/mod.ts";
 import { staticFiles } from "./static_files.ts";

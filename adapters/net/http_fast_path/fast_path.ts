@@ -13,10 +13,10 @@
 import type { Socket } from "node:net";
 import process from "node:process";
 import { setImmediate } from "node:timers";
-import { isPromise } from "../../../runtime/util/async.ts";
-import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
-import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
-import { BodyReader, settle, type SettledAnswer } from "../../../runtime/system/settled_answer.ts";
+import { isPromise } from "../../../runtime/base/util/async.ts";
+import type { BareAnswer, Peer, RequestHead } from "../../../runtime/base/http/host.ts";
+import type { AnswerProtocol } from "../../../runtime/base/http/protocol_router.ts";
+import { BodyReader, settle, type SettledAnswer } from "../../../runtime/base/http/settled_answer.ts";
 import { machineClock } from "../../machine/clock.ts";
 import { latin1 } from "../http_bridge.ts";
 import { type HeadText, responseHead } from "./response_head.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { SettledAnswer } from "../../../runtime/system/settled_answer.ts";
+import type { SettledAnswer } from "../../../runtime/base/http/settled_answer.ts";
 
 const HEADER_NAME = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/;
 const INVALID_VALUE_CHARACTER = /[^\t\x20-\x7e\x80-\xff]/;

@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { BareHeaders, BareRequest, BareSignal, RequestHead } from "../../../runtime/system/host.ts";
-import { pathOfUrl } from "../../../runtime/system/request_path.ts";
+import type { BareHeaders, BareRequest, BareSignal, RequestHead } from "../../../runtime/base/http/host.ts";
+import { pathOfUrl } from "../../../runtime/base/http/request_path.ts";
 import { LONGEST_HEAD } from "../../web/bounds.ts";
-import { Departure } from "../../../runtime/system/abort_event.ts";
+import { Departure } from "../../../runtime/base/http/abort_event.ts";
 
 /** Number of bytes in which the end of the head is searched first. */
 const MOST_HEADS = 1_024;

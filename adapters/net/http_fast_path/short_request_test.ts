@@ -1,7 +1,7 @@
 // test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { LONGEST_HEAD } from "../../web/bounds.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
 

@@ -4,12 +4,12 @@
  * @module
  */
 
-import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
+import { bufferOf } from "../../shared/node_streams.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
-import { plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { plainBytes, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { unsupportedIterable } from "../../../os/store/abilities.ts";
 import {
   bucketOf,

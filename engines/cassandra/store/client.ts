@@ -9,14 +9,14 @@ import {
   hostAndPort,
   parseAddress,
   TEXT_VALUE,
-} from "../../../runtime/engine_support/address.ts";
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { readNamedFile } from "../../../runtime/engine_support/files.ts";
-import { rotatingCertificates, withCertificates } from "../../../runtime/engine_support/rotation.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import type { DialTlsOptions, Platform } from "../../../runtime/system/platform.ts";
+} from "../../../runtime/base/system/server_address.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { readNamedFile } from "../../../runtime/base/system/secret_files.ts";
+import { rotatingCertificates, withCertificates } from "../../shared/rotation.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import type { DialTlsOptions, Platform } from "../../../runtime/base/system/platform.ts";
 
 const ADDRESS_USAGE = "cassandra://user:password@host:port/keyspace";
 /**

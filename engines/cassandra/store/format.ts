@@ -10,8 +10,8 @@
 
 import type { DbCondition, DbValue } from "../../../os/store/db.ts";
 import { parseRow, sortRankOf, toDbValue } from "../../../os/store/memory_search.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import type { Statement } from "./client.ts";
 
 /** The maximum length of a table name in Cassandra. */

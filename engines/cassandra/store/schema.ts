@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { type CassandraClient, isOutdatedSchemaError } from "./client.ts";
 import {
   cassandraTableNameOf,

@@ -10,23 +10,14 @@ import {
   parseAddress,
   type Server,
   TEXT_VALUE,
-} from "../../../runtime/engine_support/address.ts";
-import type { EngineError, EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { type Environment, readFileFromVariable } from "../../../runtime/engine_support/files.ts";
-import {
-  HttpCluster,
-  type HttpRequest,
-  type HttpResponse,
-  type HttpWaitOptions,
-} from "../../../runtime/engine_support/http.ts";
-import {
-  loadRotating,
-  reloadingFetch,
-  rotatingCertificates,
-} from "../../../runtime/engine_support/rotation.ts";
-import { fetchOf, withServerNames } from "../../../runtime/system/fetch.ts";
-import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
-import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
+} from "../../../runtime/base/system/server_address.ts";
+import type { EngineError, EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { type Environment, readFileFromVariable } from "../../../runtime/base/system/secret_files.ts";
+import { HttpCluster, type HttpRequest, type HttpResponse, type HttpWaitOptions } from "../../shared/http.ts";
+import { loadRotating, reloadingFetch, rotatingCertificates } from "../../shared/rotation.ts";
+import { fetchOf, withServerNames } from "../../../runtime/base/http/fetch.ts";
+import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";
+import { toBase64, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /**
  * How long a blocking query waits for a change, in ms. An agent that has stopped responding is noticed only after this

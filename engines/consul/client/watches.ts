@@ -5,9 +5,9 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { SharedWatch } from "../../../runtime/engine_support/shared_watch.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { SharedWatch } from "../../shared/shared_watch.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { ConsulClient, ConsulResponse } from "./consul.ts";
 
 /**

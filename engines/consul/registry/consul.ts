@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
+import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import {
   createFollowedRegistry,
@@ -16,9 +16,9 @@ import {
 import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { ConsulClient } from "../client/consul.ts";
 import { ConsulWatches } from "../client/watches.ts";
 import { ConsulAgents } from "./agents.ts";

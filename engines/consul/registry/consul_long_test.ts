@@ -21,8 +21,8 @@ import {
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startCluster } from "../../../tools/servers/clusters.ts";
 import { freePorts, startServer } from "../../../tools/servers/server.ts";
-import { UNREADY, withUnready } from "../../../runtime/model/record/readiness.ts";
-import { createDnsRegistry } from "../../../runtime/registry/dns/dns.ts";
+import { UNREADY, withUnready } from "../../../runtime/base/model/record/readiness.ts";
+import { createDnsRegistry } from "../../dns/registry/dns.ts";
 import { renewOrRegister } from "../../../runtime/registry/registry.ts";
 import { createConsulRegistry } from "./consul.ts";
 

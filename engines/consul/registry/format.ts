@@ -9,12 +9,12 @@
  * @module
  */
 
-import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { isObject, type ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
+import { isObject, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import { checkRegistration } from "../../../runtime/registry/registration.ts";
-import { fromHex, text, toHex, utf8 } from "../../../runtime/util/bytes.ts";
-import { compress, decompress } from "../../../runtime/util/compression.ts";
+import { fromHex, text, toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { compress, decompress } from "../../../runtime/base/util/compression.ts";
 
 /** The maximum size of all tags of a node together, in bytes. Consul's servers accept entries of up to 512 KiB. */
 const MAX_TAGS_BYTES = 400_000;

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isRecord } from "../../../runtime/model/record/record.ts";
-import { below, seeded } from "../../../runtime/system/random.ts";
-import { toHex } from "../../../runtime/util/bytes.ts";
-import { compress } from "../../../runtime/util/compression.ts";
+import { isRecord } from "../../../runtime/base/model/record/record.ts";
+import { below, seeded } from "../../../runtime/base/system/random.ts";
+import { toHex } from "../../../runtime/base/util/bytes.ts";
+import { compress } from "../../../runtime/base/util/compression.ts";
 import { greeter } from "../../../testing/conformance/registry.ts";
 import { ConsulFormat } from "./format.ts";
 

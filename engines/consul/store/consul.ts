@@ -8,8 +8,8 @@
 import { ConsulClient } from "../client/consul.ts";
 import { ConsulWatches } from "../client/watches.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { fromBase64, toBase64 } from "../../../runtime/base/util/bytes.ts";
 import type { KvOptions } from "../../../os/store/kv.ts";
 import {
   type Backend,
@@ -19,7 +19,7 @@ import {
   type Versioned,
   VersionedKv,
 } from "../../../os/store/versioned.ts";
-import { nameIn } from "../../../runtime/system/namespace.ts";
+import { nameIn } from "../../../runtime/base/system/namespace.ts";
 import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
 
 /** The query string that detects changes below a path: the index changes with each of them, and the body stays small. */

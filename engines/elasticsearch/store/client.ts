@@ -10,20 +10,15 @@ import {
   BOOLEAN_VALUE,
   parseAddress,
   TEXT_VALUE,
-} from "../../../runtime/engine_support/address.ts";
-import type { EngineError, EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { readNamedFile } from "../../../runtime/engine_support/files.ts";
-import {
-  HttpCluster,
-  type HttpRequest,
-  type HttpResponse,
-  type HttpWaitOptions,
-} from "../../../runtime/engine_support/http.ts";
-import { reloadingFetch, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { fetchOf } from "../../../runtime/system/fetch.ts";
-import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
-import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
+} from "../../../runtime/base/system/server_address.ts";
+import type { EngineError, EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { readNamedFile } from "../../../runtime/base/system/secret_files.ts";
+import { HttpCluster, type HttpRequest, type HttpResponse, type HttpWaitOptions } from "../../shared/http.ts";
+import { reloadingFetch, rotatingCertificates } from "../../shared/rotation.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { fetchOf } from "../../../runtime/base/http/fetch.ts";
+import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";
+import { toBase64, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /**
  * How many times a read is tried while a shard is starting, for example in a new index, and the pause between two

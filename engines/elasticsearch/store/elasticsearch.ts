@@ -5,10 +5,10 @@
  */
 
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import { nameIn } from "../../../runtime/system/namespace.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import { nameIn } from "../../../runtime/base/system/namespace.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { unsupportedIterable } from "../../../os/store/abilities.ts";
 import {
   byUtf8,

@@ -8,9 +8,9 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { fromBase64, hasAt, toBase64, utf8 } from "../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { fromBase64, hasAt, toBase64, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import { isFieldName } from "../../../os/store/names.ts";
 import type { DbCondition, DbQuery, DbValue } from "../../../os/store/db.ts";
 import { parseRow, toDbValue } from "../../../os/store/memory_search.ts";

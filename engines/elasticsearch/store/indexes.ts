@@ -4,9 +4,9 @@
  * @module
  */
 
-import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
 import { checkStoreSupportsQuery } from "../../../os/store/query_abilities.ts";
 import type { Db, DbFilter, DbQuery } from "../../../os/store/db.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Timer } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { System } from "../../../runtime/system/platform.ts";
+import type { Timer } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
 import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
 import type { ElasticClient } from "./client.ts";
 import { expiredDocumentsQuery } from "./format.ts";

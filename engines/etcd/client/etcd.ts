@@ -5,18 +5,13 @@
  * @module
  */
 
-import { type AddressFormat, parseAddress } from "../../../runtime/engine_support/address.ts";
-import { type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
-import {
-  HttpCluster,
-  type HttpRequest,
-  type HttpResponse,
-  type HttpWaitOptions,
-} from "../../../runtime/engine_support/http.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
-import { fromBase64, text, toBase64, utf8 } from "../../../runtime/util/bytes.ts";
+import { type AddressFormat, parseAddress } from "../../../runtime/base/system/server_address.ts";
+import { type EngineFailure, failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { HttpCluster, type HttpRequest, type HttpResponse, type HttpWaitOptions } from "../../shared/http.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { fromBase64, text, toBase64, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** The address of a local etcd server with default settings. */
 const DEFAULT_SERVER = "127.0.0.1:2379";

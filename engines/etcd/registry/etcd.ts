@@ -5,19 +5,19 @@
  * @module
  */
 
-import { messageOf } from "../../../runtime/model/errors.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
 import {
   type Node,
   parseRecord,
   sameRecord,
   type ServiceRecord,
-} from "../../../runtime/model/record/record.ts";
+} from "../../../runtime/base/model/record/record.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { fetchOf } from "../../../runtime/system/fetch.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import { looseText, utf8 } from "../../../runtime/util/bytes.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { fetchOf } from "../../../runtime/base/http/fetch.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import { looseText, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { ETCD_FLAGS, EtcdClient, type EtcdOptions, type EtcdPair } from "../client/etcd.ts";
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";

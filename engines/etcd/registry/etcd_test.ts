@@ -10,7 +10,7 @@ import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startServer } from "../../../tools/servers/server.ts";
-import { lineLogger } from "../../../runtime/system/log.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { EtcdClient } from "../client/etcd.ts";
 import type { RegistryEvent } from "../../../runtime/registry/registry.ts";
 import { createEtcdRegistry } from "./etcd.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import {
   decodePair,
   encodeRange,
@@ -15,12 +15,12 @@ import {
   type RawPair,
   type RawRange,
 } from "../client/etcd.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { fetchOf } from "../../../runtime/system/fetch.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import { toBase64 } from "../../../runtime/util/bytes.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { fetchOf } from "../../../runtime/base/http/fetch.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import { toBase64 } from "../../../runtime/base/util/bytes.ts";
 import {
   bucketOf,
   byUtf8,

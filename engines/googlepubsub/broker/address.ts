@@ -6,9 +6,13 @@
  */
 
 import { ENVELOPE_RULE_PATTERN, type EnvelopeRule, envelopeRuleOf } from "../../../runtime/broker/native.ts";
-import { type AddressFormat, BOOLEAN_VALUE, parseAddress } from "../../../runtime/engine_support/address.ts";
-import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import {
+  type AddressFormat,
+  BOOLEAN_VALUE,
+  parseAddress,
+} from "../../../runtime/base/system/server_address.ts";
+import { toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 
 const PROJECT_ID_PATTERN = /^[a-z][a-z\d.:-]*$/;
 const ADDRESS_FORMAT: AddressFormat = {

@@ -5,13 +5,13 @@
  */
 
 import type * as Package from "@google-cloud/pubsub";
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import type { Environment } from "../../../runtime/engine_support/files.ts";
-import { throttleReload } from "../../../runtime/engine_support/rotation.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import { StartError } from "../../../runtime/system/start_error.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import type { Environment } from "../../../runtime/base/system/secret_files.ts";
+import { throttleReload } from "../../shared/rotation.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import { StartError } from "../../../runtime/base/system/start_error.ts";
 import type { PubSubAddress } from "./address.ts";
 import { PubSubClients } from "./clients.ts";
 

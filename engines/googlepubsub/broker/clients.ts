@@ -6,7 +6,7 @@
  */
 
 import type * as Package from "@google-cloud/pubsub";
-import { type Environment, readFileFromVariable } from "../../../runtime/engine_support/files.ts";
+import { type Environment, readFileFromVariable } from "../../../runtime/base/system/secret_files.ts";
 
 type ClientOptions = ConstructorParameters<typeof Package.v1.PublisherClient>[0];
 

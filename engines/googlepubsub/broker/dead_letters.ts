@@ -13,9 +13,9 @@ import {
   type LetterStore,
   type StoredLetter,
 } from "../../../runtime/broker/stored_letters.ts";
-import { EngineError } from "../../../runtime/engine_support/errors.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import { looseText, plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
+import { EngineError } from "../../../runtime/base/system/server_errors.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import { looseText, plainBytes, utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { PubSubNames } from "./address.ts";
 import {
   GRPC_CODES,

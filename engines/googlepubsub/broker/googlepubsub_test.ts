@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { seeded } from "../../../runtime/system/random.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { parsePubSubAddress, PubSubNames } from "./address.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";

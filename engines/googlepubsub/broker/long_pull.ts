@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 
 /**
  * The deadline of the pull, in ms. Google's own clients use the same value. Google's service responds before this

@@ -11,9 +11,9 @@ import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { EnvelopeRule } from "../../../runtime/broker/native.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { type HeldMessage, HeldMessages } from "./held_messages.ts";
 import { messageOfDelivery, type PubSubDeadLetters } from "./dead_letters.ts";
 import {

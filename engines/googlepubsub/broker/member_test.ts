@@ -1,7 +1,7 @@
 /** When a member begins and ends its pulls. Pub/Sub counts an attempt also for a response that nobody reads. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SILENT } from "../../../runtime/system/log.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { PubSubConsumer } from "./member.ts";
 

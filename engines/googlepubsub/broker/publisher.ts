@@ -7,10 +7,10 @@
 
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { writeNative } from "../../../runtime/broker/native.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import {
   GRPC_CODES,
   type OutgoingPubSubMessage,

@@ -18,7 +18,7 @@ import {
   parseAddress,
   type Server,
   TEXT_VALUE,
-} from "../../../runtime/engine_support/address.ts";
+} from "../../../runtime/base/system/server_address.ts";
 
 /** The address that is used if `--broker_address` is not set. */
 export const DEFAULT_ADDRESS = "127.0.0.1:9092";

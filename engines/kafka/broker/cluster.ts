@@ -5,8 +5,8 @@
  */
 
 import type { Connection } from "@platformatic/kafka";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { KafkaAddress } from "./address.ts";
 import {
   isTransientKafkaError,

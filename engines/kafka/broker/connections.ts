@@ -8,13 +8,13 @@
  */
 
 import type * as Package from "@platformatic/kafka";
-import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { withCertificates } from "../../../runtime/engine_support/rotation.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { loadPackage, PackageError, rethrow } from "../../../runtime/system/packages.ts";
-import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
+import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { withCertificates } from "../../shared/rotation.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { loadPackage, PackageError, rethrow } from "../../../runtime/base/system/packages.ts";
+import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
 import type { KafkaAddress } from "./address.ts";
 import { SilenceMonitor } from "./silence.ts";
 

@@ -12,9 +12,9 @@ import {
   type LetterStore,
   type StoredLetter,
 } from "../../../runtime/broker/stored_letters.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { EMPTY } from "../../../runtime/util/bytes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { EMPTY } from "../../../runtime/base/util/bytes.ts";
 import { isRefusal, type KafkaError } from "./connections.ts";
 import type { KafkaQueueId } from "./names.ts";
 import { type KafkaRecord, recordHeaderOf } from "./records.ts";

@@ -5,9 +5,9 @@
  */
 
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { isError } from "../../../runtime/model/errors.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
+import { isError } from "../../../runtime/base/model/errors.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { type KafkaCluster, type KafkaTopic, retryDelayAfter } from "./cluster.ts";
 import { isTransientKafkaError, type KafkaConnections, type KafkaNode } from "./connections.ts";
 import { TRANSIENT_FAILURE_TOLERANCE } from "./group.ts";

@@ -9,7 +9,7 @@
  */
 
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { AssignedPartition } from "./assign.ts";
 import { KAFKA_RETRY_TIMEOUT, type KafkaCluster, type KafkaTopic, retryDelayAfter } from "./cluster.ts";
 import { readCommits, withoutStaleCommits, writeCommits } from "./commits.ts";

@@ -18,13 +18,13 @@ import { writeNative } from "../../../runtime/broker/native.ts";
 import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
-import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
-import { checkFormat } from "../../../runtime/model/stored_format.ts";
+import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
+import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { uuid } from "../../../runtime/base/system/entropy.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import type { DialTlsOptions, Platform, System } from "../../../runtime/base/system/platform.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { DEFAULT_ADDRESS, type KafkaAddress, parseKafkaAddress } from "./address.ts";
 import { QueueOrigins } from "./queue_origins.ts";
 import { KafkaCluster, type KafkaTopic } from "./cluster.ts";
@@ -384,4 +384,4 @@ export default definePlugin({
 >;
 
 // Declaration files need these names for inferred types.
-export type { DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
+export type { DataLossOptions } from "../../shared/data_loss.ts";

@@ -12,7 +12,7 @@ import {
 } from "@platformatic/kafka";
 import { connect, SILENT } from "../../../mod.ts";
 import { BrokerHistory } from "../../../os/event/broker_history.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { until } from "../../../testing/conformance/real_time.ts";

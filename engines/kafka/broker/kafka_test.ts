@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connect, SILENT } from "../../../mod.ts";
-import { seeded } from "../../../runtime/system/random.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { parseKafkaAddress } from "./address.ts";
 import { assignPartitions } from "./assign.ts";
 import { KafkaNames } from "./names.ts";

@@ -9,8 +9,8 @@ import { type DeadLetter, RefusedMessage } from "../../../runtime/broker/broker.
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
-import { sleep, type Timer } from "../../../runtime/system/clock.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { isRefusal } from "./connections.ts";
 import { PartitionFetcher } from "./feed.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { utf8 } from "../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 
 /** The maximum length of a Kafka topic name. */
 const MAX_TOPIC_NAME_LENGTH = 249;

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { type EngineFailure, reasonOf } from "../../../runtime/engine_support/errors.ts";
-import { abortAfter, type Clock } from "../../../runtime/system/clock.ts";
-import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
+import { type EngineFailure, reasonOf } from "../../../runtime/base/system/server_errors.ts";
+import { abortAfter, type Clock } from "../../../runtime/base/system/clock.ts";
+import { toBase64, utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { OAuthClient } from "./address.ts";
 import { KafkaError } from "./connections.ts";
 

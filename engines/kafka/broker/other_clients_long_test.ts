@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Connection, Consumer, offsetCommitV8 } from "@platformatic/kafka";
 import { bytesOfText, connect, createService, SILENT, system as machine } from "../../../mod.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { fromNpm } from "../../../tools/servers/install.ts";

@@ -5,8 +5,8 @@
  */
 
 import { type QueueControl, serverRetentionText } from "../../../runtime/broker/queue_control.ts";
-import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
-import { looseText } from "../../../runtime/util/bytes.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
+import { looseText } from "../../../runtime/base/util/bytes.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { ignoreAccessDenied } from "./connections.ts";
 import type { KafkaNames, KafkaQueueId } from "./names.ts";

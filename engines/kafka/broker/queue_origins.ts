@@ -5,7 +5,7 @@
  * @module
  */
 
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { ignoreAccessDenied, isRefusal } from "./connections.ts";
 import { readPosition, writePosition } from "./position.ts";

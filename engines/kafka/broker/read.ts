@@ -6,8 +6,8 @@
  */
 
 import type { ReadFrom, StoredMessage } from "../../../runtime/broker/broker.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { readPosition, writePosition } from "./position.ts";
 import {

@@ -7,7 +7,7 @@
  * @module
  */
 
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { type AssignedPartition, assignPartitions, type JoiningMember } from "./assign.ts";
 import type { KafkaCluster } from "./cluster.ts";
 import { KAFKA_REQUEST_TIMEOUT, type KafkaConnections, type KafkaNode } from "./connections.ts";

@@ -1,7 +1,7 @@
 /** When the kafka broker asks a server, and how long it waits. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { EMPTY } from "../../../runtime/util/bytes.ts";
+import { EMPTY } from "../../../runtime/base/util/bytes.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { KafkaError } from "./connections.ts";
 import { KafkaDeadLetters } from "./dead_letters.ts";

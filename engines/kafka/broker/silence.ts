@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 
 /**
  * The extra time that a request gets for its upload: 1 ms for each `bytesPerMs` bytes, and at most `longest` ms. It is

@@ -6,9 +6,9 @@
 
 import type { MessageRecord, produceV9 } from "@platformatic/kafka";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
-import { bytesOfText } from "../../../runtime/util/binary_text.ts";
-import { crc32 } from "../../../runtime/util/crc32.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
+import { bytesOfText } from "../../../runtime/base/util/binary_text.ts";
+import { crc32 } from "../../../runtime/base/util/crc32.ts";
 import { KAFKA_RETRY_TIMEOUT, type KafkaCluster, type KafkaTopic } from "./cluster.ts";
 import {
   isTransientKafkaError,

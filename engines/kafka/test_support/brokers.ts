@@ -15,7 +15,7 @@ import {
 } from "@platformatic/kafka";
 import { system as machine } from "../../../mod.ts";
 import type { Broker, DeadLetter, Message, SubscribeOptions } from "../../../runtime/broker/broker.ts";
-import { lineLogger, type Logger } from "../../../runtime/system/log.ts";
+import { lineLogger, type Logger } from "../../../runtime/base/log/log.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";

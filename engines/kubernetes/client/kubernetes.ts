@@ -9,25 +9,21 @@ import {
   hostAndPort,
   parseAddress,
   TEXT_VALUE,
-} from "../../../runtime/engine_support/address.ts";
-import { type EngineError, type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
-import { readNamedFile } from "../../../runtime/engine_support/files.ts";
+} from "../../../runtime/base/system/server_address.ts";
 import {
-  HttpCluster,
-  type HttpResponse,
-  type ResponseFailure,
-} from "../../../runtime/engine_support/http.ts";
-import {
-  loadRotating,
-  reloadingFetch,
-  rotatingCertificates,
-} from "../../../runtime/engine_support/rotation.ts";
-import { errorReason } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import { fetchOf } from "../../../runtime/system/fetch.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { StartError } from "../../../runtime/system/start_error.ts";
+  type EngineError,
+  type EngineFailure,
+  failureOf,
+} from "../../../runtime/base/system/server_errors.ts";
+import { readNamedFile } from "../../../runtime/base/system/secret_files.ts";
+import { HttpCluster, type HttpResponse, type ResponseFailure } from "../../shared/http.ts";
+import { loadRotating, reloadingFetch, rotatingCertificates } from "../../shared/rotation.ts";
+import { errorReason } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import { fetchOf } from "../../../runtime/base/http/fetch.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { StartError } from "../../../runtime/base/system/start_error.ts";
 
 /** The directory in which a pod has the files of its service account. */
 const SERVICE_ACCOUNT_DIR = "/var/run/secrets/kubernetes.io/serviceaccount";

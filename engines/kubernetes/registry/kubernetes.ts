@@ -5,10 +5,10 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { SharedWatch } from "../../../runtime/engine_support/shared_watch.ts";
-import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
-import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { SharedWatch } from "../../shared/shared_watch.ts";
+import { hasProtocol } from "../../../runtime/base/model/record/foreign_nodes.ts";
+import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import {
   createFollowedRegistry,
@@ -20,9 +20,9 @@ import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
 import { parseStored } from "../../../runtime/registry/registration.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import {
   KubernetesClient,
   type KubernetesObject,

@@ -21,7 +21,7 @@ import {
 import { without } from "../../../tools/programs.ts";
 import { askKubernetes, startSliceController } from "../../../tools/servers/kubernetes.ts";
 import { startServer } from "../../../tools/servers/server.ts";
-import { UNREADY, withUnready } from "../../../runtime/model/record/readiness.ts";
+import { UNREADY, withUnready } from "../../../runtime/base/model/record/readiness.ts";
 import { createKubernetesRegistry } from "./kubernetes.ts";
 
 const system = withVariables(await machine());

@@ -4,14 +4,14 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
-import { mergeRecords } from "../../../runtime/model/record/record_set.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
+import { mergeRecords } from "../../../runtime/base/model/record/record_set.ts";
 import type { RecordWriter } from "../../../runtime/registry/followed.ts";
 import { byNode, keyOf, parseStored } from "../../../runtime/registry/registration.ts";
-import { isLoopback } from "../../../runtime/system/host_port.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { isLoopback } from "../../../runtime/base/system/host_port.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { KubernetesClient } from "../client/kubernetes.ts";
 import type { Pod, PodMetadataKeys } from "./format.ts";
 

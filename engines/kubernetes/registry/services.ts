@@ -4,11 +4,11 @@
  * @module
  */
 
-import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
-import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
+import { hasProtocol } from "../../../runtime/base/model/record/foreign_nodes.ts";
+import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { KubernetesObject, ObjectSelection } from "../client/kubernetes.ts";
 import { choosePort, type Port, protocolHintsOf } from "./ports.ts";
 

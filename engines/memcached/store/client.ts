@@ -4,15 +4,15 @@
  * @module
  */
 
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { timeToSend } from "../../../runtime/engine_support/silence.ts";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { timeToSend } from "../../../runtime/base/system/silence.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import { deadlineIn } from "../../../runtime/mesh/phases.ts";
-import type { Timer } from "../../../runtime/system/clock.ts";
-import type { ByteSocket } from "../../../runtime/system/host.ts";
-import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
-import { utf8, utf8Into } from "../../../runtime/util/bytes.ts";
+import type { Timer } from "../../../runtime/base/system/clock.ts";
+import type { ByteSocket } from "../../../runtime/base/http/host.ts";
+import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { utf8, utf8Into } from "../../../runtime/base/util/bytes.ts";
 import type { KvOptions } from "../../../os/store/kv.ts";
 import { type Reply, ReplyParser } from "./replies.ts";
 

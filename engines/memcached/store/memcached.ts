@@ -20,11 +20,11 @@ import {
   BOOLEAN_VALUE,
   hostAndPort,
   parseAddress,
-} from "../../../runtime/engine_support/address.ts";
+} from "../../../runtime/base/system/server_address.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { ownerOf } from "../../../runtime/selector/rendezvous.ts";
-import { nameIn } from "../../../runtime/system/namespace.ts";
-import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
+import { nameIn } from "../../../runtime/base/system/namespace.ts";
+import { toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { MemcachedClient } from "./client.ts";
 
 const ADDRESS_FORMAT: AddressFormat = {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { concat, EMPTY, hasAt, looseText, utf8 } from "../../../runtime/util/bytes.ts";
+import { concat, EMPTY, hasAt, looseText, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** Maximum size of a line, in bytes. */
 const MAX_LINE_BYTES = 1_024;

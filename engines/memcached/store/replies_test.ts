@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { below, type Random, seeded } from "../../../runtime/system/random.ts";
-import { concat, utf8 } from "../../../runtime/util/bytes.ts";
+import { below, type Random, seeded } from "../../../runtime/base/system/random.ts";
+import { concat, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { type Reply, ReplyParser } from "./replies.ts";
 
 const LIMIT = 40;

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { parseAddress, TEXT_VALUE } from "../../../runtime/engine_support/address.ts";
-import { type Environment, readNamedFile } from "../../../runtime/engine_support/files.ts";
-import { rotatingCertificates, withCertificates } from "../../../runtime/engine_support/rotation.ts";
-import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
+import { parseAddress, TEXT_VALUE } from "../../../runtime/base/system/server_address.ts";
+import { type Environment, readNamedFile } from "../../../runtime/base/system/secret_files.ts";
+import { rotatingCertificates, withCertificates } from "../../shared/rotation.ts";
+import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
 
 const ADDRESS_USAGE = "mysql://user:password@host:port/database";
 /** Matches an address that has the path of a Unix socket instead of a host, which MySQL Shell also accepts. */

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { codeOf, isConnectionLimit } from "../../../runtime/engine_support/mysql_errors.ts";
-import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { codeOf, isConnectionLimit } from "./errors.ts";
+import { bufferOf } from "../../shared/node_streams.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { MysqlAddress } from "./address.ts";
 
 /** How long it may take to connect and log in, in ms. */

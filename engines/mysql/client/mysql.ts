@@ -4,19 +4,13 @@
  * @module
  */
 
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import {
-  BINLOG_ADVICE,
-  codeOf,
-  failureOf,
-  needsRowLogging,
-  NOT_COMMITTED_CODES,
-} from "../../../runtime/engine_support/mysql_errors.ts";
-import { afterSilence, type TransferOptions } from "../../../runtime/engine_support/silence.ts";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { BINLOG_ADVICE, codeOf, failureOf, needsRowLogging, NOT_COMMITTED_CODES } from "./errors.ts";
+import { afterSilence, type TransferOptions } from "../../../runtime/base/system/silence.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { MysqlAddress } from "./address.ts";
 import type { Connection, MysqlDriver, Query } from "./connection.ts";
 import type { MysqlPool, Workload } from "./pool.ts";

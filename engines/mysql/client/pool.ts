@@ -8,9 +8,9 @@
  * @module
  */
 
-import { isConnectionLimit } from "../../../runtime/engine_support/mysql_errors.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import { isConnectionLimit } from "./errors.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import type { Connection, Connector } from "./connection.ts";
 
 /**

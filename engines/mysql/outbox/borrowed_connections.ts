@@ -4,8 +4,8 @@
  * @module
  */
 
-import { BINLOG_ADVICE, needsRowLogging } from "../../../runtime/engine_support/mysql_errors.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { BINLOG_ADVICE, needsRowLogging } from "../client/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
 import type { BorrowedConnection } from "../../../os/outbox/sql/borrowed_pool.ts";
 import { type MysqlConnection, wrapMysqlClient } from "./query.ts";

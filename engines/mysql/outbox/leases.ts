@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import { MYSQL_NOW_MICROS } from "../client/literal.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import { MAX_LEASE_DURATION } from "../../../os/outbox/outbox_store.ts";
 import { type LaneLease, SHARED_LEASE_OWNER } from "../../../os/outbox/sql/sql_outbox.ts";
 import type { MysqlConnection } from "./query.ts";

@@ -7,11 +7,11 @@
  * @module
  */
 
-import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { ANY_BROKER } from "../../../runtime/model/event.ts";
-import { checkFormat, formatMarkerIn } from "../../../runtime/model/stored_format.ts";
-import { type Clock, rejectAfter } from "../../../runtime/system/clock.ts";
+import { literal } from "../client/literal.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
+import { checkFormat, formatMarkerIn } from "../../../runtime/base/model/stored_format.ts";
+import { type Clock, rejectAfter } from "../../../runtime/base/system/clock.ts";
 import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
 import { underlyingClientOf } from "../../../os/outbox/orm/layers.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";

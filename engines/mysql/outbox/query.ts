@@ -5,8 +5,8 @@
  * @module
  */
 
-import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
-import { isBytes, looseText } from "../../../runtime/util/bytes.ts";
+import { literal } from "../client/literal.ts";
+import { isBytes, looseText } from "../../../runtime/base/util/bytes.ts";
 import type { MysqlQueries } from "../../../os/outbox/orm/layer_types.ts";
 import { hasMethods, layerOfTransaction } from "../../../os/outbox/orm/layers.ts";
 import type { Row, Statement } from "../../../os/outbox/sql/rows.ts";

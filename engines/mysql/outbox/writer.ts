@@ -12,7 +12,7 @@
  * @module
  */
 
-import { MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
+import { MYSQL_NOW_MICROS } from "../client/literal.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
 import {
   type Claim,

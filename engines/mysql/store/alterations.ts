@@ -9,8 +9,8 @@
  * @module
  */
 
-import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { codeOf } from "../client/errors.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Query } from "../client/connection.ts";
 import type { MysqlClient } from "../client/mysql.ts";
 import type { Workload } from "../client/pool.ts";

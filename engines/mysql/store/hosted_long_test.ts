@@ -5,7 +5,7 @@ import { createPool } from "mysql2/promise";
 import { connect } from "../../../mod.ts";
 import { outbox } from "../../../os/mod.ts";
 import { tableNames } from "../../../os/outbox/sql/tables.ts";
-import { lineLogger } from "../../../runtime/system/log.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { runMuon } from "../../../tests/support/command.ts";

@@ -4,17 +4,17 @@
  * @module
  */
 
-import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
+import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
 import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 import { loadMysql, MysqlClient } from "../client/mysql.ts";
 import { type MysqlAddress, readMysqlAddress } from "../client/address.ts";
 import { Connector, type MysqlDriver, type Query } from "../client/connection.ts";
-import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
+import { literal } from "../client/literal.ts";
 import { MysqlPool, type Workload } from "../client/pool.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import {
   type KvAbilities,

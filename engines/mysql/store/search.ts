@@ -9,11 +9,11 @@
  */
 
 import type { MysqlClient } from "../client/mysql.ts";
-import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
-import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { looseText, toHex, utf8 } from "../../../runtime/util/bytes.ts";
-import { sha256 } from "../../../runtime/util/sha256.ts";
+import { codeOf } from "../client/errors.ts";
+import { literal } from "../client/literal.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { looseText, toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { sha256 } from "../../../runtime/base/util/sha256.ts";
 import {
   compoundFieldsOf,
   type IndexPlan,

@@ -8,13 +8,13 @@
  * @module
  */
 
-import { type DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
+import { type DataLossCheck } from "../../shared/data_loss.ts";
 import type { KvEntry } from "../../../os/store/kv.ts";
-import { MissingTablesError, tableCreationAdvice } from "../../../runtime/engine_support/errors.ts";
-import { BINLOG_ADVICE, codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
-import { MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
-import { checkFormat, formatMarkerIn } from "../../../runtime/model/stored_format.ts";
-import { plainBytes, text } from "../../../runtime/util/bytes.ts";
+import { MissingTablesError, tableCreationAdvice } from "../../../runtime/base/system/server_errors.ts";
+import { BINLOG_ADVICE, codeOf } from "../client/errors.ts";
+import { MYSQL_NOW_MICROS } from "../client/literal.ts";
+import { checkFormat, formatMarkerIn } from "../../../runtime/base/model/stored_format.ts";
+import { plainBytes, text } from "../../../runtime/base/util/bytes.ts";
 import type { Query } from "../client/connection.ts";
 
 /** The newest version of the table's format. */

@@ -7,11 +7,11 @@
 import { byUtf8, type KvOptions, type KvStep } from "../../../os/store/kv.ts";
 import { valueBytesOf } from "../../../os/store/ranges.ts";
 import { isTransientKey } from "../../../os/store/transient_keys.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
-import { literal, MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { codeOf } from "../client/errors.ts";
+import { literal, MYSQL_NOW_MICROS } from "../client/literal.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { Query } from "../client/connection.ts";
 import type { MysqlClient } from "../client/mysql.ts";
 import { DUPLICATE_ENTRY_CODE } from "./constraints.ts";

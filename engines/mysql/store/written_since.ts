@@ -12,7 +12,7 @@ import {
   type RecentWritesQuery,
   writePositionOf,
 } from "../../../os/store/written_since.ts";
-import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
+import { literal } from "../client/literal.ts";
 import type { Query } from "../client/connection.ts";
 import { entryOf, IS_ALIVE_SQL, KEY_COLUMN, readOrigin, readWriterRevisions, type Row } from "./table.ts";
 

@@ -14,8 +14,8 @@ import {
 } from "../../../runtime/broker/envelope.ts";
 import { NEW } from "../../../runtime/broker/inbox.ts";
 import { readNative, type ReceivedNativeMessage, writeNative } from "../../../runtime/broker/native.ts";
-import { textOfBytes } from "../../../runtime/util/binary_text.ts";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { textOfBytes } from "../../../runtime/base/util/binary_text.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { Nats } from "../client/nats.ts";
 
 /** The first bytes of a message in Go Micro's JSON envelope. */

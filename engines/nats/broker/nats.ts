@@ -14,10 +14,10 @@ import type { ListenDriver } from "../../../runtime/broker/driver.ts";
 import { occurrenceOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
 import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { waitAtMost } from "../../../runtime/system/clock.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { waitAtMost } from "../../../runtime/base/system/clock.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
 import {
   checkSize,

@@ -7,10 +7,10 @@ import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { hostedNats } from "../test_support/hosted.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import { SILENT } from "../../../runtime/system/log.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
 import { connectNats } from "../client/nats.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { uniqueIdOf } from "../../../runtime/broker/event_identity.ts";
 import { createNatsBroker } from "./nats.ts";
 

@@ -8,10 +8,10 @@
 
 import type { JetStreamApiError, StreamConfig } from "@nats-io/jetstream";
 import type { MsgHdrs } from "@nats-io/transport-node";
-import { EngineError, type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
-import { isError, messageOf, type MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { EngineError, type EngineFailure, failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { isError, messageOf, type MuonError } from "../../../runtime/base/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import { type Nats, NATS_PERMISSION_ADVICE } from "./nats.ts";
 
 /** How long a request is retried, and how long a write waits for its confirmation, in ms. */

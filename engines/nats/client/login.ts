@@ -6,16 +6,16 @@
  */
 
 import type { Authenticator, NodeConnectionOptions } from "@nats-io/transport-node";
-import type { Address } from "../../../runtime/engine_support/address.ts";
+import type { Address } from "../../../runtime/base/system/server_address.ts";
 import {
   type Environment,
   readFileFromVariable,
   readNamedFile,
-} from "../../../runtime/engine_support/files.ts";
-import { loadRotating, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
-import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
-import { StartError } from "../../../runtime/system/start_error.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+} from "../../../runtime/base/system/secret_files.ts";
+import { loadRotating, rotatingCertificates } from "../../shared/rotation.ts";
+import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
+import { StartError } from "../../../runtime/base/system/start_error.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** The NATS package's functions for logging in with a key. */
 export interface Authenticators {

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { system } from "../../../mod.ts";
-import { SILENT } from "../../../runtime/system/log.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";

@@ -6,13 +6,19 @@
  */
 
 import type { MsgHdrs, NatsConnection, NodeConnectionOptions } from "@nats-io/transport-node";
-import { errorReason, isError, messageOf, MuonError, withReason } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { DialTlsOptions, Platform } from "../../../runtime/system/platform.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import { StartError } from "../../../runtime/system/start_error.ts";
-import { sharedBy } from "../../../runtime/util/shared.ts";
+import {
+  errorReason,
+  isError,
+  messageOf,
+  MuonError,
+  withReason,
+} from "../../../runtime/base/model/errors.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { DialTlsOptions, Platform } from "../../../runtime/base/system/platform.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import { StartError } from "../../../runtime/base/system/start_error.ts";
+import { sharedBy } from "../../../runtime/base/util/shared.ts";
 import {
   type Address,
   type AddressFormat,
@@ -20,13 +26,13 @@ import {
   hostAndPort,
   parseAddress,
   TEXT_VALUE,
-} from "../../../runtime/engine_support/address.ts";
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import type { Environment } from "../../../runtime/engine_support/files.ts";
+} from "../../../runtime/base/system/server_address.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import type { Environment } from "../../../runtime/base/system/secret_files.ts";
 import { type Authenticators, type Login, loginOf } from "./login.ts";
 import { guardAgainstEarlySocketErrors } from "./early_alerts.ts";
 import { NatsSocket } from "./socket.ts";
-import { withCertificates } from "../../../runtime/engine_support/rotation.ts";
+import { withCertificates } from "../../shared/rotation.ts";
 
 /** The functions of the NATS packages that muon uses. */
 interface NatsLibrary extends Authenticators {

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { MessageSocket } from "../../../runtime/system/host.ts";
-import type { DialTlsOptions, Platform } from "../../../runtime/system/platform.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { MessageSocket } from "../../../runtime/base/http/host.ts";
+import type { DialTlsOptions, Platform } from "../../../runtime/base/system/platform.ts";
 
 /**
  * The maximum size of a WebSocket message, in bytes. A server may send all its pending data for a client as one

@@ -1,7 +1,7 @@
 /** The conformance suites on NATS over WebSocket. */
 import { system } from "../../../mod.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import { SILENT } from "../../../runtime/system/log.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
 import { testBroker, testBrokerOutages } from "../../../testing/conformance/broker.ts";
 import { testRegistry } from "../../../testing/conformance/registry.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";

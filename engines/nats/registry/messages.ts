@@ -5,9 +5,9 @@
  * @module
  */
 
-import { parseRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
-import { compare } from "../../../runtime/model/record/record_set.ts";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { parseRecord, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
+import { compare } from "../../../runtime/base/model/record/record_set.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** The subject on which queries for services are published. Every process responds with its own services. */
 export const REGISTRY_QUERY_SUBJECT = "micro.nats.query";

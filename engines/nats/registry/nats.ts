@@ -6,12 +6,12 @@
  */
 
 import type { Subscription } from "@nats-io/transport-node";
-import { parseRecord, sameRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { parseRecord, sameRecord, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import { text } from "../../../runtime/util/bytes.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";

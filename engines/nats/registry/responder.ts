@@ -5,10 +5,10 @@
  */
 
 import type { Msg, Subscription } from "@nats-io/transport-node";
-import { sameRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import { sameRecord, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import type { Nats } from "../client/nats.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { byNode, keyOf } from "../../../runtime/registry/registration.ts";
 import { decodeRegistryMessage, encodeRegistryMessage, type RegistrySubjects } from "./messages.ts";
 

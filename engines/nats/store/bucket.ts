@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
+import { type DataLossCheck } from "../../shared/data_loss.ts";
 import type { StreamConfig } from "@nats-io/jetstream";
 import type { ServerInfo } from "@nats-io/transport-node";
 import { JETSTREAM_CODES, type JetStreamApi } from "../client/jetstream.ts";

@@ -18,10 +18,10 @@
 
 import { isUnavailable, type KvAbilities, type KvOptions } from "../../../os/store/kv.ts";
 import { type Backend, type Swap, type Versioned, withRevision } from "../../../os/store/versioned.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { concat, text, utf8 } from "../../../runtime/util/bytes.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import { uuid } from "../../../runtime/base/system/entropy.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { concat, text, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** The key prefix of all commit records. */
 export const COMMIT_RECORD_PREFIX = "muon.journal/";

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { system } from "../../../mod.ts";
 import { VersionedKv } from "../../../os/store/versioned.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { seeded } from "../../../runtime/system/random.ts";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { COMMIT_RECORD_PREFIX, IntentBackend } from "./intents.ts";
 import { Journal } from "./journal.ts";
 

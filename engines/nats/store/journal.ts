@@ -11,9 +11,9 @@
 import { LAYOUT_MARKER } from "../../../os/store/formats.ts";
 import type { KvAbilities, KvMigrateOptions, KvMigration, KvOptions } from "../../../os/store/kv.ts";
 import { type Backend, type Swap, type Versioned, withRevision } from "../../../os/store/versioned.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import { looseText, text, utf8 } from "../../../runtime/util/bytes.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import { looseText, text, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 const JOURNAL_KEY = "muon.journal";
 /** The content of the journal in format 2. A process of 0.1.0 commits in format 1 until it finds this text. */

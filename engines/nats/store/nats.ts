@@ -6,16 +6,16 @@
  */
 
 import type { KV, KvEntry as NatsEntry, Kvm } from "@nats-io/kv";
-import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
+import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import { JETSTREAM_CODES, JetStreamApi } from "../client/jetstream.ts";
 import { connectNats, isNatsDown, type Nats } from "../client/nats.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import { fromBase64, looseText, plainBytes } from "../../../runtime/util/bytes.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import { fromBase64, looseText, plainBytes } from "../../../runtime/base/util/bytes.ts";
 import { bucketOf, type KvAbilities, type KvOptions } from "../../../os/store/kv.ts";
 import {
   type Backend,

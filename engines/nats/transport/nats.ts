@@ -7,8 +7,8 @@
 
 import type { Msg, Subscription } from "@nats-io/transport-node";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
 import type { TransportContext } from "../../../runtime/transport/requests/requests.ts";
 import type { TransportSocket } from "../../../runtime/transport/sockets/socket_transport.ts";

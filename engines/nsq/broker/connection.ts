@@ -5,14 +5,14 @@
  * @module
  */
 
-import { type Address, hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { bufferOf, coalesceWrites, type Socket } from "../../../runtime/engine_support/node_streams.ts";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { type Address, hostAndPort, type Server } from "../../../runtime/base/system/server_address.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { bufferOf, coalesceWrites, type Socket } from "../../shared/node_streams.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** How long nsqd may take to accept a connection, in ms. */
 const CONNECT_TIMEOUT = 5_000;

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, reasonOf } from "../../../runtime/engine_support/errors.ts";
-import { abortAfter, type Clock } from "../../../runtime/system/clock.ts";
+import { hostAndPort, type Server } from "../../../runtime/base/system/server_address.ts";
+import { EngineError, reasonOf } from "../../../runtime/base/system/server_errors.ts";
+import { abortAfter, type Clock } from "../../../runtime/base/system/clock.ts";
 
 /** How long nsqlookupd may take to respond, in ms. */
 const LOOKUP_TIMEOUT = 5_000;

@@ -8,7 +8,7 @@ import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { type EnvelopeRule, readNative } from "../../../runtime/broker/native.ts";
-import { plainBytes } from "../../../runtime/util/bytes.ts";
+import { plainBytes } from "../../../runtime/base/util/bytes.ts";
 import type { NsqConnection, NsqConnectOptions, NsqMessage } from "./connection.ts";
 import { NsqReaders, type NsqReadersOptions } from "./readers.ts";
 

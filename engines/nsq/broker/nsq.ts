@@ -23,17 +23,17 @@ import {
   parseAddress,
   TEXT_VALUE,
   WHOLE_NUMBER_VALUE,
-} from "../../../runtime/engine_support/address.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
+} from "../../../runtime/base/system/server_address.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { importApart } from "../../../runtime/system/async_context.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
-import { fetchOf } from "../../../runtime/system/fetch.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
-import { StartError } from "../../../runtime/system/start_error.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { importApart } from "../../../runtime/base/system/async_context.ts";
+import { uuid } from "../../../runtime/base/system/entropy.ts";
+import { fetchOf } from "../../../runtime/base/http/fetch.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import type { DialTlsOptions, Platform, System } from "../../../runtime/base/system/platform.ts";
+import { StartError } from "../../../runtime/base/system/start_error.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { loadNsq, type NsqConnectOptions } from "./connection.ts";
 import { NsqDeadLetters } from "./dead_letters.ts";
 import { lookUpAllNsqd, lookUpNsqd, type LookupOptions } from "./lookup.ts";

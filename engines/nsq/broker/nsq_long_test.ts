@@ -17,7 +17,7 @@ import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { without } from "../../../tools/programs.ts";
 import { freePorts, startServer } from "../../../tools/servers/server.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { createNsqBroker } from "./nsq.ts";
 

@@ -5,10 +5,10 @@
  */
 
 import type { QueueControl } from "../../../runtime/broker/queue_control.ts";
-import { hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, reasonOf } from "../../../runtime/engine_support/errors.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { abortAfter } from "../../../runtime/system/clock.ts";
+import { hostAndPort, type Server } from "../../../runtime/base/system/server_address.ts";
+import { EngineError, reasonOf } from "../../../runtime/base/system/server_errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { abortAfter } from "../../../runtime/base/system/clock.ts";
 import { lookUpNsqd, type LookupOptions } from "./lookup.ts";
 
 /** How long nsqd may take to respond, in ms. */

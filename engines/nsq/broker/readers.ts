@@ -4,9 +4,9 @@
  * @module
  */
 
-import { hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
-import type { Timer } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { hostAndPort, type Server } from "../../../runtime/base/system/server_address.ts";
+import type { Timer } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import { NsqConnection, type NsqConnectOptions, nsqError, type NsqSubscribeOptions } from "./connection.ts";
 
 /** How often lost connections are reopened, in ms. */

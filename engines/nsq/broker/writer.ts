@@ -5,10 +5,10 @@
  */
 
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import type { Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, failureOf } from "../../../runtime/engine_support/errors.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import type { Server } from "../../../runtime/base/system/server_address.ts";
+import { EngineError, failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { classifyNsqError, NsqConnection, type NsqConnectOptions, nsqError } from "./connection.ts";
 
 /** How long publishing a message waits for a reachable server, in ms. */

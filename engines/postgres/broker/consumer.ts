@@ -9,11 +9,15 @@ import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { FIRST_PAUSABLE_CONSUMER_ID } from "../../../runtime/broker/queue_control.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
-import type { MuonError } from "../../../runtime/model/errors.ts";
-import { savesStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { Platform, System } from "../../../runtime/system/platform.ts";
+import type { MuonError } from "../../../runtime/base/model/errors.ts";
+import {
+  savesStatements,
+  SLOW_POLL_INTERVAL,
+  timeUntilPollTick,
+} from "../../../runtime/base/system/poll_tick.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { Platform, System } from "../../../runtime/base/system/platform.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { createDeletedEventsError, positionAtTime, startArgumentsOf } from "./history.ts";
 import { CONSUMER_TTL, lastPositionSql } from "./queue_sql.ts";

@@ -8,10 +8,10 @@ import type { ScheduledState } from "../../../runtime/broker/broker.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { countToReachBytes } from "../../../runtime/broker/pages.ts";
 import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
-import { idlePollInterval, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { idlePollInterval, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { type BrokerDatabase, messageColumnsOf, messageOf, type MessageRow } from "./server.ts";
 import { BATCH_BYTES, BATCH_ROWS, epochMsSql, functionSettingsSql, NOTIFY_CHANNEL } from "./tables.ts";
 

@@ -1,7 +1,7 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import { seeded } from "../../../runtime/system/random.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { empty, open, sql } from "../test_support/brokers.ts";

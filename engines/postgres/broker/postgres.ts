@@ -4,17 +4,17 @@
  * @module
  */
 
-import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/tables_location.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { importApart } from "../../../runtime/system/async_context.ts";
-import { savesStatements } from "../../../runtime/system/poll_tick.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { importApart } from "../../../runtime/base/system/async_context.ts";
+import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
 import type { Broker, DeadLetters, QueueState, RetryPolicy } from "../../../runtime/broker/broker.ts";
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
@@ -276,4 +276,4 @@ export default definePlugin({
 >;
 
 // Declaration files need these names for inferred types.
-export type { DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
+export type { DataLossOptions } from "../../shared/data_loss.ts";

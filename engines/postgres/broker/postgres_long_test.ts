@@ -18,8 +18,8 @@ import { enableTls, psql } from "../../../tools/servers/postgres.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { open, postgresHarness } from "../test_support/brokers.ts";
 import { machineClock } from "../../../adapters/machine/clock.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import { timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import { timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { FALLBACK_POLL_INTERVAL } from "./server.ts";
 
 const { skip, url } = await serverOrSkip("postgres");

@@ -4,7 +4,7 @@ import { beforeEach, describe, test } from "node:test";
 import postgres from "postgres";
 import { connect, createService, SILENT } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { lineLogger } from "../../../runtime/system/log.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";

@@ -11,8 +11,8 @@ import {
   type QueueControl,
   waitingStateOf,
 } from "../../../runtime/broker/queue_control.ts";
-import { tableCreationAdvice } from "../../../runtime/engine_support/errors.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { tableCreationAdvice } from "../../../runtime/base/system/server_errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { lastPositionSql } from "./queue_sql.ts";
 import { type BrokerDatabase, messageOf, type MessageRow } from "./server.ts";
 import { BATCH_ROWS, epochMsSql, NOTIFY_CHANNEL } from "./tables.ts";

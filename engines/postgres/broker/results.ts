@@ -5,8 +5,8 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import type { BrokerDatabase } from "./server.ts";
 
 const REPORT_SQL = "SELECT muon_broker_report($1, $2, $3::text::bigint[], $4::text::json) AS buried";

@@ -5,7 +5,7 @@
  */
 
 import type { PostgresSession } from "../client/postgres.ts";
-import { tableCreationAdvice } from "../../../runtime/engine_support/errors.ts";
+import { tableCreationAdvice } from "../../../runtime/base/system/server_errors.ts";
 import {
   createRefusalError,
   explainDenial,
@@ -13,9 +13,9 @@ import {
   type TablesLocation,
   type TablesLocationOptions,
 } from "../client/tables_location.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import { delayedEventsSql } from "./delayed_events.ts";
 import { queueSql } from "./queue_sql.ts";
 import { isSequenceBehind, sequencesSql } from "./sequences.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
 import type { Broker } from "../../../runtime/broker/broker.ts";
-import { lineLogger } from "../../../runtime/system/log.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { readFixture } from "../../../tests/releases/stored/fixture.ts";

@@ -7,10 +7,10 @@
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
-import { idlePollInterval, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
-import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
+import { idlePollInterval, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import { plainBytes, toBase64 } from "../../../runtime/base/util/bytes.ts";
 import type { PostgresAddress } from "../client/address.ts";
 import { PostgresClientGroup } from "../client/client_group.ts";
 import { poolSizeOf } from "../client/pool_share.ts";

@@ -5,9 +5,9 @@
  */
 
 import { DISK_RETENTION, nextRetention, type TopicRole } from "../../../runtime/broker/retention.ts";
-import { savesStatements } from "../../../runtime/system/poll_tick.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { PostgresDeadLetters } from "./dead_letters.ts";
 import type { BrokerDatabase } from "./server.ts";
 import { BATCH_ROWS, distinctValuesSql, epochMsSql, functionSettingsSql, msFromNowSql } from "./tables.ts";

@@ -5,17 +5,17 @@
  * @module
  */
 
-import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
-import { fileText } from "../../../runtime/util/text_file.ts";
-import { type AddressFormat, hostAndPort, parseAddress } from "../../../runtime/engine_support/address.ts";
-import { type Environment, readNamedFile } from "../../../runtime/engine_support/files.ts";
+import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
+import { fileText } from "../../../runtime/base/util/text_file.ts";
 import {
-  loadRotating,
-  rotatingCertificates,
-  withCertificates,
-} from "../../../runtime/engine_support/rotation.ts";
-import { isDenied, withCure } from "../../../runtime/system/system_error.ts";
-import { StartError } from "../../../runtime/system/start_error.ts";
+  type AddressFormat,
+  hostAndPort,
+  parseAddress,
+} from "../../../runtime/base/system/server_address.ts";
+import { type Environment, readNamedFile } from "../../../runtime/base/system/secret_files.ts";
+import { loadRotating, rotatingCertificates, withCertificates } from "../../shared/rotation.ts";
+import { isDenied, withCure } from "../../../runtime/base/system/system_error.ts";
+import { StartError } from "../../../runtime/base/system/start_error.ts";
 
 /** One server of an address. */
 export interface PostgresServer {

@@ -1,8 +1,8 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { seeded } from "../../../runtime/system/random.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { readPostgresAddress } from "./address.ts";
 import { savedForms } from "../../../tests/support/saved_forms.ts";
 import { systemError } from "../../../tests/support/systems.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { savesStatements, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { savesStatements, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import {
   IS_READ_ONLY_SQL,
   isReadOnly,

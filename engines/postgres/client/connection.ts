@@ -6,7 +6,7 @@
  */
 
 import type { Sql } from "postgres";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { PostgresSockets } from "./sockets.ts";
 
 /** The factory function that the package `postgres` exports. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import type { ChannelListening, PostgresConnection } from "./connection.ts";
 
 /** The pause before the remaining channels are subscribed on a new connection, in ms. */

@@ -8,8 +8,8 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/system/poll_tick.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 
 /**
  * How long a condition waits for other conditions to merge with, in ms. Timers for the same moment do not fire exactly

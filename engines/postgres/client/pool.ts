@@ -8,8 +8,8 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/system/poll_tick.ts";
-import { type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
+import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
+import { type Timer, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import {
   type ConnectionSettings,
   IDENTIFY_STATEMENT,

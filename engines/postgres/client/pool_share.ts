@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { PostgresAddress } from "./address.ts";
 import type { ConnectionSettings, QueryResult, Statement } from "./connection.ts";
 import { type Borrower, createNotSentError, PostgresPool, TOO_MANY_CONNECTIONS } from "./pool.ts";

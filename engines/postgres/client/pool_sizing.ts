@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import type { QueryResult } from "./connection.ts";
 import { type ConnectionUsage, poolSizeForUsage } from "./server_capacity.ts";
 

@@ -6,7 +6,7 @@ import * as z from "zod";
 import { connect, SILENT, system } from "../../../mod.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { table } from "../../../os/mod.ts";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { runMuon } from "../../../tests/support/command.ts";

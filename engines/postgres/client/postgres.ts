@@ -5,14 +5,14 @@
  * @module
  */
 
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { PendingWork } from "../../../runtime/engine_support/pending_work.ts";
-import type { TransferOptions } from "../../../runtime/engine_support/silence.ts";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { redact } from "../../../runtime/system/log.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { PendingWork } from "./pending_work.ts";
+import type { TransferOptions } from "../../../runtime/base/system/silence.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { redact } from "../../../runtime/base/log/log.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { PostgresAddress, PostgresServer } from "./address.ts";
 import { IDENTIFY_STATEMENT, type Postgres, type SessionIdentity } from "./connection.ts";
 import { NOT_SENT, TOO_MANY_CONNECTIONS } from "./pool.ts";

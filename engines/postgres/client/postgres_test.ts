@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { system } from "../../../mod.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { readPostgresAddress } from "./address.ts";
 import { type Postgres, PostgresClient } from "./postgres.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/system/poll_tick.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { PostgresAddress, PostgresServer, TablesPlacement } from "./address.ts";
 import type { QueryResult, SessionIdentity, Statement } from "./connection.ts";
 import { type Condition, PostgresPolls } from "./polls.ts";

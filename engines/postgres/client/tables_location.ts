@@ -4,12 +4,12 @@
  * @module
  */
 
-import { type DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
+import { type DataLossCheck } from "../../shared/data_loss.ts";
 import {
   EngineError,
   MissingTablesError,
   tableCreationAdvice,
-} from "../../../runtime/engine_support/errors.ts";
+} from "../../../runtime/base/system/server_errors.ts";
 import {
   choosesDefaultSchema,
   CREATE_DEFAULT_SCHEMA_SQL,

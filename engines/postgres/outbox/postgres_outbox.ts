@@ -4,9 +4,9 @@
  * @module
  */
 
-import { ANY_BROKER } from "../../../runtime/model/event.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
+import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import { fromBase64, toBase64 } from "../../../runtime/base/util/bytes.ts";
 import type { PostgresLayer, PostgresPool } from "../../../os/outbox/orm/layer_types.ts";
 import { hasMethods, layerOfTransaction, underlyingClientOf } from "../../../os/outbox/orm/layers.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";

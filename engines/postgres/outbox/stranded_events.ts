@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { EventsInOtherSchema } from "../../../runtime/model/event.ts";
+import type { EventsInOtherSchema } from "../../../runtime/base/model/event.ts";
 import { waitingMarkOf } from "../../../os/outbox/sql/rows.ts";
 import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
 import type { PostgresConnection, TableSchemas } from "./query.ts";

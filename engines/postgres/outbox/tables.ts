@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { checkFormat, formatMarkerIn } from "../../../runtime/model/stored_format.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { checkFormat, formatMarkerIn } from "../../../runtime/base/model/stored_format.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import { unexpectedRowsError } from "../../../os/outbox/sql/rows.ts";
 import {
   cannotCreateTablesError,

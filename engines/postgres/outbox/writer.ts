@@ -8,8 +8,8 @@
  * @module
  */
 
-import { MuonError, withReason } from "../../../runtime/model/errors.ts";
-import { toBase64 } from "../../../runtime/util/bytes.ts";
+import { MuonError, withReason } from "../../../runtime/base/model/errors.ts";
+import { toBase64 } from "../../../runtime/base/util/bytes.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
 import { type Claim, recordClaim, timerHandlerNameOf } from "../../../os/outbox/sql/handled.ts";
 import { columnsOf, isTimerInNamespaceSql, type Statement } from "../../../os/outbox/sql/rows.ts";

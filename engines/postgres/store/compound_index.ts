@@ -15,8 +15,8 @@ import { MAX_INDEXED_BYTES } from "../../../os/store/long_texts.ts";
 import { fieldValueOf } from "../../../os/store/memory_search.ts";
 import { isName } from "../../../os/store/names.ts";
 import { sortableText } from "../../../os/store/sortable.ts";
-import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
-import { sha256 } from "../../../runtime/util/sha256.ts";
+import { toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { sha256 } from "../../../runtime/base/util/sha256.ts";
 import type { RowSource } from "./index_walk.ts";
 import { IS_ALIVE_SQL, withinBytes } from "./sql.ts";
 

@@ -5,7 +5,7 @@ import postgres from "postgres";
 import { createService, SILENT, system } from "../../../mod.ts";
 import { kv } from "../../../os/mod.ts";
 import { compileQuery } from "../../../os/store/query.ts";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { anyValueSchema } from "../../../testing/conformance/store_user.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { withStore } from "../../../tests/support/stores.ts";

@@ -7,7 +7,7 @@
 import type { DbField, DbFilter } from "../../../os/store/db.ts";
 import { fieldExpressionsOf, keyInTableSql, searchSql } from "../../../os/store/sql_search.ts";
 import type { UniqueConstraint, UniqueConstraints } from "../../../os/store/sql_unique.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import {
   buildIndex,
   explainLongTexts,

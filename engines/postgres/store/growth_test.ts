@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import postgres from "postgres";
 import { SILENT, system } from "../../../mod.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
 import { psql } from "../../../tools/servers/postgres.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
+import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
 import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 import {
   loadPostgres,
@@ -20,8 +20,8 @@ import { schemaOf } from "../client/tables_location.ts";
 import type { Condition } from "../client/polls.ts";
 import { poolSizeOf } from "../client/pool_share.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { System } from "../../../runtime/system/platform.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
 import {
   compoundFieldsOf,
   type IndexPlan,

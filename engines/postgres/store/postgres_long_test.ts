@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { after, test } from "node:test";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { testDb } from "../../../testing/conformance/db.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { mirror, openStore } from "../../../tests/support/engines.ts";

@@ -10,10 +10,10 @@
 
 import type { KvOptions } from "../../../os/store/kv.ts";
 import { deadlineIn } from "../../../runtime/mesh/phases.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { toHex } from "../../../runtime/util/bytes.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { toHex } from "../../../runtime/base/util/bytes.ts";
 import type { PostgresStoreClient } from "./schema.ts";
 
 /**

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SILENT } from "../../../runtime/system/log.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { RunningSearches } from "./running_searches.ts";

@@ -11,12 +11,12 @@ import {
   SCHEMA_LOCK_SQL,
   type TablesLocationOptions,
 } from "../client/tables_location.ts";
-import { tableCreationAdvice } from "../../../runtime/engine_support/errors.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
-import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import type { System } from "../../../runtime/system/platform.ts";
+import { tableCreationAdvice } from "../../../runtime/base/system/server_errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
+import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
 import { compoundFieldsOf } from "../../../os/store/compound_index.ts";
 import { longTextsError, MAX_INDEXED_BYTES, MAX_REPORTED_KEYS } from "../../../os/store/long_texts.ts";
 import { listFieldOf } from "../../../os/store/names.ts";

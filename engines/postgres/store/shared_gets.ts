@@ -6,8 +6,8 @@
  */
 
 import { bucketOf, isUnavailable, type KvEntry, type KvOptions, markExpiring } from "../../../os/store/kv.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { PostgresStoreClient } from "./schema.ts";
 import { IS_ALIVE_SQL } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";

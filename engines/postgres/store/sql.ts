@@ -10,7 +10,7 @@
 import { jsonSubstringsOf } from "../../../os/store/list_scan.ts";
 import { sortRankOf } from "../../../os/store/memory_search.ts";
 import type { SqlSearchDialect } from "../../../os/store/sql_search.ts";
-import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
+import { toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** The newest version of the format of the tables and functions. */
 export const STORE_FORMAT_VERSION = 2;

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { compileQuery } from "../../../os/store/query.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { mirror, openStore } from "../../../tests/support/engines.ts";

@@ -8,10 +8,14 @@ import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
 import type { Kv, KvEntry } from "../../../os/store/kv.ts";
 import { LIST_PAGE_ENTRIES, readInPages } from "../../../os/store/ranges.ts";
 import { SharedWatches } from "../../../os/store/shared_watches.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { idlePollInterval, savesStatements, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { plainBytes } from "../../../runtime/util/bytes.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import {
+  idlePollInterval,
+  savesStatements,
+  timeUntilPollTick,
+} from "../../../runtime/base/system/poll_tick.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { plainBytes } from "../../../runtime/base/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import type { PostgresStoreClient } from "./schema.ts";
 import { IS_CHANGED_SQL, NOTIFY_CHANNEL, POSITION_SQL, TOMBSTONE_RETENTION } from "./sql.ts";

@@ -1,8 +1,8 @@
 /** Which statements the writer sends, and when. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { WRITE_ONE_SQL } from "./sql.ts";
 import { PostgresWriter } from "./writer.ts";

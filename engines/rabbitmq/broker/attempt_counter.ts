@@ -4,8 +4,8 @@
  * @module
  */
 
-import { EMPTY, utf8 } from "../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import { EMPTY, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import { CLASSIC_QUEUE_OPTIONS, type RabbitBrokerContext } from "./topology.ts";
 
 /** How long an attempt counter exists if it is not deleted, in ms. */

@@ -5,8 +5,8 @@
  */
 
 import type { Channel, Message as AmqpMessage } from "amqplib";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { AMQP_REPLY_CODES, closeChannel, replyCodeOf } from "../client/rabbitmq.ts";
 import type { OutgoingAmqpMessage } from "./message.ts";
 import { CLASSIC_QUEUE_OPTIONS, type RabbitBrokerContext } from "./topology.ts";

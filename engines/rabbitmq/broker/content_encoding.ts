@@ -5,7 +5,7 @@
  */
 
 import type { Message } from "../../../runtime/broker/broker.ts";
-import { decompress } from "../../../runtime/util/compression.ts";
+import { decompress } from "../../../runtime/base/util/compression.ts";
 
 /**
  * Matches a compression at the start of `content_encoding`. Many clients write a character set into that property, and

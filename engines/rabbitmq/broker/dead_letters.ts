@@ -13,7 +13,7 @@ import {
   type LetterStore,
   type StoredLetter,
 } from "../../../runtime/broker/stored_letters.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
+import { uuid } from "../../../runtime/base/system/entropy.ts";
 import type { BrowseCursor, QueueBrowser } from "./browser.ts";
 import {
   COPY_HEADERS,

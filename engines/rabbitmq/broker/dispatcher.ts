@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { RabbitDelivery } from "./delivered.ts";
 import type { ChannelConsumer } from "./feed.ts";
 import { matcherOf, patternsOverlap } from "./names.ts";

@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { VirtualClock } from "../../../testing.ts";
 import { RabbitDelivery } from "./delivered.ts";
 import { QueueDispatcher } from "./dispatcher.ts";

@@ -7,8 +7,8 @@
 import type { Channel, Message as AmqpMessage } from "amqplib";
 import { IN_TRANSIT_WAIT } from "../../../runtime/broker/member.ts";
 import { MAX_REFUSED } from "../../../runtime/broker/refusals.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import { uuid } from "../../../runtime/base/system/entropy.ts";
 import { closeChannel } from "../client/rabbitmq.ts";
 import type { RabbitBrokerContext } from "./topology.ts";
 

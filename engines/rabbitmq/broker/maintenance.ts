@@ -5,8 +5,8 @@
  */
 
 import { isOutage } from "../../../runtime/broker/refusals.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import { sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import type { QueueDirectory, QueueEntry } from "./directory.ts";
 import type { RabbitDeadLetters } from "./dead_letters.ts";
 import type { RabbitManagementApi } from "./management.ts";

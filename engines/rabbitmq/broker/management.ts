@@ -4,14 +4,14 @@
  * @module
  */
 
-import { type Address, type AddressFormat, parseAddress } from "../../../runtime/engine_support/address.ts";
-import type { EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import {
-  HttpCluster,
-  type HttpClusterOptions,
-  type HttpResponse,
-} from "../../../runtime/engine_support/http.ts";
-import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
+  type Address,
+  type AddressFormat,
+  parseAddress,
+} from "../../../runtime/base/system/server_address.ts";
+import type { EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { HttpCluster, type HttpClusterOptions, type HttpResponse } from "../../shared/http.ts";
+import { toBase64, utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { QueueSettings } from "./policies.ts";
 
 const ADDRESS_FORMAT: AddressFormat = {

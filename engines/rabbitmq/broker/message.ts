@@ -14,9 +14,9 @@ import {
   readNative,
   writeNative,
 } from "../../../runtime/broker/native.ts";
-import { textOfBytes } from "../../../runtime/util/binary_text.ts";
-import { plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import { textOfBytes } from "../../../runtime/base/util/binary_text.ts";
+import { plainBytes, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 
 /**
  * The maximum size of an event's headers, in bytes. amqplib can encode 64 KiB, and the rest is reserved for the reason

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { isPattern } from "../../../runtime/model/definition.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { isPattern } from "../../../runtime/base/model/definition.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { fitsShortString } from "./message.ts";
 
 /**

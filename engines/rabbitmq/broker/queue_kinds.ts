@@ -5,7 +5,7 @@
  * @module
  */
 
-import { messageOf } from "../../../runtime/model/errors.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
 import { deadLetterExchangeIn, type QueueSettings } from "./policies.ts";
 import { isDenied, type RabbitBrokerContext } from "./topology.ts";
 

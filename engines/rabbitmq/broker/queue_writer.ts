@@ -6,9 +6,9 @@
 
 import type { Options, Replies } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
-import { errorReason, MuonError, withReason } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { type EngineFailure, failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { errorReason, MuonError, withReason } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { AMQP_REPLY_CODES, type RabbitMq, replyCodeOf } from "../client/rabbitmq.ts";
 import type { OutgoingAmqpMessage } from "./message.ts";
 import type { ExchangeSender } from "./sender.ts";

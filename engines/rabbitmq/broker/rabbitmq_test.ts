@@ -14,7 +14,7 @@ import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { foreignClient, open, Pinger, rabbitHarness, recordedLog, unique } from "../test_support/brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import transport from "../transport/rabbitmq.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 
 const { skip, url, address, port } = await serverOrSkip("rabbitmq");

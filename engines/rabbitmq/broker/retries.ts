@@ -7,7 +7,7 @@
 
 import type { Channel } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { QueueDirectory } from "./directory.ts";
 import {
   COPY_HEADERS,

@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EMPTY } from "../../../runtime/util/bytes.ts";
+import { EMPTY } from "../../../runtime/base/util/bytes.ts";
 import { SteppedClock } from "../../../tests/support/stepped_time.ts";
 import { retryDueTimeOf, withRetryDelay } from "./message.ts";
 import { matcherOf, patternsOverlap } from "./names.ts";

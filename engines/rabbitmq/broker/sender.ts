@@ -6,9 +6,9 @@
 
 import type { ConfirmChannel, Message as AmqpMessage } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { bufferOf } from "../../shared/node_streams.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import {
   AMQP_REPLY_CODES,
   classifyAmqpError,

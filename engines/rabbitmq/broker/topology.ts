@@ -6,10 +6,10 @@
 
 import type { Options } from "amqplib";
 import type { EnvelopeRule } from "../../../runtime/broker/native.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { Entropy } from "../../../runtime/system/entropy.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { Entropy } from "../../../runtime/base/system/entropy.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { AMQP_REPLY_CODES, type RabbitMq, replyCodeOf } from "../client/rabbitmq.ts";
 import type { RabbitManagementApi } from "./management.ts";
 import type { RabbitNames } from "./names.ts";

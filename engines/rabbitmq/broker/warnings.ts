@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 
 /** How long a warning about a policy remains after the policy's effect was last seen, in ms. */
 const DEFAULT_WARNING_TTL = 3_600_000;

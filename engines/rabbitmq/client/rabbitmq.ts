@@ -5,15 +5,15 @@
  */
 
 import type { Channel, ChannelModel, ConfirmChannel } from "amqplib";
-import { type Address, parseAddress, type Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { coalesceWrites, type Socket } from "../../../runtime/engine_support/node_streams.ts";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, rejectAfter, sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
-import { StartError } from "../../../runtime/system/start_error.ts";
+import { type Address, parseAddress, type Server } from "../../../runtime/base/system/server_address.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { coalesceWrites, type Socket } from "../../shared/node_streams.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import { type Clock, rejectAfter, sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
+import { StartError } from "../../../runtime/base/system/start_error.ts";
 
 type AmqpLibrary = Pick<typeof import("amqplib"), "connect">;
 

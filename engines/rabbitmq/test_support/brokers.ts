@@ -12,7 +12,7 @@ import { type ConfirmChannel, connect } from "amqplib";
 import { z } from "zod";
 import { Method, Service, system as machine } from "../../../mod.ts";
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
-import { lineLogger, type Logger } from "../../../runtime/system/log.ts";
+import { lineLogger, type Logger } from "../../../runtime/base/log/log.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";

@@ -10,11 +10,11 @@
  */
 
 import type { Channel, Message } from "amqplib";
-import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import { bufferOf } from "../../shared/node_streams.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import type { TransportSocket } from "../../../runtime/transport/sockets/socket_transport.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
-import { EMPTY } from "../../../runtime/util/bytes.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { EMPTY } from "../../../runtime/base/util/bytes.ts";
 import { closeChannel, type RabbitMq } from "../client/rabbitmq.ts";
 
 /** How long a node may take to accept a connection, in ms. */

@@ -6,8 +6,8 @@
  */
 
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
+import { uuid } from "../../../runtime/base/system/entropy.ts";
 import type {
   SocketListener,
   SocketTransport,

@@ -5,7 +5,7 @@
  */
 
 import type { QueueState } from "../../../runtime/broker/broker.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import type { Keyspace } from "./keys.ts";
 
 /** Counts the events of a topic after a position, up to the position `through` or to the end. */

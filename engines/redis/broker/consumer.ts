@@ -4,10 +4,10 @@
  * @module
  */
 
-import { messageOf } from "../../../runtime/model/errors.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { Platform, System } from "../../../runtime/system/platform.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { Platform, System } from "../../../runtime/base/system/platform.ts";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";

@@ -7,7 +7,7 @@
 import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "../../../runtime/broker/scheduled.ts";
 import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
 import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
-import { plainBytes, text } from "../../../runtime/util/bytes.ts";
+import { plainBytes, text } from "../../../runtime/base/util/bytes.ts";
 import { commandArgumentOf, type RedisScript } from "../client/redis.ts";
 import { type Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";
 import { RUN_EVEN_IF_FULL_LUA } from "./queue_scripts.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { RedisConnection } from "../client/redis.ts";
 import { type Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";
 

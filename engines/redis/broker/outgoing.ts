@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Platform } from "../../../runtime/system/platform.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
 import type { Message } from "../../../runtime/broker/broker.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { Batches, MAX_BATCH_ITEMS } from "../client/batches.ts";

@@ -10,7 +10,7 @@ import {
   type WaitingMessage,
   waitingStateOf,
 } from "../../../runtime/broker/queue_control.ts";
-import { looseText, text } from "../../../runtime/util/bytes.ts";
+import { looseText, text } from "../../../runtime/base/util/bytes.ts";
 import { countEvents } from "./backlog.ts";
 import { checkPosition, type Keyspace, type Reply, timeOfPosition } from "./keys.ts";
 import { messageOf, PAUSABLE_CONSUMER_SUFFIX, type RedisStore } from "./store.ts";

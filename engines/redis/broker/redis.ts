@@ -5,7 +5,7 @@
  */
 
 import type { Redis as Client } from "ioredis";
-import { DataLossCheck, type DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
+import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
 import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
 import type { Broker, DeadLetters, ReadFrom, RetryPolicy } from "../../../runtime/broker/broker.ts";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
@@ -13,14 +13,14 @@ import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { checkRetention, eventsDeletedError, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { importApart } from "../../../runtime/system/async_context.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import { importApart } from "../../../runtime/base/system/async_context.ts";
+import { uuid } from "../../../runtime/base/system/entropy.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import type { DialTlsOptions, Platform, System } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { RedisAddress } from "../client/address.ts";
 import { RedisConnection } from "../client/redis.ts";
 import { readQueueStates } from "./backlog.ts";
@@ -326,4 +326,4 @@ export default definePlugin({
 >;
 
 // Declaration files need these names for inferred types.
-export type { DataLossOptions } from "../../../runtime/engine_support/data_loss.ts";
+export type { DataLossOptions } from "../../shared/data_loss.ts";

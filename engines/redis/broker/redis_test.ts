@@ -14,7 +14,7 @@ import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { flush, open, redisHarness } from "../test_support/brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startServer } from "../../../tools/servers/server.ts";
-import { lineLogger } from "../../../runtime/system/log.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
 import type { Delivery, ReadFrom } from "../../../runtime/broker/broker.ts";
 
 const { skip, url } = await serverOrSkip("redis");

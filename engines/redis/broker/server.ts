@@ -6,10 +6,10 @@
 
 import type { Redis } from "ioredis";
 import { infoOf, type RedisConnection } from "../client/redis.ts";
-import { type DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { checkFormat } from "../../../runtime/model/stored_format.ts";
+import { type DataLossCheck } from "../../shared/data_loss.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import { SHORT_RETRY_OPTIONS } from "./keys.ts";
 
 const NOT_PERSISTED_RISK = "Redis loses events when it ends: start it with --appendonly yes";

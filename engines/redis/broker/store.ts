@@ -9,8 +9,8 @@ import type { TopicMessage } from "../../../runtime/broker/driver.ts";
 import type { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
 import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
-import { textOfBytes } from "../../../runtime/util/binary_text.ts";
-import { EMPTY, looseText, plainBytes, text, utf8 } from "../../../runtime/util/bytes.ts";
+import { textOfBytes } from "../../../runtime/base/util/binary_text.ts";
+import { EMPTY, looseText, plainBytes, text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { commandArgumentOf } from "../client/redis.ts";
 import { type Keyspace, type Reply, SHORT_RETRY_OPTIONS, timeOfPosition } from "./keys.ts";
 

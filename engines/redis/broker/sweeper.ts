@@ -5,10 +5,10 @@
  */
 
 import { nextRetention, type TopicRole, UNSET_RETENTION } from "../../../runtime/broker/retention.ts";
-import type { Timer } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import type { Timer } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import type { Keyspace } from "./keys.ts";
 
 /** The default retention, in ms. It is short because Redis holds events in memory. */

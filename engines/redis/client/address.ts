@@ -13,10 +13,10 @@ import {
   type Server,
   TEXT_VALUE,
   WHOLE_NUMBER_VALUE,
-} from "../../../runtime/engine_support/address.ts";
-import { isIpHost, nodeTlsOptions } from "../../../runtime/engine_support/tls_options.ts";
-import { withServerNames } from "../../../runtime/system/fetch.ts";
-import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
+} from "../../../runtime/base/system/server_address.ts";
+import { isIpHost, nodeTlsOptions } from "../../../runtime/base/system/tls_options.ts";
+import { withServerNames } from "../../../runtime/base/http/fetch.ts";
+import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
 
 const ADDRESS_FORMAT: AddressFormat = {
   engine: "Redis",

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Platform } from "../../../runtime/system/platform.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
 
 /** Options of {@link Batches}. */
 export interface BatchesOptions<T, R> {

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { EngineFailure } from "../../../runtime/engine_support/errors.ts";
-import { isError, messageOf, MuonError } from "../../../runtime/model/errors.ts";
+import type { EngineFailure } from "../../../runtime/base/system/server_errors.ts";
+import { isError, messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 
 /**
  * Maps error messages to a kind of failure and advice for the user. Some patterns also match after a dash, because

@@ -10,8 +10,8 @@
  */
 
 import type { Redis } from "ioredis";
-import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
+import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import type { RedisNode } from "./address.ts";
 
 /** The time between two lookups of the primary, in ms. */

@@ -4,25 +4,25 @@
  * @module
  */
 
-import { installCommand } from "../../../runtime/system/installer.ts";
+import { installCommand } from "../../../runtime/base/system/installer.ts";
 import type { Redis, RedisOptions } from "ioredis";
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
-import { loadPackage, PackageError, rethrow } from "../../../runtime/system/packages.ts";
-import { hostAndPort } from "../../../runtime/engine_support/address.ts";
+import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
+import { loadPackage, PackageError, rethrow } from "../../../runtime/base/system/packages.ts";
+import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
 import {
   certificateAdvice,
   EngineError,
   type EngineFailure,
-} from "../../../runtime/engine_support/errors.ts";
-import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
+} from "../../../runtime/base/system/server_errors.ts";
+import { bufferOf } from "../../shared/node_streams.ts";
 import { RedisAddress } from "./address.ts";
 import { adviceFor, isPermanentError, isReplyError, isTemporaryError } from "./errors.ts";
 import { clusterQueryFor, fieldsOf, type PrimaryQuery, PrimaryTracker, sentinelQueryFor } from "./primary.ts";
-import type { TransferOptions } from "../../../runtime/engine_support/silence.ts";
-import { Transfers } from "../../../runtime/engine_support/transfers.ts";
+import type { TransferOptions } from "../../../runtime/base/system/silence.ts";
+import { Transfers } from "./transfers.ts";
 
 /** The default time for which a command waits for a connection, in ms. */
 const CONNECT_TIMEOUT = 5_000;

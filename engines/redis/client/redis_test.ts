@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import { test } from "node:test";
 import { createServer } from "node:tls";
 import { system } from "../../../mod.ts";
-import { SILENT } from "../../../runtime/system/log.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";

@@ -6,8 +6,8 @@
  */
 
 import type { KvStep } from "../../../os/store/kv.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { System } from "../../../runtime/system/platform.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
 import { Batches } from "../client/batches.ts";
 import { commandArgumentOf } from "../client/redis.ts";
 import { type ClientWithScripts, type KeyLayout, PLAIN_WRITES_MARKER } from "./scripts.ts";

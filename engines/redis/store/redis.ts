@@ -5,10 +5,10 @@
  */
 
 import type { Redis } from "ioredis";
-import { DataLossCheck } from "../../../runtime/engine_support/data_loss.ts";
+import { DataLossCheck } from "../../shared/data_loss.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { plainBytes } from "../../../runtime/util/bytes.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { plainBytes } from "../../../runtime/base/util/bytes.ts";
 import { infoOf, RedisConnection, type RunOptions } from "../client/redis.ts";
 import {
   bucketOf,
@@ -28,7 +28,7 @@ import { type ClientWithScripts, type KeyLayout, layoutOf } from "./scripts.ts";
 import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
 import { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { WatchRunner } from "../../../os/store/watches.ts";
-import { nameIn } from "../../../runtime/system/namespace.ts";
+import { nameIn } from "../../../runtime/base/system/namespace.ts";
 import { endOfRange, PageSizeEstimator, valueBytesOf } from "../../../os/store/ranges.ts";
 import {
   momentOfPosition,

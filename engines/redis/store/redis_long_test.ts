@@ -2,7 +2,7 @@ import { Redis } from "ioredis";
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connect } from "../../../mod.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
 import { mirror, openStore } from "../../../tests/support/engines.ts";

@@ -3,7 +3,7 @@
 import { Redis } from "ioredis";
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { openStore } from "../../../tests/support/engines.ts";
 import { without } from "../../../tools/programs.ts";

@@ -9,11 +9,11 @@
  */
 
 import type * as Library from "node-zookeeper-client";
-import { type Address, hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type EngineFailure, reasonOf } from "../../../runtime/engine_support/errors.ts";
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
-import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
-import { looseText } from "../../../runtime/util/bytes.ts";
+import { type Address, hostAndPort, type Server } from "../../../runtime/base/system/server_address.ts";
+import { EngineError, type EngineFailure, reasonOf } from "../../../runtime/base/system/server_errors.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
+import { looseText } from "../../../runtime/base/util/bytes.ts";
 
 /** How long a server may take to respond, in ms. */
 const REQUEST_TIMEOUT = 5_000;

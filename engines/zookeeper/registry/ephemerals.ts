@@ -4,13 +4,13 @@
  * @module
  */
 
-import { EngineError } from "../../../runtime/engine_support/errors.ts";
-import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { EngineError } from "../../../runtime/base/system/server_errors.ts";
+import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import type { RecordWriter } from "../../../runtime/registry/followed.ts";
 import { byNode, keyOf, parseStored, SHARED_ID } from "../../../runtime/registry/registration.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import {
   type Ensemble,
   type Znode,

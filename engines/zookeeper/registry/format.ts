@@ -6,8 +6,8 @@
  * @module
  */
 
-import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { isObject, type ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
+import { isObject, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import { hashOf } from "../../../runtime/registry/stored/format.ts";
 

@@ -5,20 +5,24 @@
  * @module
  */
 
-import { type Address, type AddressFormat, parseAddress } from "../../../runtime/engine_support/address.ts";
-import { checkOptionNames } from "../../../runtime/util/unknown_options.ts";
+import {
+  type Address,
+  type AddressFormat,
+  parseAddress,
+} from "../../../runtime/base/system/server_address.ts";
+import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import {
   type Ensemble,
   openEnsemble,
   type ZooKeeperConnection,
   ZooKeeperSession,
 } from "../client/zookeeper.ts";
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { type Logger, SILENT } from "../../../runtime/system/log.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import {
   createFollowedRegistry,
   type FollowedBackend,

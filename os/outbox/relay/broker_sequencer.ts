@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 
 /** How long the events of other brokers wait for a broker's response, in ms. */
 export const BROKER_ORDER_TIMEOUT = 250;

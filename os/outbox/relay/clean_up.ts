@@ -6,8 +6,8 @@
  */
 
 import { HANDLED_RETENTION } from "../../../runtime/broker/old_letters.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { RelaySource } from "../outbox_store.ts";
 
 /** How often old ids are deleted, in ms. */

@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 
 /** How long a failing topic blocks the other topics before it is skipped, in ms. */
 export const FAILURE_GRACE_PERIOD = 3_000;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import { leaseDurationFor, MIN_LEASE_DURATION, type RelaySource } from "../outbox_store.ts";
 
 /** Takes the leases of lanes, and renews them until they are released. */

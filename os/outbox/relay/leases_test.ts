@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { describe, test } from "node:test";
 import { SILENT } from "../../../mod.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { leaseTests } from "../../../tests/support/outbox/lease_suite.ts";
 import { inKv, inSqlite } from "../../../tests/support/outbox/storages.ts";
 import { DAY, numbers, start } from "../../../tests/support/outbox/world.ts";
 import { SteppedClock } from "../../../tests/support/stepped_time.ts";
 import { MIN_LEASE_DURATION } from "../outbox_store.ts";
 import { createOutboxTablesSql } from "../sql/tables.ts";
-import { SqliteOutbox } from "../sqlite_outbox.ts";
+import { SqliteOutbox } from "../../../engines/sqlite/outbox/sqlite_outbox.ts";
 
 const LEASES = "muon.outbox.relay";
 

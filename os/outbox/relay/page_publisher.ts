@@ -5,9 +5,9 @@
  */
 
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
-import type { MuonError } from "../../../runtime/model/errors.ts";
-import type { ResourceContext } from "../../../runtime/model/resource.ts";
-import { redact } from "../../../runtime/system/redact.ts";
+import type { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
+import { redact } from "../../../runtime/base/log/redact.ts";
 import type { BatchOutcome, OutboxEntry } from "../outbox_store.ts";
 import { serviceNamesOf, type WaitingEvent, WRITER_HEADER } from "../waiting_event.ts";
 import { FailingTopics, FAILURE_GRACE_PERIOD } from "./failing_topics.ts";

@@ -7,8 +7,12 @@
 import { routesOf } from "../../../runtime/broker/routes.ts";
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
-import { savesStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
-import { sleepUntilPoll } from "../../../runtime/system/clock.ts";
+import {
+  savesStatements,
+  SLOW_POLL_INTERVAL,
+  timeUntilPollTick,
+} from "../../../runtime/base/system/poll_tick.ts";
+import { sleepUntilPoll } from "../../../runtime/base/system/clock.ts";
 import { type BatchOutcome, OUTBOX_BATCH_SIZE, type OutboxEntry, type RelaySource } from "../outbox_store.ts";
 import { BrokerPublishers } from "./broker_publishers.ts";
 import { OutboxCleanUp } from "./clean_up.ts";

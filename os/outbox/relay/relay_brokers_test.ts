@@ -1,7 +1,7 @@
 /** What a relay does when one of several brokers is slow or away. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { inKv, inSqlite } from "../../../tests/support/outbox/storages.ts";
 import { down, numbers, start } from "../../../tests/support/outbox/world.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { inKv, inSqlite } from "../../../tests/support/outbox/storages.ts";
 import { down, numbers, start } from "../../../tests/support/outbox/world.ts";
 

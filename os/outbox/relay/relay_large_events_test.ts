@@ -1,7 +1,7 @@
 /** How a relay reads and publishes large events. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { inSqlite } from "../../../tests/support/outbox/storages.ts";
 import { start } from "../../../tests/support/outbox/world.ts";
 

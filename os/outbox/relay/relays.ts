@@ -6,8 +6,8 @@
  */
 
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
-import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
-import { waitAtMost } from "../../../runtime/system/clock.ts";
+import { captureContext, type RunInContext } from "../../../runtime/base/system/async_context.ts";
+import { waitAtMost } from "../../../runtime/base/system/clock.ts";
 import type { RelaySource } from "../outbox_store.ts";
 import type { RelayContext } from "./page_publisher.ts";
 import { Relay } from "./relay.ts";

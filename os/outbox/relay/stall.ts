@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { redact } from "../../../runtime/system/redact.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { redact } from "../../../runtime/base/log/redact.ts";
 import type { EventName } from "../outbox_entries.ts";
 
 /** How long the store or a single event must keep failing before the relay is reported as stalled, in ms. */

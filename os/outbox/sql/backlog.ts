@@ -5,7 +5,7 @@
  */
 
 import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/scheduled.ts";
-import { ANY_BROKER } from "../../../runtime/model/event.ts";
+import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { EventName } from "../outbox_entries.ts";
 import { type Backlog, BacklogCounter } from "../outbox_store.ts";
 import { readEvents } from "./pages.ts";

@@ -13,9 +13,9 @@ import {
   afterSilence,
   type SilenceOptions,
   TRANSFER_CHECK_INTERVAL,
-} from "../../../runtime/engine_support/silence.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+} from "../../../runtime/base/system/silence.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 
 /** The timeout of a statement in a pool that has free connections, in ms. */
 const BASE_TIMEOUT = 5_000;

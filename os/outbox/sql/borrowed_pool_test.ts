@@ -1,7 +1,7 @@
 /** The deadlines of statements on the program's pool, and the readiness check that uses that pool. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { SteppedClock, track } from "../../../tests/support/stepped_time.ts";
 import { BorrowedPool } from "./borrowed_pool.ts";
 import { WriteCheck } from "./write_check.ts";

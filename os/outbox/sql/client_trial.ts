@@ -7,9 +7,9 @@
  * @module
  */
 
-import { neverConnected } from "../../../runtime/system/fetch.ts";
-import { isPromise } from "../../../runtime/util/async.ts";
-import { hasAt } from "../../../runtime/util/bytes.ts";
+import { neverConnected } from "../../../runtime/base/http/fetch.ts";
+import { isPromise } from "../../../runtime/base/util/async.ts";
+import { hasAt } from "../../../runtime/base/util/bytes.ts";
 import { unsuitableClient } from "../orm/unsuitable_client.ts";
 import { bytesOfBody, isUnexpectedRowsError, type Row } from "./rows.ts";
 

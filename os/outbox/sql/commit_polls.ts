@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 
 /**
  * The pauses between the polls that follow the addition of an event, in ms. After the last pause, the relay's regular

@@ -9,7 +9,7 @@
  * @module
  */
 
-import { nameIn } from "../../../runtime/system/namespace.ts";
+import { nameIn } from "../../../runtime/base/system/namespace.ts";
 
 /** A second in µs. */
 const MICROS_PER_SECOND = 1_000_000;

@@ -9,7 +9,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { leaseDurationFor } from "../outbox_store.ts";
 import { COMMON_LANE, isInLaneSql, LANE_OF_ROW, waitingMarkOf } from "./rows.ts";
 import type { SqlTable } from "./sql_table.ts";

@@ -7,8 +7,8 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { EventName } from "../outbox_entries.ts";
 
 /** How far ahead another process's clock may be, in ms. That process may publish and delete a timer this much too early. */

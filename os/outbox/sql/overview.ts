@@ -4,7 +4,7 @@
  * @module
  */
 
-import { ANY_BROKER } from "../../../runtime/model/event.ts";
+import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { LaneHead } from "./lane_finder.ts";
 import {
   COMMON_LANE,

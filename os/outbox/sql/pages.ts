@@ -5,7 +5,7 @@
  */
 
 import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/pages.ts";
-import { ANY_BROKER } from "../../../runtime/model/event.ts";
+import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { OutboxEntry, PageOptions } from "../outbox_store.ts";
 import {
   COMMON_LANE,

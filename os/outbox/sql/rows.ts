@@ -21,10 +21,10 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { ANY_BROKER } from "../../../runtime/model/event.ts";
-import { plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
+import { plainBytes, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import type { EntryRefusal, OutboxEntry, TargetService } from "../outbox_store.ts";
 import { parseWaitingEvent, type WaitingEvent } from "../waiting_event.ts";
 import { IS_SCHEDULED } from "./tables.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isPattern } from "../../../runtime/model/definition.ts";
+import { isPattern } from "../../../runtime/base/model/definition.ts";
 import type { SkippedBrokers } from "../outbox_store.ts";
 import type { SqlExpressions } from "./sql_table.ts";
 

@@ -6,10 +6,10 @@
  */
 
 import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/scheduled.ts";
-import { ANY_BROKER } from "../../../runtime/model/event.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
+import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { ALIAS_OVERDUE_AFTER, BrokerAliases, type BrokerIdStore, type OwnBroker } from "../broker_aliases.ts";
 import type { EventName } from "../outbox_entries.ts";
 import {

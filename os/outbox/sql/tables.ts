@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 
 /** A kind of SQL database. */
 export type Dialect = "postgres" | "mysql" | "sqlite";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, waitAtMost } from "../../../runtime/system/clock.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { type Clock, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { type BorrowedPool, isTimeoutError } from "./borrowed_pool.ts";
 
 /** How long a check waits for its statement before it considers that the pool may just be busy, in ms. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { EventName } from "../outbox_entries.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
 import type { Claim } from "./handled.ts";

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { failureOf } from "../../../runtime/base/system/server_errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { bucketOf } from "../kv.ts";
 import { WatchSession } from "../watches.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EngineError } from "../../../runtime/engine_support/errors.ts";
+import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import { SharedChangeFeeds } from "./feeds.ts";
 
 /** Feeds of a server that denies some prefixes. `send` resolves when all feeds have passed the changes on. */

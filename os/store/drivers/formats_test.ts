@@ -18,9 +18,9 @@ import {
   valueOf,
   versionOf,
 } from "../../../engines/elasticsearch/store/format.ts";
-import { isNamespace } from "../../../runtime/system/namespace.ts";
-import { seeded } from "../../../runtime/system/random.ts";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { isNamespace } from "../../../runtime/base/system/namespace.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { matchesCondition, toDbValue } from "../memory_search.ts";
 import { compileQuery } from "../query.ts";
 import { rowLocationOf } from "./rows.ts";

@@ -5,13 +5,13 @@
  * @module
  */
 
-import { FairLoop } from "../../../runtime/broker/fair_loop.ts";
+import { FairLoop } from "../../../runtime/base/util/fair_loop.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import { MAX_DELAY, type Timer } from "../../../runtime/system/clock.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { plainBytes } from "../../../runtime/util/bytes.ts";
-import { PushIterator } from "../../../runtime/util/push_iterator.ts";
-import { sharedBy } from "../../../runtime/util/shared.ts";
+import { MAX_DELAY, type Timer } from "../../../runtime/base/system/clock.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { plainBytes } from "../../../runtime/base/util/bytes.ts";
+import { PushIterator } from "../../../runtime/base/util/push_iterator.ts";
+import { sharedBy } from "../../../runtime/base/util/shared.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../db.ts";
 import { searchEntries } from "../memory_search.ts";
 import { MemoryUniqueIndex } from "../memory_unique.ts";
@@ -26,7 +26,7 @@ import {
   markExpiring,
   nextRevision,
 } from "../kv.ts";
-import { nameIn } from "../../../runtime/system/namespace.ts";
+import { nameIn } from "../../../runtime/base/system/namespace.ts";
 import { endOfRange } from "../ranges.ts";
 import { SortedKeys } from "../sorted_keys.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { missingAbilityError } from "../abilities.ts";
 import { bucketOf, type KvStep } from "../kv.ts";
 import { isKey, isName } from "../names.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { readStarterAccount } from "../accounts.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";

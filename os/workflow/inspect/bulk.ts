@@ -6,7 +6,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import type { Engine } from "../engine.ts";
 import { WorkflowOperations } from "../operations.ts";

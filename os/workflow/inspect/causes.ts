@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Status } from "../../../runtime/model/errors.ts";
+import type { Status } from "../../../runtime/base/model/errors.ts";
 import { statusInOldText } from "../replay/old_reason.ts";
 import { digest } from "../../responses/digest.ts";
 import { reasonFieldsOf } from "../replay/explanation.ts";

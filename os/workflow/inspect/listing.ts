@@ -4,8 +4,8 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/system/poll_tick.ts";
-import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
+import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
+import type { WorkflowBacklog } from "../../../runtime/base/model/workflow.ts";
 import type { KvEntry } from "../../store/kv.ts";
 import type { Engine } from "../engine.ts";
 import type { EngineDependencies } from "../dependencies.ts";

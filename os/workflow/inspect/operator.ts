@@ -5,9 +5,13 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { traceIdOf, TRACEPARENT } from "../../../runtime/model/trace.ts";
-import { type ExportedJournal, REREAD, type WorkflowInspector } from "../../../runtime/model/workflow.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { traceIdOf, TRACEPARENT } from "../../../runtime/base/model/trace.ts";
+import {
+  type ExportedJournal,
+  REREAD,
+  type WorkflowInspector,
+} from "../../../runtime/base/model/workflow.ts";
 import { readStarterAccount } from "../accounts.ts";
 import type { Engine } from "../engine.ts";
 import { exportJournal } from "../replay/exported.ts";

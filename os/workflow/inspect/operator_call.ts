@@ -5,12 +5,12 @@
  * @module
  */
 
-import type { CallOptions } from "../../../runtime/model/call.ts";
-import type { Caller, Resource, ResourceContext } from "../../../runtime/model/context.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { ownError } from "../../../runtime/model/own_errors.ts";
-import { callAsOwner } from "../../nodes/owner_call.ts";
-import { recordsOf, registeredNodesOf } from "../../nodes/registered_nodes.ts";
+import type { CallOptions } from "../../../runtime/base/model/call.ts";
+import type { Caller, Resource, ResourceContext } from "../../../runtime/base/model/context.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { ownError } from "../../../runtime/base/model/own_errors.ts";
+import { callAsOwner } from "../../shared/owner_call.ts";
+import { recordsOf, registeredNodesOf } from "../../shared/registered_nodes.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../schemas.ts";

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { REREAD } from "../../../runtime/model/workflow.ts";
-import { callAsOwner, type NodeAccess, streamAsOwner } from "../../nodes/owner_call.ts";
-import { isOnEdge, type RegisteredNode } from "../../nodes/registered_nodes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { REREAD } from "../../../runtime/base/model/workflow.ts";
+import { callAsOwner, type NodeAccess, streamAsOwner } from "../../shared/owner_call.ts";
+import { isOnEdge, type RegisteredNode } from "../../shared/registered_nodes.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import type { PauseState } from "../store/pause_flag.ts";
 import type { PauseAction } from "./messages.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { isObject } from "../../../runtime/model/record/record.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { isObject } from "../../../runtime/base/model/record/record.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import {
   BOOLEAN,
   checked,
@@ -18,7 +18,7 @@ import {
   oneOf,
   optional,
   TEXT,
-} from "../../service/fields.ts";
+} from "../../shared/fields.ts";
 import { isKey } from "../../store/names.ts";
 import { LISTED_STATES } from "../flow.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";

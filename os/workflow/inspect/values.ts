@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { ExportedJournal } from "../../../runtime/model/workflow.ts";
-import { fromBase64 } from "../../../runtime/util/bytes.ts";
+import type { ExportedJournal } from "../../../runtime/base/model/workflow.ts";
+import { fromBase64 } from "../../../runtime/base/util/bytes.ts";
 import { decode, decodeError, type JournalEntry } from "../replay/journal_entries.ts";
 
 /** A value that a run has recorded. */

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Status } from "../../../runtime/model/errors.ts";
+import type { Status } from "../../../runtime/base/model/errors.ts";
 import { parseOldRunReason } from "./old_reason.ts";
 import { digest } from "../../responses/digest.ts";
 

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import type { ExportedJournal } from "../../../runtime/model/workflow.ts";
-import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
+import type { ExportedJournal } from "../../../runtime/base/model/workflow.ts";
+import { fromBase64, toBase64 } from "../../../runtime/base/util/bytes.ts";
 import type { WorkflowSettings } from "../options.ts";
 import { type JournalEntry, WORKFLOW_ERROR_ID } from "./journal_entries.ts";
 import { Replay, type ReplayOptions } from "./replay.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { LogArguments } from "../../../runtime/system/log_fields.ts";
-import { type Logger, type LogLevel, writes } from "../../../runtime/system/logger.ts";
+import type { LogArguments } from "../../../runtime/base/log/log_fields.ts";
+import { type Logger, type LogLevel, writes } from "../../../runtime/base/log/logger.ts";
 
 /** Returns a logger that forwards its lines to `log` only while a condition is true. */
 export function conditionalLogger(isEnabled: () => boolean, log: Logger): Logger {

@@ -5,7 +5,7 @@
  */
 
 import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
-import type { ErrorReason } from "../../../runtime/model/error_reason.ts";
+import type { ErrorReason } from "../../../runtime/base/model/error_reason.ts";
 import {
   errorReason,
   isOfCall,
@@ -13,10 +13,10 @@ import {
   MuonError,
   ofCall,
   withReason,
-} from "../../../runtime/model/errors.ts";
-import { isObject } from "../../../runtime/model/record/record.ts";
-import { withCauses } from "../../../runtime/system/causes.ts";
-import { redact, redactForCaller, stringify } from "../../../runtime/system/redact.ts";
+} from "../../../runtime/base/model/errors.ts";
+import { isObject } from "../../../runtime/base/model/record/record.ts";
+import { withCauses } from "../../../runtime/base/log/causes.ts";
+import { redact, redactForCaller, stringify } from "../../../runtime/base/log/redact.ts";
 import type { ChildRun, TaskType } from "../flow.ts";
 import type { RunExplanation } from "./explanation.ts";
 

@@ -6,11 +6,11 @@
 
 import { STORED_RETRY } from "../../../runtime/broker/delivery_policy.ts";
 import { EVENT_TIMEOUT } from "../../../runtime/events/event_carrier.ts";
-import type { Context } from "../../../runtime/model/context.ts";
-import { timeoutProblem } from "../../../runtime/model/definition.ts";
-import { valueText } from "../../../runtime/model/errors.ts";
-import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/model/policy.ts";
-import { MAX_DELAY } from "../../../runtime/system/clock.ts";
+import type { Context } from "../../../runtime/base/model/context.ts";
+import { timeoutProblem } from "../../../runtime/base/model/definition.ts";
+import { valueText } from "../../../runtime/base/model/errors.ts";
+import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/base/model/policy.ts";
+import { MAX_DELAY } from "../../../runtime/base/system/clock.ts";
 import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
 import { RUN_ID } from "../schemas.ts";
 import { encodeValue, type SentKeys } from "./journal_entries.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import type { RunStore } from "../store/run_store.ts";

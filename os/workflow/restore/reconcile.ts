@@ -5,7 +5,7 @@
  * @module
  */
 
-import { toBase64 } from "../../../runtime/util/bytes.ts";
+import { toBase64 } from "../../../runtime/base/util/bytes.ts";
 import { timeLineOf } from "../inspect/time_line.ts";
 import type { JournalEntry } from "../replay/journal_entries.ts";
 import type { RunRecord, UnreadSignal } from "../store/run_record.ts";

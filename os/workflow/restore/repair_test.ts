@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
 import { z } from "zod";
-import { seeded } from "../../../runtime/system/random.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
 import { checkConditions, MINUTE, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 import { MemoryKv } from "../../store/drivers/memory.ts";
 import { decode, encode } from "../replay/journal_entries.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ownError } from "../../../runtime/model/own_errors.ts";
+import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { reasonFieldsOf } from "../replay/explanation.ts";
 import type { JournalEntry, JournalTaskEntry } from "../replay/journal_entries.ts";
 import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ChildRun } from "../flow.ts";
 import type { SiblingEngine } from "../dependencies.ts";
 import { reasonFieldsOf } from "../replay/explanation.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { MuonError, valueText } from "../../../runtime/model/errors.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { MuonError, valueText } from "../../../runtime/base/model/errors.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { accountOfStartEntry } from "../accounts.ts";
 import type { ChildRun } from "../flow.ts";

@@ -5,10 +5,10 @@
  * @module
  */
 
-import type { ResourceContext } from "../../../runtime/model/context.ts";
-import { REREAD } from "../../../runtime/model/workflow.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
-import { directCallOptions, recordsOf, registeredNodesOf } from "../../nodes/registered_nodes.ts";
+import type { ResourceContext } from "../../../runtime/base/model/context.ts";
+import { REREAD } from "../../../runtime/base/model/workflow.ts";
+import { uuid } from "../../../runtime/base/system/entropy.ts";
+import { directCallOptions, recordsOf, registeredNodesOf } from "../../shared/registered_nodes.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
 import type { StoredRunRecord } from "../store/run_record.ts";
 

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { declaredOf } from "../../../runtime/model/declared_detail.ts";
-import type { ServiceDefinition } from "../../../runtime/model/definition.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { ownError } from "../../../runtime/model/own_errors.ts";
-import { validate } from "../../../runtime/model/schema/schema.ts";
+import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
+import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { ownError } from "../../../runtime/base/model/own_errors.ts";
+import { validate } from "../../../runtime/base/schema/schema.ts";
 import { asReply } from "../../../runtime/server/reply_error.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { explainError } from "../replay/explanation.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { digest } from "../../responses/digest.ts";
 import type { RunState } from "../flow.ts";
 import { explainError } from "../replay/explanation.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
 import {
   isMarkedAsEnded,

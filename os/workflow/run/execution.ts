@@ -5,9 +5,9 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { captureContext } from "../../../runtime/system/async_context.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { captureContext } from "../../../runtime/base/system/async_context.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
 import { onFaultOf, requiresDeliberateErrors } from "../dependencies.ts";
 import {

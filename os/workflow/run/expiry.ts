@@ -5,8 +5,8 @@
  * @module
  */
 
-import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { captureContext, type RunInContext } from "../../../runtime/base/system/async_context.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
 import type { EngineDependencies } from "../dependencies.ts";
 import { deleteRun, prepareDeletionCommit } from "../store/deletion.ts";

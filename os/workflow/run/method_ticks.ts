@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Logger } from "../../../runtime/system/log.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { EngineDependencies } from "../dependencies.ts";
 import type { ReplayOptions } from "../replay/replay.ts";
 

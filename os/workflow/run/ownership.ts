@@ -5,9 +5,9 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { hasAt } from "../../../runtime/util/bytes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { hasAt } from "../../../runtime/base/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { isRetryable } from "../../store/retries.ts";
 import type { EngineDependencies } from "../dependencies.ts";

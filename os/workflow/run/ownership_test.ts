@@ -1,7 +1,7 @@
 /** What the owner of a run may record, and for how long it may begin steps. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { KvMemory } from "../../store/drivers/memory.ts";
 import { encode } from "../replay/journal_entries.ts";

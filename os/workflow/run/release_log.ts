@@ -5,8 +5,8 @@
  */
 
 import { CallLog } from "../../../runtime/server/call_log.ts";
-import { attachUnloggedError } from "../../../runtime/system/error_reports.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { attachUnloggedError } from "../../../runtime/base/log/error_reports.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import { toLoggableError } from "../replay/journal_entries.ts";
 import type { MethodOutcome } from "../replay/replay.ts";
 import type { RunRecord } from "../store/run_record.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Timer } from "../../../runtime/system/clock.ts";
+import type { Timer } from "../../../runtime/base/system/clock.ts";
 import type { EngineDependencies } from "../dependencies.ts";
 import { DueRunScanner } from "./due_runs.ts";
 import type { RunSlots } from "./slots.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
-import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
+import { captureContext, type RunInContext } from "../../../runtime/base/system/async_context.ts";
+import { sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { wakeParent } from "../dependencies.ts";
 import {
   leaseDurationOf,

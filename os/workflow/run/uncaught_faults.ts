@@ -4,10 +4,10 @@
  * @module
  */
 
-import { declaredOf } from "../../../runtime/model/declared_detail.ts";
-import type { MuonError } from "../../../runtime/model/errors.ts";
-import { hasUnknownOutcome, isRaisedByMuon } from "../../../runtime/model/own_errors.ts";
-import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
+import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
+import type { MuonError } from "../../../runtime/base/model/errors.ts";
+import { hasUnknownOutcome, isRaisedByMuon } from "../../../runtime/base/model/own_errors.ts";
+import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { explainError, type RunExplanation } from "../replay/explanation.ts";
 import { type JournalTaskEntry, reasonTextOf } from "../replay/journal_entries.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import type { Store } from "../../kv/stores.ts";
 
 /** Wakes one loop. A wake-up that arrives while the loop is working ends its next wait immediately. */

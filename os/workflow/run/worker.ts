@@ -6,9 +6,13 @@
  */
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
-import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
-import { savesStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
-import { sleep, type Timer } from "../../../runtime/system/clock.ts";
+import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
+import {
+  savesStatements,
+  SLOW_POLL_INTERVAL,
+  timeUntilPollTick,
+} from "../../../runtime/base/system/poll_tick.ts";
+import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
 import { bucketOf } from "../../store/kv.ts";
 import type { EngineDependencies } from "../dependencies.ts";
 import { RunIndex } from "../store/run_index.ts";

@@ -1,11 +1,11 @@
-/** The shift of a worker on the edge. os/cloudflare/workflows_test.ts runs it on workerd. */
+/** The shift of a worker on the edge. edge/cloudflare/workflows_test.ts runs it on workerd. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { definitionOf, SILENT } from "../../../mod.ts";
 import { createHostedJob } from "../../../runtime/mesh/jobs.ts";
-import { Values } from "../../../runtime/model/context.ts";
-import { Metadata } from "../../../runtime/model/metadata.ts";
-import { newTraceparent } from "../../../runtime/model/trace.ts";
+import { Values } from "../../../runtime/base/model/context.ts";
+import { Metadata } from "../../../runtime/base/model/metadata.ts";
+import { newTraceparent } from "../../../runtime/base/model/trace.ts";
 import { DAY, MINUTE, shopWith, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 
 /** `shift` works as an alarm does. It returns how long it took, and in how many ms the next run is due. */

@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { ResourceContext } from "../../../runtime/model/context.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import type { ResourceContext } from "../../../runtime/base/model/context.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { CONFLICT } from "../../kv/key_mutexes.ts";
 import { decode, encode } from "../replay/journal_entries.ts";
 import type { RunStore, WorkflowStoreCall } from "./run_store.ts";

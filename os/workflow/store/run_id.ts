@@ -4,7 +4,7 @@
  * @module
  */
 
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { digest } from "../../responses/digest.ts";
 
 /** The maximum length of an id that a caller gives, in bytes. Stored ids depend on it. */

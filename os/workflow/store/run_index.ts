@@ -9,9 +9,9 @@
  * @module
  */
 
-import { savesStatements, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import { savesStatements, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
+import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
 import { byUtf8, isUnavailable, type KvEntry, type KvStep } from "../../store/kv.ts";
 import type { RecentWrites } from "../../store/written_since.ts";
 import { decode, encode } from "../replay/journal_entries.ts";

@@ -8,8 +8,8 @@
  * @module
  */
 
-import { valueText } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { valueText } from "../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { CONFLICT } from "../../kv/key_mutexes.ts";
 import type { RateAndTime } from "../../limits/time_slots.ts";
 import { digest } from "../../responses/digest.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { hasAt } from "../../../runtime/util/bytes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { hasAt } from "../../../runtime/base/util/bytes.ts";
 import type { Store, StoreCall } from "../../kv/stores.ts";
 import { sqliteSuggestionFor, storeWeaknessOf } from "../../store/abilities.ts";
 import type { Kv, KvEntry, KvRange, KvStep } from "../../store/kv.ts";

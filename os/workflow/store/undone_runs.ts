@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ownError } from "../../../runtime/model/own_errors.ts";
+import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { taskLabelOf } from "../replay/tasks.ts";
 import { publicId } from "./run_id.ts";
 import type { StoredRunRecord } from "./run_record.ts";

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { abortAfter, sleep } from "../../system/clock.ts";
-import { isError, messageOf, MuonError } from "../../model/errors.ts";
-import { untilAborted } from "../../util/async.ts";
-import type { Logger } from "../../system/log.ts";
-import type { System } from "../../system/platform.ts";
-import { BROKER_SERVICE, type ServiceRecord } from "../../model/record/record.ts";
-import { RecordWatch } from "../../model/record/record_watch.ts";
+import { abortAfter, sleep } from "../../base/system/clock.ts";
+import { isError, messageOf, MuonError } from "../../base/model/errors.ts";
+import { untilAborted } from "../../base/util/async.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { System } from "../../base/system/platform.ts";
+import { BROKER_SERVICE, type ServiceRecord } from "../../base/model/record/record.ts";
+import { RecordWatch } from "../../base/model/record/record_watch.ts";
 import type { Registry } from "../../registry/registry.ts";
-import { type RecordEvent, usableRecords } from "../../model/record/validate_records.ts";
+import { type RecordEvent, usableRecords } from "../../base/model/record/validate_records.ts";
 import { LEASE, type Subscriber, subscriberOf } from "./wire.ts";
 
 /** Maximum wait before a registry that has never responded is read again, in ms. The minimum is half of it. */

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { below, type Random } from "../../system/random.ts";
-import { MuonError } from "../../model/errors.ts";
+import { below, type Random } from "../../base/system/random.ts";
+import { MuonError } from "../../base/model/errors.ts";
 import { type Message, RefusedMessage } from "../broker.ts";
 import type { History, Inbox } from "../inbox.ts";
 import type { Outcome, Posted, PostWindow, Sender } from "./sender.ts";

@@ -5,12 +5,12 @@
  * @module
  */
 
-import { uuid } from "../../system/entropy.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { Protocol } from "../../system/host.ts";
-import { type Logger, SILENT } from "../../system/log.ts";
-import { LIMITS } from "../../model/policy.ts";
-import { checkOptionNames } from "../../util/unknown_options.ts";
+import { uuid } from "../../base/system/entropy.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { Protocol } from "../../base/http/host.ts";
+import { type Logger, SILENT } from "../../base/log/log.ts";
+import { LIMITS } from "../../base/model/policy.ts";
+import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import type {
   Broker,
   Delivery,
@@ -33,7 +33,7 @@ import { HttpPublisher, type HttpPublisherOptions } from "./publisher.ts";
 import { receiver } from "./receiver.ts";
 import { BROADCAST, recordOf, type Subscriber, subscriberAt } from "./wire.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
-import { fetchOf, withNodeName } from "../../system/fetch.ts";
+import { fetchOf, withNodeName } from "../../base/http/fetch.ts";
 
 /** Options of {@link createHttpBroker}. */
 export interface HttpBrokerOptions extends HttpPublisherOptions {

@@ -4,9 +4,9 @@ import { type BrokerHarness, messageOf } from "../../../testing/conformance/brok
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { join, recordsOf, world } from "../../../tests/support/worlds/http_world.ts";
 import { ScriptedRegistry } from "../../../tests/support/fakes/scripted_registry.ts";
-import { toBase64, utf8 } from "../../util/bytes.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { Logger } from "../../system/log.ts";
+import { toBase64, utf8 } from "../../base/util/bytes.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { Logger } from "../../base/log/log.ts";
 import type { Delivery } from "../broker.ts";
 import type { HttpBroker } from "./http.ts";
 

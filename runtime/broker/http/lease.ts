@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { Timer } from "../../system/clock.ts";
-import { untilAborted } from "../../util/async.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { Logger } from "../../system/log.ts";
-import type { System } from "../../system/platform.ts";
-import type { ServiceRecord } from "../../model/record/record.ts";
+import type { Timer } from "../../base/system/clock.ts";
+import { untilAborted } from "../../base/util/async.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { System } from "../../base/system/platform.ts";
+import type { ServiceRecord } from "../../base/model/record/record.ts";
 import { type Registry, renewOrRegister } from "../../registry/registry.ts";
 import { LEASE } from "./wire.ts";
 

@@ -4,16 +4,16 @@
  * @module
  */
 
-import { checkTopicName } from "../../model/definition.ts";
-import { MuonError } from "../../model/errors.ts";
-import { LIMITS } from "../../model/policy.ts";
-import { type Logger, SILENT } from "../../system/log.ts";
-import type { Platform, System } from "../../system/platform.ts";
+import { checkTopicName } from "../../base/model/definition.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { LIMITS } from "../../base/model/policy.ts";
+import { type Logger, SILENT } from "../../base/log/log.ts";
+import type { Platform, System } from "../../base/system/platform.ts";
 import type { Registry } from "../../registry/registry.ts";
 import { type Broker, type Message, type Receipt, RefusedMessage } from "../broker.ts";
 import { INBOX_ABILITIES } from "../delivery_policy.ts";
 import { encodeMessage } from "../envelope.ts";
-import { FairLoop } from "../fair_loop.ts";
+import { FairLoop } from "../../base/util/fair_loop.ts";
 import { type Handed, type History, type Inbox, NEW, type PassOptions } from "../inbox.ts";
 import { Directory } from "./directory.ts";
 import { FanOut, groupsOf, type SubscriberGroup, summarizeOutcomes } from "./fan_out.ts";

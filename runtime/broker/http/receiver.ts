@@ -4,15 +4,15 @@
  * @module
  */
 
-import { readBody, type Reading } from "../../util/body.ts";
-import { utf8 } from "../../util/bytes.ts";
-import { Cors, type CorsOptions } from "../../system/cors.ts";
-import { uuid } from "../../system/entropy.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { BareAnswer, BareRequest, Protocol } from "../../system/host.ts";
-import type { Logger } from "../../system/log.ts";
-import type { System } from "../../system/platform.ts";
-import { pathOfUrl } from "../../system/request_path.ts";
+import { readBody, type Reading } from "../../base/http/body.ts";
+import { utf8 } from "../../base/util/bytes.ts";
+import { Cors, type CorsOptions } from "../../base/http/cors.ts";
+import { uuid } from "../../base/system/entropy.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { BareAnswer, BareRequest, Protocol } from "../../base/http/host.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { System } from "../../base/system/platform.ts";
+import { pathOfUrl } from "../../base/http/request_path.ts";
 import type { Inbox } from "../inbox.ts";
 import { decodeMessage } from "../envelope.ts";
 import { deliveryLimit, idOf } from "./wire.ts";

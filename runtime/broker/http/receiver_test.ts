@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { join, recordsOf, world } from "../../../tests/support/worlds/http_world.ts";
-import { text, toBase64, utf8 } from "../../util/bytes.ts";
+import { text, toBase64, utf8 } from "../../base/util/bytes.ts";
 import type { Delivery } from "../broker.ts";
 import type { HttpBrokerOptions } from "./http.ts";
 

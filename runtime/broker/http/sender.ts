@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../system/clock.ts";
-import { whyFetchFailed } from "../../system/fetch.ts";
-import type { Logger } from "../../system/log.ts";
+import type { Clock, Timer } from "../../base/system/clock.ts";
+import { whyFetchFailed } from "../../base/http/fetch.ts";
+import type { Logger } from "../../base/log/log.ts";
 import type { Subscriber } from "./wire.ts";
 
 const HEADERS = { "content-type": "application/json" };

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { isHostPort } from "../../system/host_port.ts";
-import { BROKER_SERVICE, type Node, type ServiceRecord } from "../../model/record/record.ts";
+import { isHostPort } from "../../base/system/host_port.ts";
+import { BROKER_SERVICE, type Node, type ServiceRecord } from "../../base/model/record/record.ts";
 
 /** Version that means "no queue". Any other version is the name of a queue. */
 export const BROADCAST = "ff.http.broadcast";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import { type Clock, sleep } from "../../system/clock.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { type Clock, sleep } from "../../base/system/clock.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
 import type { Message } from "../broker.ts";
 import type { MemoryDeadLetters } from "../dead_letters.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import type { Clock } from "../../system/clock.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { Clock } from "../../base/system/clock.ts";
 import type { Message, QueueState, ReadFrom, StoredMessage } from "../broker.ts";
 import { ChangeNotifier } from "../changes.ts";
 import { checkSequencePosition } from "../position.ts";

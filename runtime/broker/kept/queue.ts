@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
-import { type HeapTimer, TimerHeap } from "../../util/timer_heap.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import { type HeapTimer, TimerHeap } from "../../base/util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
 import { ChangeNotifier } from "../changes.ts";
 import { countToReachBytes, PAGE_BYTES } from "../pages.ts";

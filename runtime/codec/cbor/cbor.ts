@@ -7,11 +7,11 @@
 // Do not import `cbor-x`: its native part crashes Deno and Bun at the first larger message. Do not import
 // `cbor-x/index-no-eval` either: it is CommonJS, which Deno loads slowly.
 import * as cborx from "cbor-x/encode";
-import { EMPTY } from "../../util/bytes.ts";
-import { messageOf } from "../../model/errors.ts";
-import { LIMITS } from "../../model/policy.ts";
-import { lend } from "../../util/message_buffer.ts";
-import { serializable } from "../../util/serializable.ts";
+import { EMPTY } from "../../base/util/bytes.ts";
+import { messageOf } from "../../base/model/errors.ts";
+import { LIMITS } from "../../base/model/policy.ts";
+import { lend } from "../../base/util/message_buffer.ts";
+import { serializable } from "../../base/util/serializable.ts";
 import { decodePlain, NOT_PLAIN } from "./plain_reader.ts";
 import { encodePlain } from "./plain_writer.ts";
 import { readCbor } from "./reader.ts";

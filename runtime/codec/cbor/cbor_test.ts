@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { JSON_VALUES, nested, testCodec } from "../../../testing/conformance/codec.ts";
-import { concat, utf8 } from "../../util/bytes.ts";
-import { MuonError } from "../../model/errors.ts";
+import { concat, utf8 } from "../../base/util/bytes.ts";
+import { MuonError } from "../../base/model/errors.ts";
 import { cbor } from "./cbor.ts";
 
 testCodec({

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EMPTY, text as textOf } from "../../util/bytes.ts";
+import { EMPTY, text as textOf } from "../../base/util/bytes.ts";
 import { SHORT } from "./plain_writer.ts";
 
 /** Longest list that is allocated at its full length before its items are read. */

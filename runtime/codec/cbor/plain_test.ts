@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Encoder } from "cbor-x/encode";
-import { below, seeded } from "../../system/random.ts";
+import { below, seeded } from "../../base/system/random.ts";
 import { decodePlain, NOT_PLAIN } from "./plain_reader.ts";
 import { encodePlain } from "./plain_writer.ts";
 import { readCbor } from "./reader.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { utf8, utf8Into } from "../../util/bytes.ts";
-import { takeBuffer } from "../../util/message_buffer.ts";
+import { utf8, utf8Into } from "../../base/util/bytes.ts";
+import { takeBuffer } from "../../base/util/message_buffer.ts";
 
 /** Most bytes of a head or a number. */
 const HEAD = 10;

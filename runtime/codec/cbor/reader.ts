@@ -6,8 +6,8 @@
  * @module
  */
 
-import { EMPTY } from "../../util/bytes.ts";
-import { MuonError } from "../../model/errors.ts";
+import { EMPTY } from "../../base/util/bytes.ts";
+import { MuonError } from "../../base/model/errors.ts";
 import { dateOf, NOT_PLAIN, textIn } from "./plain_reader.ts";
 
 /** The size of the largest bignum that is read, in bytes. The time to read a bignum grows with the square of its length. */

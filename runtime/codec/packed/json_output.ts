@@ -5,7 +5,7 @@
  * @module
  */
 
-import { hasFourDigitYear, isoTime } from "../../util/iso_time.ts";
+import { hasFourDigitYear, isoTime } from "../../base/util/iso_time.ts";
 import { DEEPEST, encodePlain, LONGEST } from "../cbor/plain_writer.ts";
 import { JSON_OUTPUT_MARK } from "./format.ts";
 

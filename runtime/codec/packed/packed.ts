@@ -5,8 +5,8 @@
  * @module
  */
 
-import { lend } from "../../util/message_buffer.ts";
-import { serializable } from "../../util/serializable.ts";
+import { lend } from "../../base/util/message_buffer.ts";
+import { serializable } from "../../base/util/serializable.ts";
 import type { CborMarshal } from "../cbor/cbor.ts";
 import { DEEPEST, encodePlain } from "../cbor/plain_writer.ts";
 import type { Marshal, PackingLimits } from "../codec.ts";

@@ -11,7 +11,7 @@ import {
   packed,
   PLAIN,
 } from "../../../tests/support/suites/packed_properties.ts";
-import { toHex } from "../../util/bytes.ts";
+import { toHex } from "../../base/util/bytes.ts";
 import { cbor } from "../cbor/cbor.ts";
 import { readCbor } from "../cbor/reader.ts";
 import type { Marshal } from "../codec.ts";

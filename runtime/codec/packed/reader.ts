@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import { parseJson } from "../../util/json.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { parseJson } from "../../base/util/json.ts";
 import { withoutLoneSurrogates } from "../surrogates.ts";
 import {
   decodePlain,

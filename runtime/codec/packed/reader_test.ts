@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { nested } from "../../../tests/support/random_values.ts";
 import { fuzzSeeds, packed, PLAIN } from "../../../tests/support/suites/packed_properties.ts";
-import { concat, fromHex, toHex } from "../../util/bytes.ts";
+import { concat, fromHex, toHex } from "../../base/util/bytes.ts";
 import { decodePacked } from "./reader.ts";
 
 const hexOf = (value: unknown): string => toHex(PLAIN.encode(value));

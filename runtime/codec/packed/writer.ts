@@ -5,9 +5,9 @@
  * @module
  */
 
-import { plainBytes } from "../../util/bytes.ts";
+import { plainBytes } from "../../base/util/bytes.ts";
 import { withoutLoneSurrogates } from "../surrogates.ts";
-import { type Converted, serializable } from "../../util/serializable.ts";
+import { type Converted, serializable } from "../../base/util/serializable.ts";
 import type { CborMarshal } from "../cbor/cbor.ts";
 import {
   type ContainerWriter,

@@ -5,7 +5,7 @@
  */
 
 import { normalizedServerName } from "../broker_name.ts";
-import { MuonError } from "../../model/errors.ts";
+import { MuonError } from "../../base/model/errors.ts";
 import type { Broker, DeadLetter, DeadLetters, QueueState } from "../../broker/broker.ts";
 import { ExternalBroker } from "./external_broker.ts";
 

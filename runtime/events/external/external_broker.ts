@@ -6,9 +6,9 @@
  */
 
 import { isCredential } from "../event_credentials.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { Clock } from "../../system/clock.ts";
-import { untilAborted } from "../../util/async.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import { untilAborted } from "../../base/util/async.ts";
 import type {
   Broker,
   BrokerAbilities,

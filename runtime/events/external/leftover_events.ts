@@ -8,8 +8,8 @@
 import { normalizedServerName } from "../broker_name.ts";
 import type { Broker, QueueState } from "../../broker/broker.ts";
 import type { LeftoverEvents } from "../../broker/routes.ts";
-import type { Logger } from "../../system/log.ts";
-import type { Platform } from "../../system/platform.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { Platform } from "../../base/system/platform.ts";
 import type { ExternalBroker } from "./external_broker.ts";
 
 /** Returns the broker of an external topic. */

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
+import type { Clock } from "../../base/system/clock.ts";
 import { BROKER_ABILITIES } from "../../broker/abilities.ts";
 import type { Broker } from "../../broker/broker.ts";
 import { ROUTES, type Routes } from "../../broker/routes.ts";
-import { messageOf, MuonError } from "../../model/errors.ts";
+import { messageOf, MuonError } from "../../base/model/errors.ts";
 import { type ConnectedBroker, ExternalBroker } from "./external_broker.ts";
 import { CombinedDeadLetters } from "./combined_dead_letters.ts";
 import { brokerServerOf, findLeftEvents, warnOfLeftEvents } from "./leftover_events.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { checkTopicName, isPattern } from "../../model/definition.ts";
+import { checkTopicName, isPattern } from "../../base/model/definition.ts";
 import { splitUrl } from "../../plugin/plugin.ts";
 import { patternCovers, patternsOverlap } from "../../broker/patterns.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { given, parseValue } from "../../config/flag_values.ts";
-import { seeded } from "../../system/random.ts";
+import { seeded } from "../../base/system/random.ts";
 import { TopicTable } from "./table.ts";
 
 const parse = (text) => parseValue("routes", given({ kind: "routes" }, text, "X").values, "X");

@@ -5,12 +5,12 @@
  * @module
  */
 
-import { sleep, type Timer } from "../../system/clock.ts";
-import { isError, messageOf, MuonError, type Status } from "../../model/errors.ts";
-import { type DenoKvStore, isRemoteKv } from "../../system/kv_store.ts";
-import type { System } from "../../system/platform.ts";
-import type { Logger } from "../../system/log.ts";
-import { backoff } from "../../model/policy.ts";
+import { sleep, type Timer } from "../../base/system/clock.ts";
+import { isError, messageOf, MuonError, type Status } from "../../base/model/errors.ts";
+import { type DenoKvStore, isRemoteKv } from "../../base/system/kv_store.ts";
+import type { System } from "../../base/system/platform.ts";
+import type { Logger } from "../../base/log/log.ts";
+import { backoff } from "../../base/model/policy.ts";
 
 /** Backoff on a locked database, in ms. A write takes 1 to 5 ms, so a short wait is mostly enough. */
 export const LOCKED = { backoff: 10, maxBackoff: 500 };

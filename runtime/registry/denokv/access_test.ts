@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createVirtualSystem, VirtualClock } from "../../../testing.ts";
-import { SILENT } from "../../system/log.ts";
+import { SILENT } from "../../base/log/log.ts";
 import { KvAccess } from "./access.ts";
 
 test("an error of the disk lets the default file be opened again, while other processes may still hold deleted files", async () => {

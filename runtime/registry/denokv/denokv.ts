@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { ModuleLoading, Platform } from "../../system/platform.ts";
-import { concat } from "../../util/bytes.ts";
-import { SILENT } from "../../system/log.ts";
-import type { DenoKvEntry, DenoKvKey } from "../../system/kv_store.ts";
-import { checkOptionNames } from "../../util/unknown_options.ts";
+import type { ModuleLoading, Platform } from "../../base/system/platform.ts";
+import { concat } from "../../base/util/bytes.ts";
+import { SILENT } from "../../base/log/log.ts";
+import type { DenoKvEntry, DenoKvKey } from "../../base/system/kv_store.ts";
+import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { createPolledRegistry } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { groupOfName } from "../stored/format.ts";
@@ -17,7 +17,7 @@ import { StoredRecords } from "../stored/stored.ts";
 import type { KvAccess } from "./access.ts";
 import { accessOf, type DenoKvRegistryOptions, storedValue } from "./store.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
-import { nameIn } from "../../system/namespace.ts";
+import { nameIn } from "../../base/system/namespace.ts";
 
 /** What the registry's keys begin with. */
 export const PREFIX = ["muon", "registry"] as const;

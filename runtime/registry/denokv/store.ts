@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { DenoKvEntry, DenoKvStore } from "../../system/kv_store.ts";
-import { type Logger, SILENT } from "../../system/log.ts";
-import { redactCredentials } from "../../system/redact.ts";
-import type { Inodes, System } from "../../system/platform.ts";
+import type { DenoKvEntry, DenoKvStore } from "../../base/system/kv_store.ts";
+import { type Logger, SILENT } from "../../base/log/log.ts";
+import { redactCredentials } from "../../base/log/redact.ts";
+import type { Inodes, System } from "../../base/system/platform.ts";
 import { PrivateDirectory } from "../private_directory.ts";
 import type { StoredValue } from "../stored/record_store.ts";
 import { KvAccess, type KvAccessOptions } from "./access.ts";

@@ -5,15 +5,15 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { Logger } from "../../system/log.ts";
-import type { FileInfo } from "../../system/platform.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { FileInfo } from "../../base/system/platform.ts";
 import { MOVE_REGISTRY, PrivateDirectory, type PrivateDirectoryOptions } from "../private_directory.ts";
 import { groupOfName, MAX_RECORD } from "../stored/format.ts";
 import type { RecordStore, StoredValue } from "../stored/record_store.ts";
 import { Sweeper } from "./sweeper.ts";
-import { isDenied, withCure } from "../../system/system_error.ts";
+import { isDenied, withCure } from "../../base/system/system_error.ts";
 
 /** A file whose time of change is this near to now may change again unseen: file systems count in up to 2 s. */
 const RACY = 2_000;

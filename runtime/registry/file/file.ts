@@ -4,16 +4,16 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import { type Logger, SILENT } from "../../system/log.ts";
-import type { System } from "../../system/platform.ts";
-import { checkOptionNames } from "../../util/unknown_options.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { type Logger, SILENT } from "../../base/log/log.ts";
+import type { System } from "../../base/system/platform.ts";
+import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { createPolledRegistry } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { StoredRecords } from "../stored/stored.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
-import { registryDirectory } from "../../system/registry_directory.ts";
-import type { SeesNamespaces } from "../../system/namespace.ts";
+import { registryDirectory } from "../../base/system/registry_directory.ts";
+import type { SeesNamespaces } from "../../base/system/namespace.ts";
 import { hasRecordsBeside, RecordDirectory } from "./directory.ts";
 
 /** Options of {@link createFileRegistry}. */

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
-import type { Logger } from "../../system/log.ts";
-import type { Files } from "../../system/platform.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { Files } from "../../base/system/platform.ts";
 import { decodeRecord, NewerFormatError } from "../stored/format.ts";
 
 /** Minimum time without a renewal after which a record's file is removed, in ms. */

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../model/record/record.ts";
-import { compare } from "../../model/record/record_set.ts";
-import { utf8 } from "../../util/bytes.ts";
+import type { ServiceRecord } from "../../base/model/record/record.ts";
+import { compare } from "../../base/model/record/record_set.ts";
+import { utf8 } from "../../base/util/bytes.ts";
 import type { RecordSnapshot } from "./record_messages.ts";
 
 /**

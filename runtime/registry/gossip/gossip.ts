@@ -10,17 +10,23 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../model/errors.ts";
+import { messageOf, MuonError } from "../../base/model/errors.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
-import { currentAddress, type HostPort, isLoopback, LOOPBACK, parseAddress } from "../../system/host_port.ts";
-import { type Logger, SILENT } from "../../system/log.ts";
-import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
-import type { Platform, System } from "../../system/platform.ts";
-import { StartError } from "../../system/start_error.ts";
-import { fromBase64, toHex, utf8 } from "../../util/bytes.ts";
-import { sha256 } from "../../util/sha256.ts";
-import { nameIn } from "../../system/namespace.ts";
-import { checkOptionNames } from "../../util/unknown_options.ts";
+import {
+  currentAddress,
+  type HostPort,
+  isLoopback,
+  LOOPBACK,
+  parseAddress,
+} from "../../base/system/host_port.ts";
+import { type Logger, SILENT } from "../../base/log/log.ts";
+import { formatPeer, type PeerAddress, type Peers } from "../../base/system/peers.ts";
+import type { Platform, System } from "../../base/system/platform.ts";
+import { StartError } from "../../base/system/start_error.ts";
+import { fromBase64, toHex, utf8 } from "../../base/util/bytes.ts";
+import { sha256 } from "../../base/util/sha256.ts";
+import { nameIn } from "../../base/system/namespace.ts";
+import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { LocalRing } from "./local_ring.ts";
 import { type GossipRegistry, RingRegistry } from "./registry.ts";
 import { Envelope } from "./wire/envelope.ts";

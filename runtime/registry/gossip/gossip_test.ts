@@ -7,8 +7,8 @@ import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { KEY, startMember } from "../../../tests/support/gossip.ts";
 import { registryPair } from "../../../tests/support/registry_pair.ts";
-import { sleep } from "../../system/clock.ts";
-import { parseAddress } from "../../system/host_port.ts";
+import { sleep } from "../../base/system/clock.ts";
+import { parseAddress } from "../../base/system/host_port.ts";
 
 const system = await machine();
 

@@ -5,7 +5,7 @@ import { connect, createService } from "../../../mod.ts";
 import { simulate } from "../../../testing.ts";
 import { greeter } from "../../../testing/conformance/registry.ts";
 import { KEY, OTHER_KEY } from "../../../tests/support/gossip.ts";
-import { jsonLogger } from "../../system/log.ts";
+import { jsonLogger } from "../../base/log/log.ts";
 import { createGossipRegistry } from "./gossip.ts";
 
 const TTL = { ttl: 3_600_000 };

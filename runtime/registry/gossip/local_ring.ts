@@ -5,13 +5,13 @@
  * @module
  */
 
-import { type HostPort, LOOPBACK } from "../../system/host_port.ts";
-import type { Logger } from "../../system/log.ts";
-import type { PeerAddress } from "../../system/peers.ts";
-import type { Files, System } from "../../system/platform.ts";
-import { EMPTY } from "../../util/bytes.ts";
+import { type HostPort, LOOPBACK } from "../../base/system/host_port.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { PeerAddress } from "../../base/system/peers.ts";
+import type { Files, System } from "../../base/system/platform.ts";
+import { EMPTY } from "../../base/util/bytes.ts";
 import { PrivateDirectory } from "../private_directory.ts";
-import { nameIn } from "../../system/namespace.ts";
+import { nameIn } from "../../base/system/namespace.ts";
 import type { SeedSource } from "./seeds.ts";
 
 const KEY_SIZE = 32;

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { isLoopback } from "../../system/host_port.ts";
-import { formatPeer } from "../../system/peers.ts";
+import { isLoopback } from "../../base/system/host_port.ts";
+import { formatPeer } from "../../base/system/peers.ts";
 import type { Catalogue } from "./catalogue.ts";
 import { isLive } from "./swim/members.ts";
 import type { Swim } from "./swim/swim.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { isObject, parseRecord, type ServiceRecord } from "../../model/record/record.ts";
-import { concat, hasAt, text, utf8 } from "../../util/bytes.ts";
+import { isObject, parseRecord, type ServiceRecord } from "../../base/model/record/record.ts";
+import { concat, hasAt, text, utf8 } from "../../base/util/bytes.ts";
 import { compress, decompress } from "./wire/lzw.ts";
 
 const MUON_PREFIX = Uint8Array.of(0x6d, 0x75, 1);

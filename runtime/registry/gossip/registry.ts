@@ -4,17 +4,17 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import { sameRecord, type ServiceRecord } from "../../model/record/record.ts";
-import { mergeRecords } from "../../model/record/record_set.ts";
-import { MAX_DELAY, type Timer, waitAtMost } from "../../system/clock.ts";
-import { isLoopback } from "../../system/host_port.ts";
-import type { Logger } from "../../system/log.ts";
-import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
-import type { System } from "../../system/platform.ts";
-import { untilAborted } from "../../util/async.ts";
-import { toHex } from "../../util/bytes.ts";
-import { counter, gauge } from "../../util/metrics_text.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { sameRecord, type ServiceRecord } from "../../base/model/record/record.ts";
+import { mergeRecords } from "../../base/model/record/record_set.ts";
+import { MAX_DELAY, type Timer, waitAtMost } from "../../base/system/clock.ts";
+import { isLoopback } from "../../base/system/host_port.ts";
+import type { Logger } from "../../base/log/log.ts";
+import { formatPeer, type PeerAddress, type Peers } from "../../base/system/peers.ts";
+import type { System } from "../../base/system/platform.ts";
+import { untilAborted } from "../../base/util/async.ts";
+import { toHex } from "../../base/util/bytes.ts";
+import { counter, gauge } from "../../base/util/metrics_text.ts";
 import { RecordHub } from "../hub.ts";
 import { byNode, checkDeregistration, checkRegistration, keyOf } from "../registration.ts";
 import { type Registry, type RegistryEvent, WAITS_FOR_MISSING, type WatchOptions } from "../registry.ts";

@@ -10,10 +10,10 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../model/record/record.ts";
-import type { Clock } from "../../system/clock.ts";
-import type { PeerAddress } from "../../system/peers.ts";
-import type { Random } from "../../system/random.ts";
+import type { ServiceRecord } from "../../base/model/record/record.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { PeerAddress } from "../../base/system/peers.ts";
+import type { Random } from "../../base/system/random.ts";
 import { keyOf } from "../registration.ts";
 import { type Catalogue, RECORD_LIMITS } from "./catalogue.ts";
 import {

@@ -6,9 +6,9 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
-import type { Logger } from "../../system/log.ts";
-import type { PeerAddress } from "../../system/peers.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { PeerAddress } from "../../base/system/peers.ts";
 import { encodeMemberMeta, lendsPort, revisionOf } from "./record_messages.ts";
 import { isLive } from "./swim/members.ts";
 import type { MemberChange, Swim } from "./swim/swim.ts";

@@ -4,12 +4,12 @@
  * @module
  */
 
-import { messageOf } from "../../model/errors.ts";
-import type { Clock } from "../../system/clock.ts";
-import type { HostPort } from "../../system/host_port.ts";
-import type { Logger } from "../../system/log.ts";
-import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
-import { below, type Random } from "../../system/random.ts";
+import { messageOf } from "../../base/model/errors.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { HostPort } from "../../base/system/host_port.ts";
+import type { Logger } from "../../base/log/log.ts";
+import { formatPeer, type PeerAddress, type Peers } from "../../base/system/peers.ts";
+import { below, type Random } from "../../base/system/random.ts";
 import { isLive } from "./swim/members.ts";
 import type { Swim } from "./swim/swim.ts";
 import { isIp } from "./wire/ip.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../system/clock.ts";
+import type { Clock, Timer } from "../../base/system/clock.ts";
 
 /** A clock whose timers can all be cancelled at once. */
 export class StoppableClock implements Clock {

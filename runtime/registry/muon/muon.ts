@@ -7,10 +7,10 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import type { ServiceRecord } from "../../model/record/record.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { ServiceRecord } from "../../base/model/record/record.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
-import { checkOptionNames } from "../../util/unknown_options.ts";
+import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { CHANNEL } from "./channel.ts";

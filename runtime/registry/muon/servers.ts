@@ -5,17 +5,17 @@
  * @module
  */
 
-import { messageOf, MuonError, type Status } from "../../model/errors.ts";
-import { isObject } from "../../model/record/record.ts";
-import { fetchOf, neverConnected } from "../../system/fetch.ts";
-import { type Logger, SILENT } from "../../system/log.ts";
-import { createOwnerProver, OWNER_PROOF } from "../../system/owner_proof.ts";
-import type { DialTlsOptions, System } from "../../system/platform.ts";
-import { TokenSource } from "../../system/token_source.ts";
-import { untilAborted } from "../../util/async.ts";
-import { readBody } from "../../util/body.ts";
-import { text, toBase64, utf8 } from "../../util/bytes.ts";
-import { Ending } from "../../util/ending.ts";
+import { messageOf, MuonError, type Status } from "../../base/model/errors.ts";
+import { isObject } from "../../base/model/record/record.ts";
+import { fetchOf, neverConnected } from "../../base/http/fetch.ts";
+import { type Logger, SILENT } from "../../base/log/log.ts";
+import { createOwnerProver, OWNER_PROOF } from "../../base/system/owner_proof.ts";
+import type { DialTlsOptions, System } from "../../base/system/platform.ts";
+import { TokenSource } from "../../base/system/token_source.ts";
+import { untilAborted } from "../../base/util/async.ts";
+import { readBody } from "../../base/http/body.ts";
+import { text, toBase64, utf8 } from "../../base/util/bytes.ts";
+import { Ending } from "../../base/util/ending.ts";
 import type { Channel } from "./channel.ts";
 import { DISCOVERY_SERVICE } from "./snapshot.ts";
 

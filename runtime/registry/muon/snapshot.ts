@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../model/record/record.ts";
+import type { ServiceRecord } from "../../base/model/record/record.ts";
 
 /** Name of the discovery service. */
 export const DISCOVERY_SERVICE = "muon.discovery";

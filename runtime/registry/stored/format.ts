@@ -6,14 +6,14 @@
  * @module
  */
 
-import { documentText, looseText, utf8 } from "../../util/bytes.ts";
-import { fnv1a64 } from "../../util/fnv.ts";
+import { documentText, looseText, utf8 } from "../../base/util/bytes.ts";
+import { fnv1a64 } from "../../base/util/fnv.ts";
 import {
   type EndpointRecord,
   parseEndpoint,
   parseRecord,
   type ServiceRecord,
-} from "../../model/record/record.ts";
+} from "../../base/model/record/record.ts";
 
 /** Maximum size of a record without its endpoints, in bytes. This is Deno KV's size limit for a value. */
 export const MAX_RECORD = 65_536;

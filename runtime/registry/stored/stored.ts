@@ -5,11 +5,16 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
-import { messageOf, MuonError } from "../../model/errors.ts";
-import type { Logger } from "../../system/log.ts";
-import type { Platform, Processes } from "../../system/platform.ts";
-import { type EndpointRecord, type Node, sameRecord, type ServiceRecord } from "../../model/record/record.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import { messageOf, MuonError } from "../../base/model/errors.ts";
+import type { Logger } from "../../base/log/log.ts";
+import type { Platform, Processes } from "../../base/system/platform.ts";
+import {
+  type EndpointRecord,
+  type Node,
+  sameRecord,
+  type ServiceRecord,
+} from "../../base/model/record/record.ts";
 import type { PolledBackend } from "../polled.ts";
 import { SHARED_ID } from "../registration.ts";
 import type { ExpiredRecords } from "../registry.ts";
@@ -28,7 +33,7 @@ import {
   type StoredRecord,
 } from "./format.ts";
 import type { RecordStore, StoredValue } from "./record_store.ts";
-import { isDenied } from "../../system/system_error.ts";
+import { isDenied } from "../../base/system/system_error.ts";
 
 /** Number of records that are read concurrently. */
 const MAX_CONCURRENT_READS = 16;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../testing.ts";
-import { SILENT } from "../../system/log.ts";
+import { SILENT } from "../../base/log/log.ts";
 import { StoredRecords } from "./stored.ts";
 
 test("only a limited number of unknown names is remembered", async () => {

@@ -9,7 +9,7 @@
  * @module
  */
 
-import { LinkedList } from "../../util/linked_list.ts";
+import { LinkedList } from "../../base/util/linked_list.ts";
 import { MAX_CONNECTIONS_KEEPING_ORDER, MIN_ORPHANS_TO_OVERTAKE, SUSTAINED_OVERLOAD } from "./tuning.ts";
 import { isCanceled, type WaitingCall } from "./waiting_calls.ts";
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { burst, ModelNode, steady } from "../../../tests/support/fakes/event_loop.ts";
-import { below, seeded } from "../../system/random.ts";
+import { below, seeded } from "../../base/system/random.ts";
 
 const save = { method: "save", connection: "editor", timeout: 30_000 };
 

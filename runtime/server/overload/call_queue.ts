@@ -15,11 +15,11 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import { captureContext, clockInContext } from "../../system/async_context.ts";
-import type { Clock } from "../../system/clock.ts";
-import type { Platform } from "../../system/platform.ts";
-import { LinkedList } from "../../util/linked_list.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { captureContext, clockInContext } from "../../base/system/async_context.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { Platform } from "../../base/system/platform.ts";
+import { LinkedList } from "../../base/util/linked_list.ts";
 import { CallOrder } from "./call_order.ts";
 import { type LoopSample, LoopWatch } from "./loop_watch.ts";
 import { Pacer, type QueuedMethod } from "./pacer.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { burst, ModelNode, type Plan, type Result, steady } from "../../../tests/support/fakes/event_loop.ts";
-import { seeded } from "../../system/random.ts";
+import { seeded } from "../../base/system/random.ts";
 import {
   CALL_OVERHEAD_BYTES,
   LOOP_SAMPLE_INTERVAL,

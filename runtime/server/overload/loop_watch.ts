@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../system/clock.ts";
+import type { Clock, Timer } from "../../base/system/clock.ts";
 import { LOOP_SAMPLE_INTERVAL } from "./tuning.ts";
 
 /** How one method affected the event loop between two samples. All times are in ms. */

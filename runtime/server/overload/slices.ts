@@ -8,8 +8,8 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
-import type { Platform } from "../../system/platform.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { Platform } from "../../base/system/platform.ts";
 import {
   BACKLOG_PROBE_TIMES,
   CALLS_PER_TICK,

@@ -11,10 +11,10 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import type { Peer } from "../../system/host.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { Peer } from "../../base/http/host.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
-import { LinkedList, type ListNode } from "../../util/linked_list.ts";
+import { LinkedList, type ListNode } from "../../base/util/linked_list.ts";
 import {
   CANCELLATION_CHECK_DELAY,
   DEADLINE_MISS_FRACTION,

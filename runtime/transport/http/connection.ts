@@ -4,18 +4,18 @@
  * @module
  */
 
-import { readBody, tooLarge } from "../../util/body.ts";
-import type { Clock } from "../../system/clock.ts";
-import { errorReason, MuonError, type Where, withReason } from "../../model/errors.ts";
-import { neverConnected, whyFetchFailed } from "../../system/fetch.ts";
-import type { Peer } from "../../system/host.ts";
-import type { Limits } from "../../model/policy.ts";
+import { readBody, tooLarge } from "../../base/http/body.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import { errorReason, MuonError, type Where, withReason } from "../../base/model/errors.ts";
+import { neverConnected, whyFetchFailed } from "../../base/http/fetch.ts";
+import type { Peer } from "../../base/http/host.ts";
+import type { Limits } from "../../base/model/policy.ts";
 import { headersRefusal } from "../metadata_limit.ts";
-import { LazyPromise } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../base/util/lazy_promise.ts";
 import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { SilentTimeouts } from "../silent_timeouts.ts";
-import { untilAborted } from "../../util/async.ts";
+import { untilAborted } from "../../base/util/async.ts";
 import { ERROR_BODY, errorOfBody, unprocessed } from "./errors.ts";
 import { NAMESPACES, writeMetadata } from "./headers.ts";
 import type { Outbound, OutboundHost } from "./outbound.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Metadata } from "../../model/metadata.ts";
-import { LIMITS } from "../../model/policy.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import { LIMITS } from "../../base/model/policy.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { HttpConnection } from "./connection.ts";
 

@@ -6,11 +6,11 @@
  * @module
  */
 
-import { concat, fromBase64, looseText } from "../../util/bytes.ts";
-import { ChunkReader } from "../../util/chunk_reader.ts";
-import { gunzip } from "../../util/compression.ts";
-import { Reassembly } from "../../util/reassembly.ts";
-import { MuonError, withReason } from "../../model/errors.ts";
+import { concat, fromBase64, looseText } from "../../base/util/bytes.ts";
+import { ChunkReader } from "../../base/util/chunk_reader.ts";
+import { gunzip } from "../../base/util/compression.ts";
+import { Reassembly } from "../../base/util/reassembly.ts";
+import { MuonError, withReason } from "../../base/model/errors.ts";
 
 /** Flag: the message is compressed. */
 export const COMPRESSED = 1;

@@ -5,10 +5,17 @@
  * @module
  */
 
-import { shortDetails } from "../../model/declared_without_data.ts";
-import type { Reading } from "../../util/body.ts";
-import { documentText, fromBase64, isBytes, looseText, toUnpaddedBase64, utf8 } from "../../util/bytes.ts";
-import type { ErrorReason } from "../../model/error_reason.ts";
+import { shortDetails } from "../../base/model/declared_without_data.ts";
+import type { Reading } from "../../base/http/body.ts";
+import {
+  documentText,
+  fromBase64,
+  isBytes,
+  looseText,
+  toUnpaddedBase64,
+  utf8,
+} from "../../base/util/bytes.ts";
+import type { ErrorReason } from "../../base/model/error_reason.ts";
 import {
   codeOf,
   type ErrorDetail,
@@ -20,8 +27,8 @@ import {
   type Where,
   withReason,
   withReceivedReason,
-} from "../../model/errors.ts";
-import { readJson, readRawJson } from "../../util/json.ts";
+} from "../../base/model/errors.ts";
+import { readJson, readRawJson } from "../../base/util/json.ts";
 import { detailJson, MAX_ID, MUON_ERROR, readErrorFields, statusOfHttp } from "../error_fields.ts";
 import { asMessage, asPartialMessage } from "../protobuf_details.ts";
 

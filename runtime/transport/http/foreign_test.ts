@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ownSystem, runtime } from "../../../tests/support/own_adapter.ts";
-import { concat, text, utf8 } from "../../util/bytes.ts";
-import type { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
+import { concat, text, utf8 } from "../../base/util/bytes.ts";
+import type { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
 import type { Connection, RequestHeader } from "../transport.ts";
 import { CONNECT_STREAM } from "./stream_protocol.ts";
 import { envelope, EnvelopeReader } from "./envelope.ts";

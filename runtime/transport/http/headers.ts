@@ -5,16 +5,16 @@
  */
 
 import { decodeValue, encodeValue } from "../header_values.ts";
-import { MuonError, type ResponseMetadata, withReason } from "../../model/errors.ts";
-import type { BareHeaders } from "../../system/host.ts";
+import { MuonError, type ResponseMetadata, withReason } from "../../base/model/errors.ts";
+import type { BareHeaders } from "../../base/http/host.ts";
 import {
   isReservedHeader,
   Metadata,
   metadataOfPairs,
   NEXT_COOKIE,
   SET_COOKIE,
-} from "../../model/metadata.ts";
-import { isTrace, TRACEPARENT } from "../../model/trace.ts";
+} from "../../base/model/metadata.ts";
+import { isTrace, TRACEPARENT } from "../../base/model/trace.ts";
 import { countedBytes } from "../metadata_limit.ts";
 import { unprocessed } from "./errors.ts";
 

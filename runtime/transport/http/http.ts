@@ -6,11 +6,11 @@
  * @module
  */
 
-import { fetchOf, separateFetchOf } from "../../system/fetch.ts";
-import { authorityOf } from "../../system/host_port.ts";
-import type { DialTlsOptions, System } from "../../system/platform.ts";
-import { type Limits, limitsOf } from "../../model/policy.ts";
-import { checkOptionNames } from "../../util/unknown_options.ts";
+import { fetchOf, separateFetchOf } from "../../base/http/fetch.ts";
+import { authorityOf } from "../../base/system/host_port.ts";
+import type { DialTlsOptions, System } from "../../base/system/platform.ts";
+import { type Limits, limitsOf } from "../../base/model/policy.ts";
+import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { authorityUrlOf } from "../node_authority.ts";
 import { tlsFor } from "../node_tls.ts";
 import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";

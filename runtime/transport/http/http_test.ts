@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { ownSystem, runtime } from "../../../tests/support/own_adapter.ts";
-import { utf8 } from "../../util/bytes.ts";
+import { utf8 } from "../../base/util/bytes.ts";
 import type { CallHandler, Transport } from "../transport.ts";
 import { createHttpTransport } from "./http.ts";
 

@@ -4,16 +4,16 @@
  * @module
  */
 
-import { concat, utf8 } from "../../util/bytes.ts";
-import { traceIdOf, TRACEPARENT } from "../../model/trace.ts";
-import type { Clock, Timer } from "../../system/clock.ts";
-import { gzip } from "../../util/compression.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { BareAnswer, BareRequest, Peer } from "../../system/host.ts";
-import { Metadata } from "../../model/metadata.ts";
-import type { UploadSource } from "../../model/upload.ts";
+import { concat, utf8 } from "../../base/util/bytes.ts";
+import { traceIdOf, TRACEPARENT } from "../../base/model/trace.ts";
+import type { Clock, Timer } from "../../base/system/clock.ts";
+import { gzip } from "../../base/util/compression.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { BareAnswer, BareRequest, Peer } from "../../base/http/host.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import type { UploadSource } from "../../base/model/upload.ts";
 import { headersRefusal } from "../metadata_limit.ts";
-import { rejected } from "../../util/lazy_promise.ts";
+import { rejected } from "../../base/util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
 import { decodeBase64, EnvelopeReader, EnvelopeWriter } from "./envelope.ts";
 import { withProtobufDetails } from "../protobuf_details.ts";

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { readBody } from "../../util/body.ts";
-import { type Clock, MAX_DELAY, type Timer } from "../../system/clock.ts";
-import { MuonError, type Where, withMetadata } from "../../model/errors.ts";
-import type { Limits } from "../../model/policy.ts";
+import { readBody } from "../../base/http/body.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../../base/system/clock.ts";
+import { MuonError, type Where, withMetadata } from "../../base/model/errors.ts";
+import type { Limits } from "../../base/model/policy.ts";
 import type { RequestHeader } from "../transport.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
 import { headTooLong } from "../metadata_limit.ts";

@@ -4,12 +4,12 @@
  * @module
  */
 
-import { readBody } from "../../util/body.ts";
-import { EMPTY } from "../../util/bytes.ts";
-import { MuonError, withMetadata } from "../../model/errors.ts";
-import { gzip } from "../../util/compression.ts";
-import { Metadata } from "../../model/metadata.ts";
-import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
+import { readBody } from "../../base/http/body.ts";
+import { EMPTY } from "../../base/util/bytes.ts";
+import { MuonError, withMetadata } from "../../base/model/errors.ts";
+import { gzip } from "../../base/util/compression.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import { LazyPromise, rejected } from "../../base/util/lazy_promise.ts";
 import type { ClientStream } from "../transport.ts";
 import { COMPRESSED, EnvelopeReader, EnvelopeWriter, NOTHING } from "./envelope.ts";
 import { answerMetadata, isGzip } from "./headers.ts";

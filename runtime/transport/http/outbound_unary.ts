@@ -4,9 +4,9 @@
  * @module
  */
 
-import { readBody } from "../../util/body.ts";
-import type { MuonError, ResponseMetadata } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
+import { readBody } from "../../base/http/body.ts";
+import type { MuonError, ResponseMetadata } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
 import type { CallHandle, ReplySink, RequestHeader } from "../transport.ts";
 import { ERROR_BODY } from "./errors.ts";
 import { accepts, answerMetadata } from "./headers.ts";

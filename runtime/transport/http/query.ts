@@ -5,8 +5,8 @@
  * @module
  */
 
-import { fromBase64Url, toBase64Url, utf8 } from "../../util/bytes.ts";
-import { MuonError, withReason } from "../../model/errors.ts";
+import { fromBase64Url, toBase64Url, utf8 } from "../../base/util/bytes.ts";
+import { MuonError, withReason } from "../../base/model/errors.ts";
 import { codecName, contentTypeOfCodec } from "../header_values.ts";
 import { isGzip } from "./headers.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { gzip } from "../../util/compression.ts";
-import { formatTimeout } from "../grpc/wire.ts";
+import { gzip } from "../../base/util/compression.ts";
+import { formatTimeout } from "../grpc_wire.ts";
 import type { RequestHeader } from "../transport.ts";
 import { COMPRESSED, envelope } from "./envelope.ts";
 import { writeMetadata } from "./headers.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { MuonError } from "../../model/errors.ts";
+import type { MuonError } from "../../base/model/errors.ts";
 import { errorJsonForConnect, errorJsonForMuon, errorJsonWithFields } from "./errors.ts";
 import { accepts, type CallHeaders } from "./headers.ts";
 import { envelopedType, type MediaType, mediaType, plainType } from "./media_type.ts";

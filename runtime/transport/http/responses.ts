@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { MuonError, ResponseMetadata } from "../../model/errors.ts";
-import { Metadata, NEXT_COOKIE, SET_COOKIE } from "../../model/metadata.ts";
-import { exposeHeaders } from "../../system/cors.ts";
-import type { BareAnswer } from "../../system/host.ts";
-import { headerList } from "../../system/response.ts";
+import type { MuonError, ResponseMetadata } from "../../base/model/errors.ts";
+import { Metadata, NEXT_COOKIE, SET_COOKIE } from "../../base/model/metadata.ts";
+import { exposeHeaders } from "../../base/http/cors.ts";
+import type { BareAnswer } from "../../base/http/host.ts";
+import { headerList } from "../../base/http/response.ts";
 import { MUON_ERROR, writeErrorFields } from "../error_fields.ts";
 import { encodeValue } from "../header_values.ts";
 import { errorJson, httpStatusOf, PLAIN_TEXT_ERRORS } from "./errors.ts";

@@ -4,20 +4,20 @@
  * @module
  */
 
-import type { AdvisingProtocol } from "../../system/protocol_router.ts";
-import { type Reading, readSized } from "../../util/body.ts";
-import { gunzip } from "../../util/compression.ts";
-import { type Clock, QuietPeriod } from "../../system/clock.ts";
-import { Cors, type CorsOptions, pageHeaders } from "../../system/cors.ts";
-import { MuonError, withReason } from "../../model/errors.ts";
-import { isPromise } from "../../util/async.ts";
-import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../system/host.ts";
-import type { Limits } from "../../model/policy.ts";
-import { TRACEPARENT } from "../../model/trace.ts";
-import { pathOfUrl } from "../../system/request_path.ts";
+import type { AdvisingProtocol } from "../../base/http/protocol_router.ts";
+import { type Reading, readSized } from "../../base/http/body.ts";
+import { gunzip } from "../../base/util/compression.ts";
+import { type Clock, QuietPeriod } from "../../base/system/clock.ts";
+import { Cors, type CorsOptions, pageHeaders } from "../../base/http/cors.ts";
+import { MuonError, withReason } from "../../base/model/errors.ts";
+import { isPromise } from "../../base/util/async.ts";
+import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../base/http/host.ts";
+import type { Limits } from "../../base/model/policy.ts";
+import { TRACEPARENT } from "../../base/model/trace.ts";
+import { pathOfUrl } from "../../base/http/request_path.ts";
 import { STOPPED } from "../muon_v1/errors.ts";
 import type { CallHandler, RequestHeader, ServedProtocol } from "../transport.ts";
-import { parseTimeout } from "../grpc/wire.ts";
+import { parseTimeout } from "../grpc_wire.ts";
 import { unprocessed } from "./errors.ts";
 import { CallHeaders, isGzip, timeoutOf } from "./headers.ts";
 import { envelopedType, plainType } from "./media_type.ts";

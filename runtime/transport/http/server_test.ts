@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { PausingClock } from "../../../tests/support/stepped_time.ts";
-import { utf8 } from "../../util/bytes.ts";
+import { utf8 } from "../../base/util/bytes.ts";
 import { createHttpTransport } from "./http.ts";
 
 /** Returns how long a drain takes after calls that have run at the same time, in ms. */

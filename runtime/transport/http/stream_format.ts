@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { MuonError } from "../../model/errors.ts";
-import { toBase64, utf8 } from "../../util/bytes.ts";
+import type { MuonError } from "../../base/model/errors.ts";
+import { toBase64, utf8 } from "../../base/util/bytes.ts";
 import { COMPRESSED, envelope } from "./envelope.ts";
 import type { StreamEnd, StreamProtocol } from "./stream_protocol.ts";
 

@@ -6,11 +6,11 @@
  * @module
  */
 
-import type { MuonError } from "../../model/errors.ts";
-import type { Metadata } from "../../model/metadata.ts";
-import { utf8 } from "../../util/bytes.ts";
+import type { MuonError } from "../../base/model/errors.ts";
+import type { Metadata } from "../../base/model/metadata.ts";
+import { utf8 } from "../../base/util/bytes.ts";
 import { MUON_ERROR, writeErrorFields } from "../error_fields.ts";
-import { metadataFields, reservedKeyError, statusFields } from "../grpc/wire.ts";
+import { metadataFields, reservedKeyError, statusFields } from "../grpc_wire.ts";
 import { encodeValue } from "../header_values.ts";
 import { errorJson, MAX_DETAILS } from "./errors.ts";
 

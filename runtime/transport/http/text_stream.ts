@@ -6,12 +6,12 @@
  * @module
  */
 
-import { concat, utf8 } from "../../util/bytes.ts";
+import { concat, utf8 } from "../../base/util/bytes.ts";
 import { accepts, qualityOf } from "./headers.ts";
 import type { StreamFormat } from "./stream_format.ts";
 import { trailerRecord } from "./stream_protocol.ts";
-import { isEndlessStreamStop } from "../../model/endless.ts";
-import { ENDED_BY_STOP } from "../../model/http_response.ts";
+import { isEndlessStreamStop } from "../../base/model/endless.ts";
+import { ENDED_BY_STOP } from "../../base/model/http_response.ts";
 
 const EVENT_STREAM_TYPE = "text/event-stream";
 /**

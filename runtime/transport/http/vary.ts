@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { BareAnswer } from "../../system/host.ts";
+import type { BareAnswer } from "../../base/http/host.ts";
 
 /** Responses vary by `Accept`, because that header chooses between a single value and the stream formats. */
 const VARY_BY_FORMAT = "accept";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { concat, text, utf8 } from "../../util/bytes.ts";
-import { MuonError, STATUSES } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
+import { concat, text, utf8 } from "../../base/util/bytes.ts";
+import { MuonError, STATUSES } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
 import { readEnd } from "./stream_end.ts";
 import { CONNECT_STREAM, GRPC_WEB, trailerRecord } from "./stream_protocol.ts";
 import { envelope, EnvelopeReader, EnvelopeWriter, NOTHING } from "./envelope.ts";

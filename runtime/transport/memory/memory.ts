@@ -4,15 +4,15 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../system/clock.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { MessageSocket } from "../../system/host.ts";
-import { checkOptionNames } from "../../util/unknown_options.ts";
+import type { Clock, Timer } from "../../base/system/clock.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { MessageSocket } from "../../base/http/host.ts";
+import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import type { Listener, Transport } from "../transport.ts";
 import { socketPair } from "./socket_pair.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
-import { sharedBy } from "../../util/shared.ts";
+import { sharedBy } from "../../base/util/shared.ts";
 
 const SCHEME = "memory://";
 /** A time between PINGs that no test reaches, in ms. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { MessageSocket, MessageSocketEvents } from "../../system/host.ts";
+import type { MessageSocket, MessageSocketEvents } from "../../base/http/host.ts";
 
 const NORMAL = 1000;
 const ABNORMAL = 1006;

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { limitsCaller } from "../../model/policy.ts";
+import { limitsCaller } from "../../base/model/policy.ts";
 import type { RequestHeader } from "../transport.ts";
 
 /** Number of methods that can each reach the limit of abandoned handlers before the calls of all methods must wait. */

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { testHead, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
-import { MuonError } from "../../model/errors.ts";
-import { LIMITS } from "../../model/policy.ts";
-import { EMPTY } from "../../util/bytes.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { LIMITS } from "../../base/model/policy.ts";
+import { EMPTY } from "../../base/util/bytes.ts";
 import { Abandoned, MAX_STUCK_METHODS } from "./abandoned.ts";
 
 const ENOUGH = new MuonError("canceled", "enough");

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { LinkedList, type ListNode } from "../../util/linked_list.ts";
+import { LinkedList, type ListNode } from "../../base/util/linked_list.ts";
 
 /** A large message, which may have to wait before its first part is sent. */
 export interface Large {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
+import { MuonError } from "../../base/model/errors.ts";
 import { TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 import { Admission, OVERTAKING_MESSAGES } from "./admission.ts";
 

@@ -1,10 +1,10 @@
 /** Calls, their responses, cancellation and deadlines. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { concat } from "../../util/bytes.ts";
-import { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import { callTraceparent, type Traced } from "../../model/trace.ts";
+import { concat } from "../../base/util/bytes.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import { callTraceparent, type Traced } from "../../base/model/trace.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import type { IncomingCall } from "../transport.ts";
 import * as frames from "./frames.ts";

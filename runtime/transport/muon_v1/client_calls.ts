@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import { wrongNamespace } from "../../model/peer_namespace.ts";
-import { renewalError } from "../../model/renewal.ts";
-import type { Clock } from "../../system/clock.ts";
-import { EMPTY } from "../../util/bytes.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { wrongNamespace } from "../../base/model/peer_namespace.ts";
+import { renewalError } from "../../base/model/renewal.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import { EMPTY } from "../../base/util/bytes.ts";
 import type { CallHandle, ClientStream, Finding, ReplySink, RequestHeader } from "../transport.ts";
 import { abortError, exhausted, late, tooLarge, unrun } from "./errors.ts";
 import { MAX_NAME, OVERHEAD, type WireOptions } from "./limits.ts";

@@ -4,14 +4,14 @@
  * @module
  */
 
-import { MuonError, type Where, withMetadata } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import type { Holder } from "../../util/backlog.ts";
-import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
+import { MuonError, type Where, withMetadata } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import type { Holder } from "../../base/util/backlog.ts";
+import { type TimerWheel, WheelTimer } from "../../base/util/timer_wheel.ts";
 import type { CallHandle, ClientStream, Finding, ReplySink, RequestHeader } from "../transport.ts";
 import { abortError, late, notRead, tooLarge, unrun } from "./errors.ts";
 import { Inbox, type InboxContext } from "./receive_stream.ts";
-import { LazyPromise } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../base/util/lazy_promise.ts";
 import { Outbox } from "./send_stream.ts";
 import { ProtocolError } from "./reader.ts";
 

@@ -5,11 +5,11 @@
  */
 
 import type { PackingLimits } from "../../codec/codec.ts";
-import type { MuonError } from "../../model/errors.ts";
-import type { MessageSocket, MessageSocketEvents, Peer } from "../../system/host.ts";
-import type { System } from "../../system/platform.ts";
-import type { Backlog } from "../../util/backlog.ts";
-import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
+import type { MuonError } from "../../base/model/errors.ts";
+import type { MessageSocket, MessageSocketEvents, Peer } from "../../base/http/host.ts";
+import type { System } from "../../base/system/platform.ts";
+import type { Backlog } from "../../base/util/backlog.ts";
+import { type TimerWheel, WheelTimer } from "../../base/util/timer_wheel.ts";
 import type {
   CallHandle,
   ClientStream,
@@ -21,8 +21,8 @@ import type {
 import { Outbound } from "./client_stream.ts";
 import { statusNumber } from "./frames.ts";
 import { Idle, type IdleContext } from "./idle.ts";
-import { untilAborted } from "../../util/async.ts";
-import { LazyPromise } from "../../util/lazy_promise.ts";
+import { untilAborted } from "../../base/util/async.ts";
+import { LazyPromise } from "../../base/util/lazy_promise.ts";
 import { packingForPeer } from "./packing.ts";
 import type { Wire } from "./sender.ts";
 import { Session, type SessionOptions } from "./session.ts";

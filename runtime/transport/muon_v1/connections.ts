@@ -4,13 +4,13 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import type { MessageSocket, Peer } from "../../system/host.ts";
-import type { Limits } from "../../model/policy.ts";
-import { clockInContext } from "../../system/async_context.ts";
-import { type ConnectionTimes, renewalAge } from "../../system/connection_times.ts";
-import type { System } from "../../system/platform.ts";
-import { TimerWheel } from "../../util/timer_wheel.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { MessageSocket, Peer } from "../../base/http/host.ts";
+import type { Limits } from "../../base/model/policy.ts";
+import { clockInContext } from "../../base/system/async_context.ts";
+import { type ConnectionTimes, renewalAge } from "../../base/http/connection_times.ts";
+import type { System } from "../../base/system/platform.ts";
+import { TimerWheel } from "../../base/util/timer_wheel.ts";
 import type { CallHandler, Connection, DialOptions, IncomingCall } from "../transport.ts";
 import type { IdleContext } from "./idle.ts";
 import { CROWD, HELD_FOR_STRANGERS, WIRE, type WireOptions, wireOptions } from "./limits.ts";

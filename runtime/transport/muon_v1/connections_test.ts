@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { MuonError } from "../../model/errors.ts";
+import type { MuonError } from "../../base/model/errors.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { socketPair } from "../memory/socket_pair.ts";
 import type { Connection } from "../transport.ts";

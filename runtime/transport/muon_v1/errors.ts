@@ -4,8 +4,8 @@
  * @module
  */
 
-import { errorReason, MuonError, type Status, type Where, withReason } from "../../model/errors.ts";
-import { isRenewal } from "../../model/renewal.ts";
+import { errorReason, MuonError, type Status, type Where, withReason } from "../../base/model/errors.ts";
+import { isRenewal } from "../../base/model/renewal.ts";
 
 /** Error text for callers of a stream that ends because the service stops. */
 export const STOPPED = "the service stopped before the stream had ended";

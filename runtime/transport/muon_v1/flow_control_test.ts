@@ -1,8 +1,8 @@
 /** Credit, batches and the order in which messages are sent. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
 import * as frames from "./frames.ts";
 import { FLOOR } from "./limits.ts";
 import { Explainer } from "../../../tests/support/explain_muon_v1.ts";

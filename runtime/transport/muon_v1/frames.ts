@@ -4,8 +4,8 @@
  * @module
  */
 
-import { shortDetails } from "../../model/declared_without_data.ts";
-import { EMPTY, hasAt, looseText, toHex, utf8 } from "../../util/bytes.ts";
+import { shortDetails } from "../../base/model/declared_without_data.ts";
+import { EMPTY, hasAt, looseText, toHex, utf8 } from "../../base/util/bytes.ts";
 import {
   type ErrorDetail,
   messageOf,
@@ -13,10 +13,10 @@ import {
   type Status,
   STATUSES,
   type Where,
-} from "../../model/errors.ts";
-import { readJson, writeJson } from "../../util/json.ts";
+} from "../../base/model/errors.ts";
+import { readJson, writeJson } from "../../base/util/json.ts";
 import { detailsFromJson, detailsToJson } from "../error_fields.ts";
-import { LIMITS } from "../../model/policy.ts";
+import { LIMITS } from "../../base/model/policy.ts";
 import { FLOOR, type WireOptions } from "./limits.ts";
 import { ProtocolError, Reader } from "./reader.ts";
 import { textRoom, type Writer } from "./writer.ts";

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { EMPTY, hasAt } from "../../util/bytes.ts";
-import { MuonError } from "../../model/errors.ts";
-import { isKey, isValue, Metadata } from "../../model/metadata.ts";
+import { EMPTY, hasAt } from "../../base/util/bytes.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { isKey, isValue, Metadata } from "../../base/model/metadata.ts";
 import type { RequestHeader } from "../transport.ts";
 import { tooManyEntries, tooMuchMetadata } from "../metadata_limit.ts";
 import { MAX_ENTRIES, MAX_NAME, type WireOptions } from "./limits.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
-import type { MessageSocket } from "../../system/host.ts";
-import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { MessageSocket } from "../../base/http/host.ts";
+import { type TimerWheel, WheelTimer } from "../../base/util/timer_wheel.ts";
 import type { Connection } from "../transport.ts";
 
 /** Interval between checks for open calls, in ms. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { MessageSocket } from "../../system/host.ts";
-import { TimerWheel } from "../../util/timer_wheel.ts";
+import type { MessageSocket } from "../../base/http/host.ts";
+import { TimerWheel } from "../../base/util/timer_wheel.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import type { Connection } from "../transport.ts";
 import { Idle, type IdleContext } from "./idle.ts";

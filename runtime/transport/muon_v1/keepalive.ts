@@ -4,7 +4,7 @@
  * @module
  */
 
-import { WheelTimer } from "../../util/timer_wheel.ts";
+import { WheelTimer } from "../../base/util/timer_wheel.ts";
 import type { CallingSession } from "./client_stream.ts";
 import type { WireOptions } from "./limits.ts";
 

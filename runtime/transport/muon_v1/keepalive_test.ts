@@ -1,7 +1,7 @@
 /** PING, and peers that no longer respond. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
+import { MuonError } from "../../base/model/errors.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import * as frames from "./frames.ts";
 import { frame, greeted, hex, TestEnd, TestPair } from "../../../tests/support/worlds/muon_v1.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Limits } from "../../model/policy.ts";
-import { LIMITS } from "../../model/policy.ts";
+import type { Limits } from "../../base/model/policy.ts";
+import { LIMITS } from "../../base/model/policy.ts";
 
 /** Smallest `fragment` and `window` that a peer may have, in bytes. They apply until its HELLO arrives. */
 export const FLOOR = 16_384;

@@ -1,8 +1,8 @@
 /** Limits of what a peer may send. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
 import type { IncomingCall } from "../transport.ts";
 import * as frames from "./frames.ts";
 import type { InboundCall } from "./server_stream.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { toHex } from "../../util/bytes.ts";
+import { toHex } from "../../base/util/bytes.ts";
 import { ANSWER, readPing } from "./frames.ts";
 import type { Reader } from "./reader.ts";
 import type { Sender } from "./sender.ts";

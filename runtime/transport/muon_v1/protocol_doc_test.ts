@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { Explainer } from "../../../tests/support/explain_muon_v1.ts";
 import { SLACK, WIRE } from "./limits.ts";

@@ -1,7 +1,7 @@
 /** Peers that break the protocol. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { below, type Random, seeded } from "../../system/random.ts";
+import { below, type Random, seeded } from "../../base/system/random.ts";
 import * as frames from "./frames.ts";
 import { frame, greeted, HEAD, HELLO, hex, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { text } from "../../util/bytes.ts";
+import { text } from "../../base/util/bytes.ts";
 
 /** The peer has violated the protocol in `contributing/protocol.md`. The connection is closed. */
 export class ProtocolError extends Error {

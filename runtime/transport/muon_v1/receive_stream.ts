@@ -5,13 +5,13 @@
  * @module
  */
 
-import type { MuonError } from "../../model/errors.ts";
-import type { Clock } from "../../system/clock.ts";
-import { Backlog, type Holder } from "../../util/backlog.ts";
-import { NOTHING, TAKE, type Takeable } from "../../util/map_stream.ts";
+import type { MuonError } from "../../base/model/errors.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import { Backlog, type Holder } from "../../base/util/backlog.ts";
+import { NOTHING, TAKE, type Takeable } from "../../base/util/map_stream.ts";
 import { exhausted } from "./errors.ts";
 import { OVERHEAD, type WireOptions } from "./limits.ts";
-import { Reassembly } from "../../util/reassembly.ts";
+import { Reassembly } from "../../base/util/reassembly.ts";
 import type { Sender } from "./sender.ts";
 import { DISTANT, WindowBudget, WindowGrowth } from "./stream_window.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { NOTHING, TAKE } from "../../util/map_stream.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { NOTHING, TAKE } from "../../base/util/map_stream.ts";
 import { Holdings, Inbox } from "./receive_stream.ts";
 import { wireOptions } from "./limits.ts";
 import type { Sender } from "./sender.ts";

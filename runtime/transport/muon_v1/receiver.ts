@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError, withReceivedReason } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import { readTrace, TRACE_BYTES, TRACEPARENT } from "../../model/trace.ts";
+import { MuonError, withReceivedReason } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import { readTrace, TRACE_BYTES, TRACEPARENT } from "../../base/model/trace.ts";
 import { tooMuchMetadata } from "../metadata_limit.ts";
 import type { Outgoing } from "./client_calls.ts";
 import type { Outbound } from "./client_stream.ts";

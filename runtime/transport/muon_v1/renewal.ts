@@ -6,8 +6,8 @@
  * @module
  */
 
-import { mayHaveWaitingCalls, RENEWAL_PAUSE } from "../../system/connection_times.ts";
-import { WheelTimer } from "../../util/timer_wheel.ts";
+import { mayHaveWaitingCalls, RENEWAL_PAUSE } from "../../base/http/connection_times.ts";
+import { WheelTimer } from "../../base/util/timer_wheel.ts";
 import type { MuonConnection } from "./connection.ts";
 import type { IdleContext } from "./idle.ts";
 

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { testHead, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
-import { isRenewal } from "../../model/renewal.ts";
+import { isRenewal } from "../../base/model/renewal.ts";
 import { createMemoryTransport, MemoryNetwork } from "../memory/memory.ts";
 import { RENEWAL_GRACE_PERIOD } from "./renewal.ts";
 

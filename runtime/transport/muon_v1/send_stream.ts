@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { MuonError } from "../../model/errors.ts";
-import type { Metadata } from "../../model/metadata.ts";
-import { giveBack } from "../../util/message_buffer.ts";
-import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
+import type { MuonError } from "../../base/model/errors.ts";
+import type { Metadata } from "../../base/model/metadata.ts";
+import { giveBack } from "../../base/util/message_buffer.ts";
+import { LazyPromise, rejected } from "../../base/util/lazy_promise.ts";
 import { OVERHEAD } from "./limits.ts";
 import type { Large } from "./admission.ts";
 import type { Sendable, Sender } from "./sender.ts";

@@ -5,11 +5,11 @@
  * @module
  */
 
-import { errorReason, type MuonError } from "../../model/errors.ts";
-import type { Metadata } from "../../model/metadata.ts";
-import { TRACE_BYTES, writeTrace } from "../../model/trace.ts";
+import { errorReason, type MuonError } from "../../base/model/errors.ts";
+import type { Metadata } from "../../base/model/metadata.ts";
+import { TRACE_BYTES, writeTrace } from "../../base/model/trace.ts";
 import type { ReplySink, RequestHeader } from "../transport.ts";
-import { giveBack } from "../../util/message_buffer.ts";
+import { giveBack } from "../../base/util/message_buffer.ts";
 import { tooMuchUnsent } from "./errors.ts";
 import {
   ANSWER,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
+import { MuonError } from "../../base/model/errors.ts";
 import type { CallHandler, RefusedCall } from "../transport.ts";
 import { Abandoned } from "./abandoned.ts";
 import { unrun } from "./errors.ts";

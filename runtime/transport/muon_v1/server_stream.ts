@@ -5,17 +5,17 @@
  */
 
 import type { PackingLimits } from "../../codec/codec.ts";
-import { MuonError } from "../../model/errors.ts";
-import type { Peer } from "../../system/host.ts";
-import { Metadata } from "../../model/metadata.ts";
-import { copyTrace, readTrace, TRACE_BYTES, TRACEPARENT, writeCallTrace } from "../../model/trace.ts";
-import type { Holder } from "../../util/backlog.ts";
-import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import type { Peer } from "../../base/http/host.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import { copyTrace, readTrace, TRACE_BYTES, TRACEPARENT, writeCallTrace } from "../../base/model/trace.ts";
+import type { Holder } from "../../base/util/backlog.ts";
+import { type TimerWheel, WheelTimer } from "../../base/util/timer_wheel.ts";
 import type { CallWatcher, IncomingCall, RefusedCall, RequestHeader } from "../transport.ts";
 import { notRead, tooLarge, unrun } from "./errors.ts";
 import { packingOfCall } from "./packing.ts";
 import { Inbox, type InboxContext } from "./receive_stream.ts";
-import { rejected } from "../../util/lazy_promise.ts";
+import { rejected } from "../../base/util/lazy_promise.ts";
 import { Outbox } from "./send_stream.ts";
 import { ProtocolError } from "./reader.ts";
 

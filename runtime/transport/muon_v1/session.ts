@@ -5,15 +5,15 @@
  * @module
  */
 
-import { toHex } from "../../util/bytes.ts";
-import type { MuonError, Where } from "../../model/errors.ts";
-import type { Peer } from "../../system/host.ts";
-import { LIMITS, limitsCaller } from "../../model/policy.ts";
-import { renewalError } from "../../model/renewal.ts";
-import type { Backlog, Holder } from "../../util/backlog.ts";
-import type { Clock } from "../../system/clock.ts";
-import type { TimerWheel } from "../../util/timer_wheel.ts";
-import { callTraceparent } from "../../model/trace.ts";
+import { toHex } from "../../base/util/bytes.ts";
+import type { MuonError, Where } from "../../base/model/errors.ts";
+import type { Peer } from "../../base/http/host.ts";
+import { LIMITS, limitsCaller } from "../../base/model/policy.ts";
+import { renewalError } from "../../base/model/renewal.ts";
+import type { Backlog, Holder } from "../../base/util/backlog.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { TimerWheel } from "../../base/util/timer_wheel.ts";
+import { callTraceparent } from "../../base/model/trace.ts";
 import type {
   CallHandle,
   CallHandler,
@@ -27,7 +27,7 @@ import * as frames from "./frames.ts";
 import { InboundCall } from "./server_stream.ts";
 import { Holdings, type InboxContext } from "./receive_stream.ts";
 import { Keepalive, type KeepaliveContext } from "./keepalive.ts";
-import { LazyPromise } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../base/util/lazy_promise.ts";
 import type { WireOptions } from "./limits.ts";
 import type { Outbound } from "./client_stream.ts";
 import { Outgoing } from "./client_calls.ts";

@@ -1,8 +1,8 @@
 /** GOAWAY and the end of a connection. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
 import { all, hex, outcome, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 
 describe("GOAWAY and the end", () => {

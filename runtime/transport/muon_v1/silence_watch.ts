@@ -5,9 +5,9 @@
  * @module
  */
 
-import { sleep } from "../../system/clock.ts";
-import { untilAborted } from "../../util/async.ts";
-import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
+import { sleep } from "../../base/system/clock.ts";
+import { untilAborted } from "../../base/util/async.ts";
+import { type TimerWheel, WheelTimer } from "../../base/util/timer_wheel.ts";
 import type { Connection, Finding, Silence } from "../transport.ts";
 import type { Outgoing } from "./client_calls.ts";
 import type { InboxContext } from "./receive_stream.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { frame, TestEnd, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
-import { TimerWheel } from "../../util/timer_wheel.ts";
+import { TimerWheel } from "../../base/util/timer_wheel.ts";
 import type { Connection, Silence } from "../transport.ts";
 import * as frames from "./frames.ts";
 import { Progress } from "./progress.ts";

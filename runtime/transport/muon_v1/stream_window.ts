@@ -5,7 +5,7 @@
  * @module
  */
 
-import { LIMITS } from "../../model/policy.ts";
+import { LIMITS } from "../../base/model/policy.ts";
 import type { WireOptions } from "./limits.ts";
 
 /** The largest window of a stream, in bytes. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { TestPair } from "../../../tests/support/worlds/muon_v1.ts";
-import { NOTHING, TAKE } from "../../util/map_stream.ts";
+import { NOTHING, TAKE } from "../../base/util/map_stream.ts";
 import { WIRE } from "./limits.ts";
 import { LARGEST_WINDOW } from "./stream_window.ts";
 

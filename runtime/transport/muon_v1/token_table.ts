@@ -6,8 +6,8 @@
  * @module
  */
 
-import { text, utf8, utf8Length } from "../../util/bytes.ts";
-import { isValue } from "../../model/metadata.ts";
+import { text, utf8, utf8Length } from "../../base/util/bytes.ts";
+import { isValue } from "../../base/model/metadata.ts";
 import { OVERHEAD } from "./limits.ts";
 import { ProtocolError, type Reader } from "./reader.ts";
 import type { Writer } from "./writer.ts";

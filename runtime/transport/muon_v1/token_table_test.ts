@@ -1,10 +1,10 @@
 // test: heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { isValue, Metadata } from "../../model/metadata.ts";
-import { below, seeded } from "../../system/random.ts";
-import { concat, utf8 } from "../../util/bytes.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { isValue, Metadata } from "../../base/model/metadata.ts";
+import { below, seeded } from "../../base/system/random.ts";
+import { concat, utf8 } from "../../base/util/bytes.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { frame, greeted, hex, testHead, TestPair, toHex } from "../../../tests/support/worlds/muon_v1.ts";
 import { socketPair } from "../memory/socket_pair.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { lend, takeBuffer } from "../../util/message_buffer.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { lend, takeBuffer } from "../../base/util/message_buffer.ts";
 import { hex, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 import type { wireOptions } from "./limits.ts";
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import { below, seeded } from "../../system/random.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import { below, seeded } from "../../base/system/random.ts";
 import { errorTexts, readError, readHello, readHelloTrace, writeError, writeHello } from "./frames.ts";
 import { KeysIn, KeysOut, metadataRoom, RoutesIn, RoutesOut } from "./header_table.ts";
 import { wireOptions } from "./limits.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import { below, seeded } from "../../system/random.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import { below, seeded } from "../../base/system/random.ts";
 import type { CallHandle, ClientStream, ReplySink } from "../transport.ts";
 import { Explainer } from "../../../tests/support/explain_muon_v1.ts";
 import type { wireOptions } from "./limits.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EMPTY, utf8Into, utf8Length } from "../../util/bytes.ts";
+import { EMPTY, utf8Into, utf8Length } from "../../base/util/bytes.ts";
 
 /** Size to which the buffer grows, in bytes. It gets larger only if a frame needs more. */
 const SLAB = 65_536;

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { messageOf, MuonError, type Where } from "../../model/errors.ts";
-import type { Limits } from "../../model/policy.ts";
-import type { Node } from "../../model/record/record.ts";
-import type { Clock } from "../../system/clock.ts";
-import { neverConnected } from "../../system/fetch.ts";
-import type { Peer } from "../../system/host.ts";
+import { messageOf, MuonError, type Where } from "../../base/model/errors.ts";
+import type { Limits } from "../../base/model/policy.ts";
+import type { Node } from "../../base/model/record/record.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import { neverConnected } from "../../base/http/fetch.ts";
+import type { Peer } from "../../base/http/host.ts";
 import { headersRefusal } from "../metadata_limit.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
-import { untilAborted } from "../../util/async.ts";
+import { untilAborted } from "../../base/util/async.ts";
 import { OutboundCall, type OutboundHost } from "./outbound.ts";
 import type { RequestTransport, TransportResponse } from "./request_transport.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { shortDetails } from "../../model/declared_without_data.ts";
+import { shortDetails } from "../../base/model/declared_without_data.ts";
 import {
   errorReason,
   MuonError,
@@ -12,10 +12,10 @@ import {
   STATUSES,
   withMetadata,
   withReceivedReason,
-} from "../../model/errors.ts";
-import { Metadata, type MetadataInit } from "../../model/metadata.ts";
-import { LIMITS } from "../../model/policy.ts";
-import { readJson, writeJson } from "../../util/json.ts";
+} from "../../base/model/errors.ts";
+import { Metadata, type MetadataInit } from "../../base/model/metadata.ts";
+import { LIMITS } from "../../base/model/policy.ts";
+import { readJson, writeJson } from "../../base/util/json.ts";
 import { detailsFromJson, detailsToJson } from "../error_fields.ts";
 
 /** Maximum length of an error's message that is sent, in characters. */

@@ -4,16 +4,16 @@
  * @module
  */
 
-import { MuonError, withMetadata } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import type { Limits } from "../../model/policy.ts";
-import { type Clock, MAX_DELAY, type Timer } from "../../system/clock.ts";
-import type { Peer } from "../../system/host.ts";
-import { iterateUntil, single } from "../../util/async.ts";
-import { tooLarge } from "../../util/body.ts";
-import { isBytes, plainBytes } from "../../util/bytes.ts";
+import { MuonError, withMetadata } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import type { Limits } from "../../base/model/policy.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../../base/system/clock.ts";
+import type { Peer } from "../../base/http/host.ts";
+import { iterateUntil, single } from "../../base/util/async.ts";
+import { tooLarge } from "../../base/http/body.ts";
+import { isBytes, plainBytes } from "../../base/util/bytes.ts";
 import { headersRefusal } from "../metadata_limit.ts";
-import { rejected } from "../../util/lazy_promise.ts";
+import { rejected } from "../../base/util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
 import { MessageQueue } from "./messages.ts";
 import type { TransportRequest, TransportResponse } from "./request_transport.ts";

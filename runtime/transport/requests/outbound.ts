@@ -4,14 +4,14 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import type { Limits } from "../../model/policy.ts";
-import { type Clock, MAX_DELAY, type Timer } from "../../system/clock.ts";
-import { iterateUntil } from "../../util/async.ts";
-import { tooLarge } from "../../util/body.ts";
-import { isBytes, plainBytes } from "../../util/bytes.ts";
-import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
+import { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import type { Limits } from "../../base/model/policy.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../../base/system/clock.ts";
+import { iterateUntil } from "../../base/util/async.ts";
+import { tooLarge } from "../../base/http/body.ts";
+import { isBytes, plainBytes } from "../../base/util/bytes.ts";
+import { LazyPromise, rejected } from "../../base/util/lazy_promise.ts";
 import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
 import { MessageQueue } from "./messages.ts";
 import type { MessageBody, TransportRequest, TransportResponse } from "./request_transport.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { Node } from "../../model/record/record.ts";
-import type { Peer } from "../../system/host.ts";
+import type { Node } from "../../base/model/record/record.ts";
+import type { Peer } from "../../base/http/host.ts";
 
 /** One message, or a stream of messages. */
 export type MessageBody = Uint8Array | AsyncIterable<Uint8Array>;

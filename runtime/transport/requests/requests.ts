@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type Limits, limitsOf } from "../../model/policy.ts";
-import type { System } from "../../system/platform.ts";
+import { type Limits, limitsOf } from "../../base/model/policy.ts";
+import type { System } from "../../base/system/platform.ts";
 import { speaksOf } from "../speaks.ts";
 import type { Transport } from "../transport.ts";
 import { RequestConnection } from "./connection.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { errorReason, MuonError, withReason } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import type { Limits } from "../../model/policy.ts";
-import type { Clock } from "../../system/clock.ts";
-import type { Peer } from "../../system/host.ts";
-import { tooLarge } from "../../util/body.ts";
-import { isBytes } from "../../util/bytes.ts";
+import { errorReason, MuonError, withReason } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import type { Limits } from "../../base/model/policy.ts";
+import type { Clock } from "../../base/system/clock.ts";
+import type { Peer } from "../../base/http/host.ts";
+import { tooLarge } from "../../base/http/body.ts";
+import { isBytes } from "../../base/util/bytes.ts";
 import { headersRefusal } from "../metadata_limit.ts";
 import type { CallHandler, Listener } from "../transport.ts";
 import { InboundCall } from "./inbound.ts";

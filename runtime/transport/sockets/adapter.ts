@@ -4,9 +4,9 @@
  * @module
  */
 
-import { messageOf } from "../../model/errors.ts";
-import type { MessageSocket, MessageSocketEvents } from "../../system/host.ts";
-import { plainBytes } from "../../util/bytes.ts";
+import { messageOf } from "../../base/model/errors.ts";
+import type { MessageSocket, MessageSocketEvents } from "../../base/http/host.ts";
+import { plainBytes } from "../../base/util/bytes.ts";
 import type { TransportSocket } from "./socket_transport.ts";
 
 /** WebSocket's close codes, which muon.v1 shows in errors. */

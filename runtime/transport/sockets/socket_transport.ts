@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Node } from "../../model/record/record.ts";
-import type { Peer } from "../../system/host.ts";
+import type { Node } from "../../base/model/record/record.ts";
+import type { Peer } from "../../base/http/host.ts";
 
 /** A connection that carries binary messages, whole and in order. */
 export interface TransportSocket {

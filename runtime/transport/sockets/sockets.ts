@@ -4,8 +4,8 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../model/errors.ts";
-import { limitsOf } from "../../model/policy.ts";
+import { messageOf, MuonError } from "../../base/model/errors.ts";
+import { limitsOf } from "../../base/model/policy.ts";
 import { ConnectionFactory, ServerConnections } from "../muon_v1/connections.ts";
 import { SLACK, WIRE } from "../muon_v1/limits.ts";
 import type { TransportContext } from "../requests/requests.ts";

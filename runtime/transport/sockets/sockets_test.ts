@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
-import { utf8 } from "../../util/bytes.ts";
+import { utf8 } from "../../base/util/bytes.ts";
 import { SocketAdapter } from "./adapter.ts";
 import { transportOverSockets } from "./sockets.ts";
 

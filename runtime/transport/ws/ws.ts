@@ -4,12 +4,12 @@
  * @module
  */
 
-import { Cors } from "../../system/cors.ts";
-import type { RequestHead } from "../../system/host.ts";
-import { authorityOf } from "../../system/host_port.ts";
-import { asksForSocket } from "../../system/protocol_router.ts";
-import type { DialTlsOptions } from "../../system/platform.ts";
-import { checkOptionNames } from "../../util/unknown_options.ts";
+import { Cors } from "../../base/http/cors.ts";
+import type { RequestHead } from "../../base/http/host.ts";
+import { authorityOf } from "../../base/system/host_port.ts";
+import { asksForSocket } from "../../base/http/protocol_router.ts";
+import type { DialTlsOptions } from "../../base/system/platform.ts";
+import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { SLACK } from "../muon_v1/limits.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import { authorityUrlOf } from "../node_authority.ts";

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { testTransport } from "../../../testing/conformance/transport.ts";
-import type { MuonError } from "../../model/errors.ts";
-import { Metadata } from "../../model/metadata.ts";
-import type { System } from "../../system/platform.ts";
+import type { MuonError } from "../../base/model/errors.ts";
+import { Metadata } from "../../base/model/metadata.ts";
+import type { System } from "../../base/system/platform.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import type { CallHandler, Transport } from "../transport.ts";
 import { createWsTransport } from "./ws.ts";

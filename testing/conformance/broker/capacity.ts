@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import {
   type BrokerSettings,
   collectDeliveries,

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import type { Delivery } from "../../../runtime/broker/broker.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import {
   collectDeliveries,
   expectedAccepted,

@@ -6,8 +6,8 @@
 
 import assert from "node:assert/strict";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { LIMITS } from "../../../runtime/model/policy.ts";
-import { textOfBytes } from "../../../runtime/util/binary_text.ts";
+import { LIMITS } from "../../../runtime/base/model/policy.ts";
+import { textOfBytes } from "../../../runtime/base/util/binary_text.ts";
 import {
   collectDeliveries,
   expectedAccepted,

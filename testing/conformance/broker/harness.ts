@@ -5,7 +5,7 @@
  */
 
 import type { Broker, Delivery, Message } from "../../../runtime/broker/broker.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** Three brokers that share a backend, as if they ran in three processes. Disposing the harness disposes all of them. */
 export interface BrokerHarness extends AsyncDisposable {

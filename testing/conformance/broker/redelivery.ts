@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import type { Broker, Delivery, DeliveryResult, Subscription } from "../../../runtime/broker/broker.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import {
   collectDeliveries,
   expectedAccepted,

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { collectDeliveries, messageOf, rejectionOf, type Run, TOPIC } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 

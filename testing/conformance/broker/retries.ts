@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import type { Delivery, DeliveryResult } from "../../../runtime/broker/broker.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { collectDeliveries, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 

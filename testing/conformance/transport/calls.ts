@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Metadata } from "../../../runtime/model/metadata.ts";
+import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import type { Connection } from "../../../runtime/transport/transport.ts";
 import { echoHandler } from "./echo.ts";
 import {

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { IncomingCall } from "../../../runtime/transport/transport.ts";
 import {
   bytes,

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { Metadata } from "../../../runtime/model/metadata.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import type { IncomingCall } from "../../../runtime/transport/transport.ts";
 import { bytes, MAX_MESSAGE, nextTick, readUint16 } from "./harness.ts";
 

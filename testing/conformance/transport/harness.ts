@@ -7,12 +7,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { assembler } from "../../../assembler.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { Metadata } from "../../../runtime/model/metadata.ts";
-import { limitsOf } from "../../../runtime/model/policy.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { Metadata } from "../../../runtime/base/model/metadata.ts";
+import { limitsOf } from "../../../runtime/base/model/policy.ts";
 import { type ConfiguredPlugin, isConfigured } from "../../../runtime/plugin/plugin.ts";
 import { instantiatePlugin } from "../../../runtime/mesh/create_plugin.ts";
-import { SILENT } from "../../../runtime/system/log.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
 import type {
   CallHandle,
   CallHandler,
@@ -22,7 +22,7 @@ import type {
   RequestHeader,
   Transport,
 } from "../../../runtime/transport/transport.ts";
-import type { Node } from "../../../runtime/model/record/record.ts";
+import type { Node } from "../../../runtime/base/model/record/record.ts";
 import { realLimit } from "../real_time.ts";
 
 /** A server that `testTransport` calls. */

@@ -6,8 +6,8 @@
 
 import assert from "node:assert/strict";
 import { after, describe } from "node:test";
-import { Metadata } from "../../../runtime/model/metadata.ts";
-import { LIMITS } from "../../../runtime/model/policy.ts";
+import { Metadata } from "../../../runtime/base/model/metadata.ts";
+import { LIMITS } from "../../../runtime/base/model/policy.ts";
 import { echoHandler } from "./echo.ts";
 import {
   bytes,

@@ -8,10 +8,10 @@ import { createRegistry, type Message, type MessageInitShape } from "@bufbuild/p
 import { anyUnpack } from "@bufbuild/protobuf/wkt";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type CallOptions, connect, type Mesh, MuonError, SILENT } from "../../../mod.ts";
-import { proto } from "../../../protobuf/mod.ts";
-import type { UntypedCall } from "../../../runtime/model/call.ts";
-import { STATUSES } from "../../../runtime/model/errors.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { proto } from "../../../interop/protobuf/mod.ts";
+import type { UntypedCall } from "../../../runtime/base/model/call.ts";
+import { STATUSES } from "../../../runtime/base/model/errors.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import {
   type ClientCompatRequest,
   ClientCompatRequestSchema,

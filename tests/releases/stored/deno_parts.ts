@@ -7,10 +7,10 @@
 import assert from "node:assert/strict";
 import { z } from "zod";
 import type { Mesh, MeshOptions } from "../../../mod.ts";
-import { changedKeysFromLog } from "../../../os/store/drivers/deno/change_log.ts";
-import { decodeHead } from "../../../os/store/drivers/deno/head.ts";
+import { changedKeysFromLog } from "../../../engines/denokv/store/change_log.ts";
+import { decodeHead } from "../../../engines/denokv/store/head.ts";
 import type { Versioned } from "../../../os/store/versioned.ts";
-import type { DenoKvStore } from "../../../runtime/system/kv_store.ts";
+import type { DenoKvStore } from "../../../runtime/base/system/kv_store.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { failingBroker } from "./outbox_parts.ts";
 import type { Part } from "./part.ts";

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { create } from "@bufbuild/protobuf";
 import { ApiSchema, ValueSchema } from "@bufbuild/protobuf/wkt";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import {
   FieldsSchema,
@@ -24,7 +24,7 @@ const { folder, skip } = release("793fbd99");
 async function open(root, path) {
   const load = (file) => import(pathToFileURL(join(root, file)).href);
   const [{ connect, SILENT }, { kv, table }, { message }, { stores }] = await Promise.all(
-    ["mod.ts", "os/mod.ts", "protobuf/mod.ts", "os/kv/stores.ts"].map(load),
+    ["mod.ts", "os/mod.ts", "interop/protobuf/mod.ts", "os/kv/stores.ts"].map(load),
   );
   const mesh = await connect({
     registry: "memory",

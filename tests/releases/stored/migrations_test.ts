@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
 import { ROOT } from "../../../tools/runtimes.ts";

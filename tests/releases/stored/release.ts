@@ -39,7 +39,7 @@ export type Release =
   & typeof import("../../../os/kv/stores.ts")
   & typeof import("../../../os/sync/lock_store.ts")
   & Pick<typeof import("../../../os/db/databases.ts"), "databases">
-  & Pick<typeof import("../../../protobuf/mod.ts"), "message">
+  & Pick<typeof import("../../../interop/protobuf/mod.ts"), "message">
   & Pick<typeof import("../../../runtime/broker/broker.ts"), "RefusedMessage">
   & Pick<typeof import("../../../runtime/broker/memory.ts"), "createMemoryBroker">
   & Pick<typeof import("../../../testing/replay.ts"), "replay">
@@ -51,7 +51,7 @@ export type Release =
   };
 
 const MODULES = [
-  "protobuf/mod.ts",
+  "interop/protobuf/mod.ts",
   "testing/replay.ts",
   "toolkit/cli/main.ts",
   "runtime/broker/broker.ts",

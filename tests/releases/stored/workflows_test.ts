@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../../mod.ts";
-import { fromBase64 } from "../../../runtime/util/bytes.ts";
+import { fromBase64 } from "../../../runtime/base/util/bytes.ts";
 import { DAY, WorkflowWorld } from "../../support/worlds/workflow_world.ts";
 
 /** When the entries were written. */

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import plugin from "../../../os/store/drivers/deno/deno.ts";
+import plugin from "../../../engines/denokv/store/deno.ts";
 import { byUtf8, type Kv } from "../../../os/store/kv.ts";
 import type {
   DenoKvAtomic,
@@ -14,10 +14,10 @@ import type {
   DenoKvStore,
   ExpiringDenoKvAtomic,
   FullDenoKv,
-} from "../../../runtime/system/kv_store.ts";
-import { SILENT } from "../../../runtime/system/log.ts";
-import { seeded } from "../../../runtime/system/random.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+} from "../../../runtime/base/system/kv_store.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { CallQueue } from "../../../runtime/server/overload/call_queue.ts";
 import type { IncomingCall } from "../../../runtime/transport/transport.ts";
 

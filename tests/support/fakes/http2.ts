@@ -1,7 +1,7 @@
 /** A scripted peer for tests of HTTP/2: it writes raw frames, and records those of the connection under test. */
 
-import type { Http2Options } from "../../../runtime/http2/connection.ts";
-import { sizeOfList } from "../../../runtime/http2/fields.ts";
+import type { Http2Options } from "../../../runtime/base/http/http2/connection.ts";
+import { sizeOfList } from "../../../runtime/base/http/http2/fields.ts";
 import {
   Flag,
   Frame,
@@ -9,11 +9,11 @@ import {
   PREFACE,
   readUint32,
   writeUint32,
-} from "../../../runtime/http2/frames.ts";
-import { HpackEncoder } from "../../../runtime/http2/hpack.ts";
-import { type Http2Limits, http2Limits } from "../../../runtime/http2/limits.ts";
-import type { ByteSocket, ByteSocketEvents } from "../../../runtime/system/host.ts";
-import { concat, EMPTY, hasAt } from "../../../runtime/util/bytes.ts";
+} from "../../../runtime/base/http/http2/frames.ts";
+import { HpackEncoder } from "../../../runtime/base/http/http2/hpack.ts";
+import { type Http2Limits, http2Limits } from "../../../runtime/base/http/http2/limits.ts";
+import type { ByteSocket, ByteSocketEvents } from "../../../runtime/base/http/host.ts";
+import { concat, EMPTY, hasAt } from "../../../runtime/base/util/bytes.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 
 export const REQUEST = { ":method": "POST", ":scheme": "http", ":path": "/echo.Echo/Echo" };

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { FileInfo, Files } from "../../../runtime/system/platform.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { FileInfo, Files } from "../../../runtime/base/system/platform.ts";
 
 interface Item {
   data: Uint8Array | undefined;

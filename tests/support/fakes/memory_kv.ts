@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Clock } from "../../../runtime/system/clock.ts";
-import type { DenoKvEntry, DenoKvKey, DenoKvStore } from "../../../runtime/system/kv_store.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { DenoKvEntry, DenoKvKey, DenoKvStore } from "../../../runtime/base/system/kv_store.ts";
 
 interface Item extends DenoKvEntry {
   readonly expires: number;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Random, seeded } from "../../../runtime/system/random.ts";
+import { type Random, seeded } from "../../../runtime/base/system/random.ts";
 import { ModelNode, steady } from "./event_loop.ts";
 
 /** How long the calls arrive, in ms. */

@@ -5,7 +5,7 @@
  */
 
 import type { Backend, Swap, Versioned } from "../../../os/store/versioned.ts";
-import { PushIterator } from "../../../runtime/util/push_iterator.ts";
+import { PushIterator } from "../../../runtime/base/util/push_iterator.ts";
 
 /** The backend. Its scans ignore the prefix, as the interface allows. */
 export class PlayedBackend implements Backend {

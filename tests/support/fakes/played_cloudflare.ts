@@ -1,10 +1,10 @@
 /** Cloudflare's queues and Durable Objects on a virtual clock, for what miniflare cannot show: hours, and failures. */
 import { openSqlite } from "../../../adapters/machine/sqlite.ts";
-import { system } from "../../../edge.ts";
-import { cloudflare, type CloudflareWorker } from "../../../os/cloudflare/mod.ts";
-import type { Timer } from "../../../runtime/system/clock.ts";
-import type { SqlDatabase, SqlValue } from "../../../runtime/system/database.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
+import { system } from "../../../edge/mod.ts";
+import { cloudflare, type CloudflareWorker } from "../../../edge/cloudflare/mod.ts";
+import type { Timer } from "../../../runtime/base/system/clock.ts";
+import type { SqlDatabase, SqlValue } from "../../../runtime/base/system/database.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { recordedLog, SteppedClock } from "../stepped_time.ts";
 
 export const OPERATOR_TOKEN = "the token of the operator";

@@ -8,8 +8,8 @@ import { connect, type Mesh, type MeshOptions, MuonError } from "../../../mod.ts
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
 import type { Kv, KvAbilities, KvStep } from "../../../os/store/kv.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { LogFields } from "../../../runtime/system/log.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import type { LogFields } from "../../../runtime/base/log/log.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
 import { inMemory } from "../../../testing/in_memory.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { stores } from "../../../os/kv/stores.ts";

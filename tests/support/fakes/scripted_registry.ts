@@ -4,8 +4,8 @@
  * @module
  */
 
-import { PushIterator } from "../../../runtime/util/push_iterator.ts";
-import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { PushIterator } from "../../../runtime/base/util/push_iterator.ts";
+import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "../../../runtime/registry/registry.ts";
 
 /** A registry whose watches a test feeds and cuts, and which notes what is registered. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { PublishOptions } from "../../../runtime/model/call.ts";
+import type { PublishOptions } from "../../../runtime/base/model/call.ts";
 import { z } from "zod";
 import { MuonError, topic } from "../../../mod.ts";
 import { event, kv } from "../../../os/mod.ts";

@@ -11,7 +11,7 @@ import { Method, MuonError, Service } from "../../../mod.ts";
 import { Every, kv } from "../../../os/mod.ts";
 import type { Candidate, Registry, ServiceRecord, Status } from "../../../plugin.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
-import { EDGE_NODE } from "../../../runtime/system/edge_key.ts";
+import { EDGE_NODE } from "../../../runtime/base/system/edge_key.ts";
 import { VirtualFiles } from "../../../testing.ts";
 import { registerDeadNode, testServiceOf } from "../../../testing/conformance/part.ts";
 import { until } from "../../../testing/conformance/real_time.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { createService, type Resource } from "../../../mod.ts";
 import { outbox } from "../../../os/mod.ts";
-import { lineLogger } from "../../../runtime/system/log.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 

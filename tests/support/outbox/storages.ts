@@ -12,7 +12,7 @@ import type { Outbox } from "../../../os/outbox/outbox.ts";
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
 import type { Kv, KvAbilities, KvStep } from "../../../os/store/kv.ts";
 import { definePlugin } from "../../../plugin.ts";
-import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { createVirtualSystem, type VirtualClock } from "../../../testing.ts";
 import type { Storage } from "./world.ts";
 

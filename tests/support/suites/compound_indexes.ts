@@ -15,9 +15,9 @@ import type { Db } from "../../../os/store/db.ts";
 import { searchEntries } from "../../../os/store/memory_search.ts";
 import { type AnyQuery, compileQuery, cursorPositionOf } from "../../../os/store/query.ts";
 import { addIndex } from "../../../os/store/query_abilities.ts";
-import { lineLogger } from "../../../runtime/system/log.ts";
-import type { System } from "../../../runtime/system/platform.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
+import type { System } from "../../../runtime/base/system/platform.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { withStore } from "../stores.ts";
 

@@ -12,7 +12,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { seeded } from "../../../runtime/system/random.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
 import { realLimit, until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
 import { ROOT, RUNTIMES } from "../../../tools/runtimes.ts";

@@ -13,7 +13,7 @@ import { table } from "../../../os/mod.ts";
 import type { Db } from "../../../os/store/db.ts";
 import type { KvStep } from "../../../os/store/kv.ts";
 import { PAGE_BYTES } from "../../../os/store/ranges.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { testDb } from "../../../testing/conformance/db.ts";
 import { realLimit, until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";

@@ -1,14 +1,14 @@
 /** Fuzzes HTTP/2. An input is one frame for a connection, or one block for the HPACK decoder. A seed repeats a run. */
 
 import assert from "node:assert/strict";
-import { ClientConnection } from "../../../runtime/http2/client_connection.ts";
-import type { Http2Connection } from "../../../runtime/http2/connection.ts";
-import { ConnectionError, ErrorCode } from "../../../runtime/http2/errors.ts";
-import { sizeOfList } from "../../../runtime/http2/fields.ts";
-import { Flag, Frame, PREFACE } from "../../../runtime/http2/frames.ts";
-import { HpackDecoder, MAX_FIELDS } from "../../../runtime/http2/hpack.ts";
-import { ServerConnection } from "../../../runtime/http2/server_connection.ts";
-import type { HttpStream } from "../../../runtime/system/host.ts";
+import { ClientConnection } from "../../../runtime/base/http/http2/client_connection.ts";
+import type { Http2Connection } from "../../../runtime/base/http/http2/connection.ts";
+import { ConnectionError, ErrorCode } from "../../../runtime/base/http/http2/errors.ts";
+import { sizeOfList } from "../../../runtime/base/http/http2/fields.ts";
+import { Flag, Frame, PREFACE } from "../../../runtime/base/http/http2/frames.ts";
+import { HpackDecoder, MAX_FIELDS } from "../../../runtime/base/http/http2/hpack.ts";
+import { ServerConnection } from "../../../runtime/base/http/http2/server_connection.ts";
+import type { HttpStream } from "../../../runtime/base/http/host.ts";
 import { block, frame, REQUEST, ScriptedPeer, setting, uint32s } from "../fakes/http2.ts";
 
 /** Small limits, so that short inputs reach them. */

@@ -12,7 +12,7 @@ import { table } from "../../../os/mod.ts";
 import type { Db } from "../../../os/store/db.ts";
 import { searchEntries } from "../../../os/store/memory_search.ts";
 import { type AnyQuery, compileQuery } from "../../../os/store/query.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { withStore } from "../stores.ts";
 
 const INDEX = ["customer", "created", "status"];

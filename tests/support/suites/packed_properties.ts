@@ -11,9 +11,9 @@ import { json } from "../../../runtime/codec/json.ts";
 import { JSON_OUTPUT_MARK, PACKED_MARK } from "../../../runtime/codec/packed/format.ts";
 import { JsonOutput } from "../../../runtime/codec/packed/json_output.ts";
 import { createPacker } from "../../../runtime/codec/packed/packed.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
-import { below, seeded } from "../../../runtime/system/random.ts";
-import { looseText, toHex } from "../../../runtime/util/bytes.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { below, seeded } from "../../../runtime/base/system/random.ts";
+import { looseText, toHex } from "../../../runtime/base/util/bytes.ts";
 import { hasBrokenKeys, pick, randomValue } from "../random_values.ts";
 
 /** Plain CBOR, with which packed CBOR is compared. */

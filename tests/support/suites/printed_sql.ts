@@ -10,7 +10,7 @@ import { createPool } from "mysql2/promise";
 import { z } from "zod";
 import { createService, type Mesh, type MeshOptions, topic } from "../../../mod.ts";
 import { kv, outbox } from "../../../os/mod.ts";
-import { lineLogger } from "../../../runtime/system/log.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";

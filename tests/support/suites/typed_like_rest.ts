@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { z } from "zod";
 import { type Context, Method, Service } from "../../../mod.ts";
-import { seeded } from "../../../runtime/system/random.ts";
+import { seeded } from "../../../runtime/base/system/random.ts";
 import { createClient } from "../../../web/client/mod.ts";
 
 const Input = z.object({

@@ -15,7 +15,7 @@ import { connect, createService } from "../../../mod.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { type Db, duplicateField, table } from "../../../os/mod.ts";
 import type { KvStep } from "../../../os/store/kv.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import type { Io } from "../../../toolkit/cli/command.ts";
 import { main } from "../../../toolkit/cli/main.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { KvEntry, KvStep } from "../../../os/store/kv.ts";
 import { encode } from "../../../os/workflow/replay/journal_entries.ts";
 import { WorkflowKeys } from "../../../os/workflow/store/keys.ts";
-import { looseText, utf8 } from "../../../runtime/util/bytes.ts";
+import { looseText, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { backupSource } from "../../../toolkit/store/backup_file.ts";
 import type { ownerOf } from "../worlds/admin_world.ts";
 

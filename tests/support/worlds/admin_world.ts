@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect, system } from "../../../mod.ts";
-import { withAdmin } from "../../../os/cloudflare/mod.ts";
-import { WorkerConnection } from "../../../runtime/service/worker/connection.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { withAdmin } from "../../../edge/cloudflare/mod.ts";
+import { WorkerConnection } from "../../../edge/cloudflare/remote/connection.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { runMuon, startMuon } from "../command.ts";
 import { PlayedCloudflare } from "../fakes/played_cloudflare.ts";
 

@@ -4,18 +4,18 @@
  * @module
  */
 
-import sqlite from "../../../runtime/broker/sqlite/sqlite.ts";
+import sqlite from "../../../engines/sqlite/broker/sqlite.ts";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, request, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Edge } from "../../../edge.ts";
+import type { Edge } from "../../../edge/mod.ts";
 import { createService, type Service, type ServiceOptions } from "../../../mod.ts";
 import { auth, osCredentials } from "../../../os/mod.ts";
 import { type OsPart, serveOs } from "../../../os/services.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";
-import { lineLogger, SILENT } from "../../../runtime/system/log.ts";
+import { lineLogger, SILENT } from "../../../runtime/base/log/log.ts";
 import { ownSystem } from "../own_adapter.ts";
 
 /** The secret of the edge. */

@@ -9,7 +9,7 @@ import type { createService, ServiceOptions } from "../../../mod.ts";
 import { type Kv, limit, type SharedLimitOptions } from "../../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
 import { definePlugin, type System } from "../../../plugin.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { AuthWorld } from "./auth_world.ts";
 
 type Service = ReturnType<typeof createService>;

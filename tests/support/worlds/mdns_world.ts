@@ -6,12 +6,12 @@
 
 import assert from "node:assert/strict";
 import { deflateSync, inflateSync } from "node:zlib";
-import { lineLogger } from "../../../runtime/system/log.ts";
-import type { DatagramSource } from "../../../runtime/system/platform.ts";
-import { decodeDns, type DnsMessage, encodeDns } from "../../../runtime/util/dns_message.ts";
-import { GROUP } from "../../../runtime/registry/mdns/form.ts";
-import { createMdnsRegistry, type MdnsRegistryOptions } from "../../../runtime/registry/mdns/mdns.ts";
-import type { Zlib } from "../../../runtime/registry/mdns/payload.ts";
+import { lineLogger } from "../../../runtime/base/log/log.ts";
+import type { DatagramSource } from "../../../runtime/base/system/platform.ts";
+import { decodeDns, type DnsMessage, encodeDns } from "../../../runtime/base/util/dns_message.ts";
+import { GROUP } from "../../../interop/go_micro/mdns/form.ts";
+import { createMdnsRegistry, type MdnsRegistryOptions } from "../../../interop/go_micro/mdns/mdns.ts";
+import type { Zlib } from "../../../interop/go_micro/mdns/payload.ts";
 import type { Registry, RegistryEvent } from "../../../runtime/registry/registry.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { VirtualNetwork } from "../../../testing/virtual_network.ts";

@@ -6,9 +6,9 @@
 
 import * as frames from "../../../runtime/transport/muon_v1/frames.ts";
 import { Writer } from "../../../runtime/transport/muon_v1/writer.ts";
-import type { MuonError } from "../../../runtime/model/errors.ts";
-import { Metadata } from "../../../runtime/model/metadata.ts";
-import { TimerWheel } from "../../../runtime/util/timer_wheel.ts";
+import type { MuonError } from "../../../runtime/base/model/errors.ts";
+import { Metadata } from "../../../runtime/base/model/metadata.ts";
+import { TimerWheel } from "../../../runtime/base/util/timer_wheel.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import type {
   CallHandle,

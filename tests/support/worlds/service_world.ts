@@ -12,7 +12,7 @@ import {
   type ServiceDefinition,
   type ServiceOptions,
 } from "../../../mod.ts";
-import { jsonLogger } from "../../../runtime/system/log.ts";
+import { jsonLogger } from "../../../runtime/base/log/log.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";

@@ -9,7 +9,7 @@ import { Swim } from "../../../runtime/registry/gossip/swim/swim.ts";
 import { DEFAULT_SWIM_TUNING, type Tuning } from "../../../runtime/registry/gossip/swim/tuning.ts";
 import { Envelope } from "../../../runtime/registry/gossip/wire/envelope.ts";
 import { GossipPort } from "../../../runtime/registry/gossip/wire/port.ts";
-import { SILENT } from "../../../runtime/system/log.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
 import { simulate, type SimulatedProcess, type Simulation } from "../../../testing.ts";
 
 /** A simulated ring. */

@@ -25,7 +25,7 @@ import {
 import { decodeRunRecord, encodeRunRecord, type RunRecord } from "../../../os/workflow/store/run_record.ts";
 import type { WorkflowScheduler } from "../../../os/workflow/workflow.ts";
 import { definePlugin, type PluginContext } from "../../../plugin.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { AuthWorld } from "./auth_world.ts";
 import {
   momentOfPosition,

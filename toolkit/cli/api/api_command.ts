@@ -4,8 +4,8 @@
  * @module
  */
 
-import { ErrorReports, REPORT_TIMEOUT } from "../../../runtime/system/error_reports.ts";
-import { API_HANDOVER_VARIABLE } from "../../../runtime/system/under_dev.ts";
+import { ErrorReports, REPORT_TIMEOUT } from "../../../runtime/base/log/error_reports.ts";
+import { API_HANDOVER_VARIABLE } from "../../../runtime/base/system/under_dev.ts";
 import { patternMatchesAnyRecord } from "../../../web/routing/exposure.ts";
 import type { Gateway } from "../../../web/gateway/gateway.ts";
 import type { Routes } from "../../../web/routing/routes.ts";

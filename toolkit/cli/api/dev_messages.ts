@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { RecordedRequest } from "../../../runtime/model/span.ts";
+import type { RecordedRequest } from "../../../runtime/base/model/span.ts";
 
 /**
  * The prefix of each output line that carries a {@link GatewayDevMessage}. It separates these lines from those that the

@@ -17,9 +17,9 @@ import {
 import { deadlineIn } from "../../../runtime/mesh/phases.ts";
 import { runStopHooks } from "../../../runtime/service/hooks.ts";
 import { type HotRun, replaceEarlierRuns } from "../../../runtime/service/hot_runs.ts";
-import type { ModuleLoading } from "../../../runtime/system/platform.ts";
-import { checkWeb, type Web } from "../../../runtime/rest/web.ts";
-import { withoutNull } from "../../../runtime/util/without_null.ts";
+import type { ModuleLoading } from "../../../runtime/base/system/platform.ts";
+import { checkWeb, type Web } from "../../../runtime/service/web.ts";
+import { withoutNull } from "../../../runtime/base/util/without_null.ts";
 import { asksForHelp } from "../../../runtime/config/command_line.ts";
 import { type CommandLine, meshFlagsHelpText } from "../../process/command_line.ts";
 import { reportFailure, runCommandEntry } from "../run_command.ts";

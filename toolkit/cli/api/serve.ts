@@ -4,22 +4,22 @@
  * @module
  */
 
-import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import { isLoopback, parseAddress } from "../../../runtime/base/system/host_port.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { type Limits, limitsOf } from "../../../runtime/model/policy.ts";
-import type { RecordedRequest } from "../../../runtime/model/span.ts";
-import type { Web } from "../../../runtime/rest/web.ts";
-import { checkNativeServer } from "../../../runtime/system/native_server.ts";
-import { createScopeRunner, scoped, type WithScope } from "../../../runtime/system/scopes.ts";
+import { type Limits, limitsOf } from "../../../runtime/base/model/policy.ts";
+import type { RecordedRequest } from "../../../runtime/base/model/span.ts";
+import type { Web } from "../../../runtime/service/web.ts";
+import { checkNativeServer } from "../../../runtime/base/http/native_server.ts";
+import { createScopeRunner, scoped, type WithScope } from "../../../runtime/base/system/scopes.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { type Gateway, openGateway } from "../../../web/gateway/gateway.ts";
 import { rpc } from "../../../web/handlers/rpc.ts";
 import { seedPaths } from "../../../web/handlers/seed_paths.ts";
 import { createRouteNamer } from "../../../web/gateway/route_name.ts";
-import { parseOrigin } from "../../../runtime/system/cors.ts";
+import { parseOrigin } from "../../../runtime/base/http/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps } from "../../serving/ops.ts";
 import { createApiAuthorizer } from "../auth_flags.ts";

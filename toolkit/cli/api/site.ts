@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Web } from "../../../runtime/rest/web.ts";
-import { isGetOrHead } from "../../../runtime/rest/body.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
+import type { Web } from "../../../runtime/service/web.ts";
+import { isGetOrHead } from "../../../web/rest/body.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { typedCalls } from "../../../web/handlers/typed_calls.ts";
 import { docsPage } from "../../../web/openapi/docs_page.ts";
 import { openApiDocument } from "../../../web/openapi/openapi.ts";

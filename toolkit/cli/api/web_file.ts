@@ -5,9 +5,9 @@
  */
 
 import { resolve } from "node:path";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { Web } from "../../../runtime/rest/web.ts";
-import type { Platform } from "../../../runtime/system/platform.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { Web } from "../../../runtime/service/web.ts";
+import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { CommandError, wrongUse } from "../command.ts";
 
 /**

@@ -1,7 +1,7 @@
 /** Finds the breaking changes and the warnings that `muon check` reports for a pair of versions. */
 import type { Stats } from "../../../runtime/server/debug.ts";
 import { breakingChanges, type EndpointDescription } from "../../../plugin.ts";
-import { type DataChange, dataChanges } from "../../../runtime/model/schema/data_changes.ts";
+import { type DataChange, dataChanges } from "../../../runtime/base/schema/data_changes.ts";
 import { isVoid, type Schema } from "../../../web/openapi/json_schema.ts";
 import { readStats } from "../../dashboard/stats.ts";
 import type { Io } from "../command.ts";

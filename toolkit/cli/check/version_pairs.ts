@@ -1,6 +1,6 @@
 /** Finds the old and new versions of services that `muon check` compares. */
 import { isDeepStrictEqual } from "node:util";
-import { processKey, registeredNodesOf } from "../../../os/nodes/registered_nodes.ts";
+import { processKey, registeredNodesOf } from "../../../os/shared/registered_nodes.ts";
 import type { Description } from "../../../runtime/server/debug.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";

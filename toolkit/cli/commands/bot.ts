@@ -1,5 +1,5 @@
 /** `muon bot` */
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { OwnFlags } from "../../../plugin.ts";
 import { Bot, BOT_NAMESPACE } from "../../bot/bot.ts";

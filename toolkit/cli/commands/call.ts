@@ -1,14 +1,14 @@
 /** `muon call`, which also has the aliases `query` and `stream`. */
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { formatDecision } from "../../../runtime/selector/decision.ts";
-import { redact } from "../../../runtime/system/redact.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
+import { redact } from "../../../runtime/base/log/redact.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { Mesh } from "../../../mod.ts";
 import { isOsService, WARNING_HEADER } from "../../../os/auth/auth.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";
 import type { Decision, EndpointDescription, ValueRecord, Weight } from "../../../plugin.ts";
-import { withNativeTypes } from "../../../runtime/model/schema/json_input.ts";
-import { Shape } from "../../../runtime/model/schema/json_shape.ts";
+import { withNativeTypes } from "../../../runtime/base/schema/json_input.ts";
+import { Shape } from "../../../runtime/base/schema/json_shape.ts";
 import { describeAt } from "../../inspect/describe_record.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readStreamInputItems } from "../input.ts";

@@ -1,5 +1,5 @@
 /** `muon completion` */
-import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
+import { BROKER_SERVICE } from "../../../runtime/base/model/record/record.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { type ArgumentKind, COMMON_FLAGS, defineCommand, wrongUse } from "../command.ts";
 import { COMMANDS, findCommand } from "../commands.ts";

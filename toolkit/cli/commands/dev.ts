@@ -2,7 +2,7 @@
 import { relative } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import { isLoopback, parseAddress } from "../../../runtime/base/system/host_port.ts";
 import { dashboardAccess, WEB_TOKEN_FLAG } from "../../dashboard/token.ts";
 import { checked, defineCommand, type Io, untilInterrupted, wrongUse } from "../command.ts";
 import { findEntries, NAME_ENTRIES_ADVICE, requireEntries } from "../dev/entries.ts";

@@ -1,6 +1,6 @@
 /** `muon doctor` */
 import type { ServiceRecord } from "../../../plugin.ts";
-import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
+import { hasProtocol } from "../../../runtime/base/model/record/foreign_nodes.ts";
 import { readStats } from "../../dashboard/stats.ts";
 import { registryFailureFinding } from "../check_records.ts";
 import { CHECKS } from "../checks.ts";

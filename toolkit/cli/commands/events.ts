@@ -1,8 +1,8 @@
 /** `muon events` */
 import { brokerOf } from "../../../runtime/broker/routes.ts";
-import type { LetterList } from "../../../runtime/model/event.ts";
+import type { LetterList } from "../../../runtime/base/model/event.ts";
 import type { Stats } from "../../../runtime/server/debug.ts";
-import { processesOf } from "../../../os/nodes/registered_nodes.ts";
+import { processesOf } from "../../../os/shared/registered_nodes.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { type Backlog, readBacklog } from "../../inspect/backlog.ts";
 import { mergeUnreadBrokers } from "../../inspect/brokers.ts";

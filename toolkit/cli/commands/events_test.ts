@@ -9,7 +9,7 @@ import { definePlugin } from "../../../plugin.ts";
 import { system } from "../../../preset.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
 import { LetterNotRemoved } from "../../../runtime/broker/stored_letters.ts";
-import { EngineError } from "../../../runtime/engine_support/errors.ts";
+import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { runMuon } from "../../../tests/support/command.ts";
 

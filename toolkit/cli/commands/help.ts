@@ -1,5 +1,5 @@
 /** `muon help` */
-import { nearest } from "../../../runtime/util/suggest.ts";
+import { nearest } from "../../../runtime/base/util/suggest.ts";
 import { meshFlagsHelpText } from "../../process/command_line.ts";
 import {
   type Command,

@@ -1,9 +1,9 @@
 /** `muon job` */
 import { MuonError } from "../../../mod.ts";
-import { callAsOwner } from "../../../os/nodes/owner_call.ts";
-import { lacksEndpoint, registeredNodesOf } from "../../../os/nodes/registered_nodes.ts";
-import type { JobResult } from "../../../runtime/model/job.ts";
-import { isReady } from "../../../runtime/model/record/readiness.ts";
+import { callAsOwner } from "../../../os/shared/owner_call.ts";
+import { lacksEndpoint, registeredNodesOf } from "../../../os/shared/registered_nodes.ts";
+import type { JobResult } from "../../../runtime/base/model/job.ts";
+import { isReady } from "../../../runtime/base/model/record/readiness.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";

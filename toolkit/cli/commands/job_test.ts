@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { createService, Service } from "../../../mod.ts";
 import { Every } from "../../../os/mod.ts";
 import { createMemoryRegistry } from "../../../runtime/registry/memory.ts";
-import { SILENT } from "../../../runtime/system/log.ts";
+import { SILENT } from "../../../runtime/base/log/log.ts";
 import { createVirtualSystem, inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { runMuon } from "../../../tests/support/command.ts";

@@ -1,5 +1,5 @@
 /** `muon list` */
-import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
+import { BROKER_SERVICE } from "../../../runtime/base/model/record/record.ts";
 import type { Registry } from "../../../plugin.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";

@@ -1,10 +1,10 @@
 /** `muon logs` */
 import { matchesLogQuery } from "../../../os/log/nodes.ts";
-import { followLines } from "../../../os/nodes/follow_lines.ts";
-import { processKey, registeredNodesOf } from "../../../os/nodes/registered_nodes.ts";
-import { linesOf, type NodeLine } from "../../../os/nodes/recordings.ts";
+import { followLines } from "../../../os/shared/follow_lines.ts";
+import { processKey, registeredNodesOf } from "../../../os/shared/registered_nodes.ts";
+import { linesOf, type NodeLine } from "../../../os/shared/recordings.ts";
 import type { Node, Registry, ServiceRecord } from "../../../plugin.ts";
-import { LOG_LEVELS } from "../../../runtime/system/logger.ts";
+import { LOG_LEVELS } from "../../../runtime/base/log/logger.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { nodeAccessOf, readRecordings, reportUnreadNodes } from "../recordings.ts";

@@ -1,5 +1,5 @@
 /** `muon mcp` */
-import { iterateUntil } from "../../../runtime/util/async.ts";
+import { iterateUntil } from "../../../runtime/base/util/async.ts";
 import type { Registry } from "../../../plugin.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { Catalog } from "../../../web/gateway/catalog.ts";

@@ -1,8 +1,8 @@
 /** `muon new` */
 import { mkdir, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { checkServiceName } from "../../../runtime/model/definition.ts";
-import { describeFileError } from "../../../runtime/system/file_error.ts";
+import { checkServiceName } from "../../../runtime/base/model/definition.ts";
+import { describeFileError } from "../../../runtime/base/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { withDrizzle } from "../drizzle_project/project.ts";
 import { writeNote } from "../errors.ts";

@@ -1,6 +1,6 @@
 /** `muon os` */
 import { SERVICE_DEFAULTS } from "../../../runtime/config/options.ts";
-import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import { isLoopback, parseAddress } from "../../../runtime/base/system/host_port.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { Service } from "../../../mod.ts";
 import { OS_PARTS, type OsPart, serveDiscoveryReader, serveOs } from "../../../os/services.ts";

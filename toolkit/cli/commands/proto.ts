@@ -2,7 +2,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import type { ProtoSource } from "../../../runtime/protobuf/print.ts";
+import type { ProtoSource } from "../../../interop/protobuf/derived/print.ts";
 import { BUF_PROBLEMS_EXIT_CODE, runBuf } from "../../codegen/buf.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";

@@ -1,11 +1,11 @@
 /** `muon sidecar` */
 import { SERVICE_DEFAULTS } from "../../../runtime/config/options.ts";
-import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import { isLoopback, parseAddress } from "../../../runtime/base/system/host_port.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { MuonError } from "../../../mod.ts";
 import { routedIfStored } from "../../../os/router/for_tools.ts";
 import { sleep } from "../../../plugin.ts";
-import { parseOrigin } from "../../../runtime/system/cors.ts";
+import { parseOrigin } from "../../../runtime/base/http/cors.ts";
 import { Catalog } from "../../../web/gateway/catalog.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";

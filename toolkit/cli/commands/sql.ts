@@ -121,8 +121,8 @@ async function sqlOf(
     }
     case "sqlite":
       return componentName === "store"
-        ? (await import("../../../os/store/drivers/sqlite/table.ts")).CREATE_FILE_TABLES_SQL
-        : (await import("../../../runtime/broker/sqlite/schema.ts")).EVENTS_FILE_SQL;
+        ? (await import("../../../engines/sqlite/store/table.ts")).CREATE_FILE_TABLES_SQL
+        : (await import("../../../engines/sqlite/broker/schema.ts")).EVENTS_FILE_SQL;
   }
 }
 

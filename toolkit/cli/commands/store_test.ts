@@ -7,8 +7,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { system } from "../../../mod.ts";
-import { SqliteKv } from "../../../os/store/drivers/sqlite/sqlite.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { SqliteKv } from "../../../engines/sqlite/store/sqlite.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { main } from "../main.ts";
 import { NEEDS_POSIX } from "../../../tests/support/systems.ts";
 

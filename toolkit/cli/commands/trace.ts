@@ -1,7 +1,7 @@
 /** `muon trace` */
-import type { RecordedLine, Span } from "../../../runtime/model/span.ts";
-import type { RegisteredNode } from "../../../os/nodes/registered_nodes.ts";
-import { linesOf, type NodeSpan, spansOf } from "../../../os/nodes/recordings.ts";
+import type { RecordedLine, Span } from "../../../runtime/base/model/span.ts";
+import type { RegisteredNode } from "../../../os/shared/registered_nodes.ts";
+import { linesOf, type NodeSpan, spansOf } from "../../../os/shared/recordings.ts";
 import type { Node } from "../../../plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readRecordings } from "../recordings.ts";

@@ -1,5 +1,5 @@
 /** `muon web` */
-import { parseOrigin } from "../../../runtime/system/cors.ts";
+import { parseOrigin } from "../../../runtime/base/http/cors.ts";
 import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { MeshMonitor } from "../../dashboard/monitor.ts";

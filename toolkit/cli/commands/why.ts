@@ -1,7 +1,7 @@
 /** `muon why` */
 import type { Decision } from "../../../mod.ts";
-import { callAsOwner } from "../../../os/nodes/owner_call.ts";
-import { processesOf } from "../../../os/nodes/registered_nodes.ts";
+import { callAsOwner } from "../../../os/shared/owner_call.ts";
+import { processesOf } from "../../../os/shared/registered_nodes.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { findMethod, findService, shortNodeIdsOf } from "../services.ts";
 import { jsonLine } from "../view/json.ts";

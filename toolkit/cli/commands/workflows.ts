@@ -9,7 +9,7 @@ import {
 import { recordedValuesOf } from "../../../os/workflow/inspect/values.ts";
 import { BulkChange } from "../../inspect/bulk_change.ts";
 import { type DeployedWorkflow, WorkflowOperatorClient } from "../../inspect/workflows.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ACTION_PAST_TENSE, changeManyRuns } from "../change_runs.ts";
 import { CommandError, defineCommand, type Io } from "../command.ts";
 import { writeOutput } from "../output_file.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { definitionOf, Method, MuonError, Service, SILENT } from "../../../mod.ts";
 import { once, reportProgress, Workflow, workflows } from "../../../os/mod.ts";
-import { UNLISTED } from "../../../runtime/model/record/foreign_nodes.ts";
+import { UNLISTED } from "../../../runtime/base/model/record/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
 import { VirtualCluster } from "../../../tests/support/worlds/virtual_cluster.ts";

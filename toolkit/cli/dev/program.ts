@@ -9,7 +9,7 @@ import { createRequire } from "node:module";
 import { join, relative, resolve } from "node:path";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
-import { installCommand } from "../../../runtime/system/installer.ts";
+import { installCommand } from "../../../runtime/base/system/installer.ts";
 import { foldersAbove } from "./paths.ts";
 
 /**

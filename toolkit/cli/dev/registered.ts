@@ -5,7 +5,7 @@
  */
 
 import type { Node, Registry } from "../../../plugin.ts";
-import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
+import { BROKER_SERVICE } from "../../../runtime/base/model/record/record.ts";
 
 /**
  * Returns a node that a process has registered, if there is one. `muonProcessId` is muon's id of the process, not its

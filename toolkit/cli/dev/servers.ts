@@ -6,9 +6,9 @@
  */
 
 import { resolve } from "node:path";
-import { errorReason } from "../../../runtime/model/errors.ts";
-import type { RecordedRequest } from "../../../runtime/model/span.ts";
-import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import { errorReason } from "../../../runtime/base/model/errors.ts";
+import type { RecordedRequest } from "../../../runtime/base/model/span.ts";
+import { isLoopback, parseAddress } from "../../../runtime/base/system/host_port.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
 import { MeshMonitor } from "../../dashboard/monitor.ts";

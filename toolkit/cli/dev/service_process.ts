@@ -8,12 +8,12 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import process from "node:process";
 import { isatty } from "node:tty";
-import { TRACE_PAYLOADS } from "../../../runtime/model/span.ts";
-import { PARENT_TERMINAL } from "../../../runtime/system/log.ts";
+import { TRACE_PAYLOADS } from "../../../runtime/base/model/span.ts";
+import { PARENT_TERMINAL } from "../../../runtime/base/log/log.ts";
 import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
 import { type Runtime, RUNTIME_VARIABLES, runtimeArgumentsFor } from "./program.ts";
 import { inheritedVariables } from "./env_files.ts";
-import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
+import { UNDER_DEV } from "../../../runtime/base/system/under_dev.ts";
 import { endWithThisProcess } from "./watchdog.ts";
 
 /** Matches the messages with which muon, the runtimes and their debuggers report that a port is in use. */

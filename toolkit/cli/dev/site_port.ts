@@ -8,7 +8,7 @@
 
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
-import { parseAddress } from "../../../runtime/system/host_port.ts";
+import { parseAddress } from "../../../runtime/base/system/host_port.ts";
 
 const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true } as const;
 

@@ -7,9 +7,9 @@
 
 import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
-import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
-import type { RecordedRequest } from "../../../runtime/model/span.ts";
+import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
+import { messageOf } from "../../../runtime/base/model/errors.ts";
+import type { RecordedRequest } from "../../../runtime/base/model/span.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import type { ApiCommandLine } from "../api/serve.ts";
 import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
@@ -19,7 +19,7 @@ import { muonRuntimeArguments, muonScriptFor } from "./own_command.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
 import { OWN_RUNTIME, type Runtime, runtimeHint } from "./program.ts";
 import { GATEWAY_MESSAGE_PREFIX, type GatewayDevMessage } from "../api/dev_messages.ts";
-import { API_HANDOVER_VARIABLE } from "../../../runtime/system/under_dev.ts";
+import { API_HANDOVER_VARIABLE } from "../../../runtime/base/system/under_dev.ts";
 
 /** Options of {@link SiteProcess}. */
 export interface SiteProcessOptions extends Pick<ProcessOptions, "env" | "runtimeArgs"> {

@@ -8,7 +8,7 @@ import type { Stats } from "node:fs";
 import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { VENDOR_FOLDER } from "../own_package.ts";
-import { isDenied, isMissing } from "../../../runtime/system/system_error.ts";
+import { isDenied, isMissing } from "../../../runtime/base/system/system_error.ts";
 import { unreadableFileError } from "../local_file.ts";
 import { FRONT_END_MARKER_PATTERN } from "./pages.ts";
 

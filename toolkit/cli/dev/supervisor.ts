@@ -8,7 +8,7 @@
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Clock, Registry } from "../../../plugin.ts";
-import { isReady, UNREADY } from "../../../runtime/model/record/readiness.ts";
+import { isReady, UNREADY } from "../../../runtime/base/model/record/readiness.ts";
 import { registryLabelOf } from "../services.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import type { FileRuntimes } from "./file_runtime.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { fnv1a64 } from "../../../runtime/util/fnv.ts";
-import { utf8 } from "../../../runtime/util/bytes.ts";
+import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
+import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { PROJECT_FILE } from "../../../runtime/service/project_namespace.ts";
 import {
   formatBracedList,

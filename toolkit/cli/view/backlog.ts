@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ListedQueue } from "../../../runtime/model/event.ts";
+import type { ListedQueue } from "../../../runtime/base/model/event.ts";
 import type { Backlog } from "../../inspect/backlog.ts";
 import type { Io } from "../command.ts";
 import { formatDuration } from "./duration.ts";

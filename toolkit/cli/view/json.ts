@@ -4,7 +4,7 @@
  * @module
  */
 
-import { toBase64 } from "../../../runtime/util/bytes.ts";
+import { toBase64 } from "../../../runtime/base/util/bytes.ts";
 
 /** The deepest nesting of lists and objects that is shown. The limit ends the output of a value that contains itself. */
 const MAX_DEPTH = 64;

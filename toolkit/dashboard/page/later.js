@@ -11,7 +11,7 @@ import { formatAge } from "./format.js";
 import { html } from "./preact.js";
 import { FoldedText, Table } from "./table.js";
 
-/** @import { LaterList, ListedDelayedEvent } from "../../../runtime/model/event.ts" */
+/** @import { LaterList, ListedDelayedEvent } from "../../../runtime/base/model/event.ts" */
 
 /** The most events that the server lists. */
 const MAX_LISTED_EVENTS = 20;

@@ -13,7 +13,7 @@ import { html, useState } from "./preact.js";
 import { FoldedText, Table } from "./table.js";
 
 /** @import { WaitingEvents } from "../../../runtime/mesh/queue.ts" */
-/** @import { ListedQueue } from "../../../runtime/model/event.ts" */
+/** @import { ListedQueue } from "../../../runtime/base/model/event.ts" */
 /** @typedef {{ topic: string, queue: string }} QueueName */
 
 /** @param {{ queues: readonly ListedQueue[], now: number }} props */

@@ -12,7 +12,7 @@ import { html } from "./preact.js";
 import { withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
 
-/** @import { RecordedRequest } from "../../../runtime/model/span.ts" */
+/** @import { RecordedRequest } from "../../../runtime/base/model/span.ts" */
 /** @import { State } from "./state.js" */
 
 /** The pause between two polls, in ms. It can be short, because the server holds the requests in memory. */

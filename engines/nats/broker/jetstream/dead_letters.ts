@@ -10,8 +10,8 @@ import {
   type LetterStore,
   type StoredLetter,
 } from "../../../../runtime/broker/stored_letters.ts";
-import { MuonError } from "../../../../runtime/model/errors.ts";
-import type { Clock } from "../../../../runtime/system/clock.ts";
+import { MuonError } from "../../../../runtime/base/model/errors.ts";
+import type { Clock } from "../../../../runtime/base/system/clock.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";
 import type { EventMetadataStore, EventMetadataStoreOptions } from "./event_metadata.ts";
 import { readStream } from "./read.ts";

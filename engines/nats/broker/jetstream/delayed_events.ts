@@ -13,9 +13,9 @@ import {
   soonestOf,
 } from "../../../../runtime/broker/scheduled.ts";
 import type { ScheduleStore } from "../../../../runtime/broker/scheduler.ts";
-import { failureOf } from "../../../../runtime/engine_support/errors.ts";
-import type { Clock } from "../../../../runtime/system/clock.ts";
-import { text, utf8 } from "../../../../runtime/util/bytes.ts";
+import { failureOf } from "../../../../runtime/base/system/server_errors.ts";
+import type { Clock } from "../../../../runtime/base/system/clock.ts";
+import { text, utf8 } from "../../../../runtime/base/util/bytes.ts";
 import { JETSTREAM_CODES, type JetStreamApi } from "../../client/jetstream.ts";
 import type { Nats } from "../../client/nats.ts";
 import { checkSize } from "../message.ts";

@@ -6,10 +6,10 @@
  */
 
 import type { Message } from "../../../../runtime/broker/broker.ts";
-import { messageOf } from "../../../../runtime/model/errors.ts";
-import type { Logger } from "../../../../runtime/system/log.ts";
-import { text, utf8 } from "../../../../runtime/util/bytes.ts";
-import { fnv1a64 } from "../../../../runtime/util/fnv.ts";
+import { messageOf } from "../../../../runtime/base/model/errors.ts";
+import type { Logger } from "../../../../runtime/base/log/log.ts";
+import { text, utf8 } from "../../../../runtime/base/util/bytes.ts";
+import { fnv1a64 } from "../../../../runtime/base/util/fnv.ts";
 import type { Nats } from "../../client/nats.ts";
 import { encodeStored, readStored, RESERVED_HEADER_BYTES } from "./stored_message.ts";
 import { isMissing, type JetStream, type Streams } from "./streams.ts";

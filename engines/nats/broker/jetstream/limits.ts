@@ -5,7 +5,7 @@
  */
 
 import type { ConsumerAPI, ConsumerConfig, ConsumerInfo } from "@nats-io/jetstream";
-import { messageOf } from "../../../../runtime/model/errors.ts";
+import { messageOf } from "../../../../runtime/base/model/errors.ts";
 import { JETSTREAM_CODES } from "../../client/jetstream.ts";
 import { hasJetStreamCode } from "./streams.ts";
 

@@ -9,7 +9,7 @@ import type { Msg } from "@nats-io/transport-node";
 import type { ReadFrom } from "../../../../runtime/broker/broker.ts";
 import { ChangeNotifier } from "../../../../runtime/broker/changes.ts";
 import { DEFAULT_BROKER_LEASE, type Member } from "../../../../runtime/broker/member.ts";
-import { sleep } from "../../../../runtime/system/clock.ts";
+import { sleep } from "../../../../runtime/base/system/clock.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";
 import { Puller, type PullerOptions } from "./puller.ts";
 import {

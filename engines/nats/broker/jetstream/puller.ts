@@ -6,8 +6,8 @@
 
 import type { ConsumerInfo } from "@nats-io/jetstream";
 import type { Msg, Subscription } from "@nats-io/transport-node";
-import { type Clock, sleep, type Timer } from "../../../../runtime/system/clock.ts";
-import { utf8 } from "../../../../runtime/util/bytes.ts";
+import { type Clock, sleep, type Timer } from "../../../../runtime/base/system/clock.ts";
+import { utf8 } from "../../../../runtime/base/util/bytes.ts";
 import type { Nats } from "../../client/nats.ts";
 import { IN_TRANSIT_WAIT } from "../../../../runtime/broker/member.ts";
 import { PullSizeEstimator } from "./limits.ts";

@@ -5,7 +5,7 @@
  */
 
 import { type QueueControl, serverRetentionText } from "../../../../runtime/broker/queue_control.ts";
-import { MuonError } from "../../../../runtime/model/errors.ts";
+import { MuonError } from "../../../../runtime/base/model/errors.ts";
 import type { Nats } from "../../client/nats.ts";
 import { type ConsumerLocation, nullIfMissing } from "./queues.ts";
 import { type JetStream, NANOS_PER_MS } from "./streams.ts";

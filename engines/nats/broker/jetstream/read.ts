@@ -5,7 +5,7 @@
  */
 
 import type { ConsumeOptions, Consumer, ConsumerConfig, ConsumerMessages, JsMsg } from "@nats-io/jetstream";
-import type { ReadFrom, ReadOptions } from "../../../../runtime/model/event.ts";
+import type { ReadFrom, ReadOptions } from "../../../../runtime/base/model/event.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";
 import type { Nats } from "../../client/nats.ts";
 import { PULL_BYTES } from "./limits.ts";

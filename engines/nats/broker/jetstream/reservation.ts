@@ -7,9 +7,9 @@
 import type { Msg } from "@nats-io/transport-node";
 import type { Message } from "../../../../runtime/broker/broker.ts";
 import type { Reserved } from "../../../../runtime/broker/member.ts";
-import { isPattern } from "../../../../runtime/model/definition.ts";
-import { messageOf } from "../../../../runtime/model/errors.ts";
-import { utf8 } from "../../../../runtime/util/bytes.ts";
+import { isPattern } from "../../../../runtime/base/model/definition.ts";
+import { messageOf } from "../../../../runtime/base/model/errors.ts";
+import { utf8 } from "../../../../runtime/base/util/bytes.ts";
 import type { Nats } from "../../client/nats.ts";
 import type { JetStreamDeadLetters } from "./dead_letters.ts";
 import type { EventMetadataStore } from "./event_metadata.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { ConsumerInfo, StreamConfig } from "@nats-io/jetstream";
-import type { Clock } from "../../../../runtime/system/clock.ts";
+import type { Clock } from "../../../../runtime/base/system/clock.ts";
 import { type InternalStream, isMissing, isRefusal, type JetStream, NANOS_PER_MS } from "./streams.ts";
 
 /** How long the result of checking the streams' settings is cached for all subscriptions of a process, in ms. */

@@ -6,16 +6,16 @@
 
 import type { JetStreamClient, JetStreamManager, StreamConfig } from "@nats-io/jetstream";
 import { patternCovers } from "../../../../runtime/broker/patterns.ts";
-import { isPattern } from "../../../../runtime/model/definition.ts";
-import { isError, messageOf, MuonError } from "../../../../runtime/model/errors.ts";
-import type { Logger } from "../../../../runtime/system/log.ts";
-import { loadPackage, rethrow } from "../../../../runtime/system/packages.ts";
-import { StartError } from "../../../../runtime/system/start_error.ts";
-import { fromHex, text, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
-import { failureOf } from "../../../../runtime/engine_support/errors.ts";
+import { isPattern } from "../../../../runtime/base/model/definition.ts";
+import { isError, messageOf, MuonError } from "../../../../runtime/base/model/errors.ts";
+import type { Logger } from "../../../../runtime/base/log/log.ts";
+import { loadPackage, rethrow } from "../../../../runtime/base/system/packages.ts";
+import { StartError } from "../../../../runtime/base/system/start_error.ts";
+import { fromHex, text, toHex, utf8 } from "../../../../runtime/base/util/bytes.ts";
+import { failureOf } from "../../../../runtime/base/system/server_errors.ts";
 import { JETSTREAM_CODES, type JetStreamApi } from "../../client/jetstream.ts";
 import { type Nats } from "../../client/nats.ts";
-import { checkFormat, formatMarkerIn } from "../../../../runtime/model/stored_format.ts";
+import { checkFormat, formatMarkerIn } from "../../../../runtime/base/model/stored_format.ts";
 import { subjectPrefixOf } from "../message.ts";
 import { DISK_RETENTION } from "../../../../runtime/broker/retention.ts";
 

@@ -5,8 +5,8 @@
  */
 
 import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
-import type { Clock } from "../../../../runtime/system/clock.ts";
-import type { Logger } from "../../../../runtime/system/log.ts";
+import type { Clock } from "../../../../runtime/base/system/clock.ts";
+import type { Logger } from "../../../../runtime/base/log/log.ts";
 import { oldestUnhandledTimeOf } from "./queues.ts";
 import type { DeliverySource } from "./reservation.ts";
 import { consumerWarnings, type StreamSettingsChecker } from "./settings.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { below, type Random } from "../../../system/random.ts";
+import { below, type Random } from "../../../base/system/random.ts";
 import { MAX_MEMBERS, type MemberInfo, type MemberState } from "../wire/messages.ts";
 
 /** Another member of the gossip ring, as this member sees it. */

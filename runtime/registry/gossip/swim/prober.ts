@@ -4,10 +4,10 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../../system/clock.ts";
-import { isLoopback } from "../../../system/host_port.ts";
-import type { PeerAddress } from "../../../system/peers.ts";
-import { below, type Random } from "../../../system/random.ts";
+import type { Clock, Timer } from "../../../base/system/clock.ts";
+import { isLoopback } from "../../../base/system/host_port.ts";
+import type { PeerAddress } from "../../../base/system/peers.ts";
+import { below, type Random } from "../../../base/system/random.ts";
 import { afterWithReadGrace } from "../timers.ts";
 import type { Accusation, GossipMessage, IndirectPing, MemberInfo, Ping } from "../wire/messages.ts";
 import type { GossipNetwork } from "../wire/port.ts";

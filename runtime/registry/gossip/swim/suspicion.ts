@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../../system/clock.ts";
+import type { Clock, Timer } from "../../../base/system/clock.ts";
 import { afterWithReadGrace } from "../timers.ts";
 import { LAN_CONFIG } from "./tuning.ts";
 

@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { Clock } from "../../../system/clock.ts";
-import type { PeerAddress } from "../../../system/peers.ts";
-import { below, type Random } from "../../../system/random.ts";
+import type { Clock } from "../../../base/system/clock.ts";
+import type { PeerAddress } from "../../../base/system/peers.ts";
+import { below, type Random } from "../../../base/system/random.ts";
 import {
   type Accusation,
   encodeForDatagram,

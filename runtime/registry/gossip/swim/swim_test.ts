@@ -12,7 +12,7 @@ import {
   timeToNotice,
   timeUntil,
 } from "../../../../tests/support/worlds/swim_ring.ts";
-import { EMPTY } from "../../../util/bytes.ts";
+import { EMPTY } from "../../../base/util/bytes.ts";
 import { MAX_MEMBERS } from "../wire/messages.ts";
 import type { Tuning } from "./tuning.ts";
 

@@ -5,10 +5,10 @@
  * @module
  */
 
-import type { Entropy } from "../../../system/entropy.ts";
-import type { Cipher } from "../../../system/peers.ts";
-import { concat, EMPTY, hasAt, utf8 } from "../../../util/bytes.ts";
-import { crc32 } from "../../../util/crc32.ts";
+import type { Entropy } from "../../../base/system/entropy.ts";
+import type { Cipher } from "../../../base/system/peers.ts";
+import { concat, EMPTY, hasAt, utf8 } from "../../../base/util/bytes.ts";
+import { crc32 } from "../../../base/util/crc32.ts";
 import { decompress } from "./lzw.ts";
 import {
   decodeFromDatagram,

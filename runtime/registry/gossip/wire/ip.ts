@@ -5,7 +5,7 @@
  * @module
  */
 
-import { toHex } from "../../../util/bytes.ts";
+import { toHex } from "../../../base/util/bytes.ts";
 
 /** Whether a host is an IP address, and not a name. */
 export function isIp(host: string): boolean {

@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { PeerAddress } from "../../../system/peers.ts";
-import { concat } from "../../../util/bytes.ts";
+import type { PeerAddress } from "../../../base/system/peers.ts";
+import { concat } from "../../../base/util/bytes.ts";
 import { ipBytes, ipText } from "./ip.ts";
 import { type MsgpackFields, readStruct, type Struct, writeStruct } from "./msgpack.ts";
 

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { EMPTY, text, utf8 } from "../../../util/bytes.ts";
+import { EMPTY, text, utf8 } from "../../../base/util/bytes.ts";
 
 /** A map to write, with at most 15 fields. */
 export type Struct = Readonly<Record<string, boolean | number | string | Uint8Array | null>>;

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { messageOf } from "../../../model/errors.ts";
-import type { Clock } from "../../../system/clock.ts";
-import { isLoopback } from "../../../system/host_port.ts";
-import type { Logger } from "../../../system/log.ts";
+import { messageOf } from "../../../base/model/errors.ts";
+import type { Clock } from "../../../base/system/clock.ts";
+import { isLoopback } from "../../../base/system/host_port.ts";
+import type { Logger } from "../../../base/log/log.ts";
 import {
   formatPeer,
   type PeerAddress,
@@ -16,7 +16,7 @@ import {
   type PeerConnectionEvents,
   type PeerPort,
   type Peers,
-} from "../../../system/peers.ts";
+} from "../../../base/system/peers.ts";
 import { type Envelope, MAX_STREAM_BYTES, type StreamReader } from "./envelope.ts";
 import type { GossipMessage } from "./messages.ts";
 

@@ -1,0 +1,147 @@
+/**
+ * Connections of the `mucp` transport. Each call is an HTTP request.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../../runtime/base/model/errors.ts";
+import type { Peer } from "../../../runtime/base/http/host.ts";
+import { Metadata } from "../../../runtime/base/model/metadata.ts";
+import { rejected } from "../../../runtime/base/util/lazy_promise.ts";
+import type { TimerWheel } from "../../../runtime/base/util/timer_wheel.ts";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { RequestRoom } from "../../../runtime/transport/request_room.ts";
+import type {
+  CallHandle,
+  ClientStream,
+  Connection,
+  ReplySink,
+  RequestHeader,
+} from "../../../runtime/transport/transport.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { unimplementedStream } from "./inbound.ts";
+import { OutboundCall, type OutboundHost, type OutboundOptions } from "./outbound.ts";
+
+/** Options of {@link MucpConnection}. */
+export interface MucpConnectionOptions extends OutboundOptions {
+  /** The node that is called. */
+  readonly peer: Peer;
+  /** Counts the open requests of `fetch`. */
+  readonly room: RequestRoom;
+  /** Clock for deadlines. */
+  readonly clock: Clock;
+  /** Timers for deadlines. */
+  readonly wheel: TimerWheel;
+  /** Returns a number for each call, and a stream id that no other call has. */
+  readonly ids: () => { readonly id: string; readonly stream: string };
+}
+
+/**
+ * Calls to one node. `fetch` manages the TCP connections, and uses one for each running call. This connection closes on
+ * request, or when nothing responds at the node's address.
+ */
+export class MucpConnection implements Connection, OutboundHost {
+  readonly contentType = "application/json";
+  readonly peer: Peer;
+  readonly closed: Promise<MuonError | undefined>;
+  readonly options: MucpConnectionOptions;
+  readonly #calls = new Set<OutboundCall>();
+  readonly #close: (why: MuonError | undefined) => void;
+  #accepting = true;
+  #unreachable: MuonError | undefined;
+
+  constructor(options: MucpConnectionOptions) {
+    this.options = options;
+    this.peer = options.peer;
+    const { promise, resolve } = Promise.withResolvers<MuonError | undefined>();
+    this.closed = promise;
+    this.#close = resolve;
+  }
+
+  get inflight(): number {
+    return this.#calls.size;
+  }
+
+  get load(): number {
+    return this.options.room.load;
+  }
+
+  get accepting(): boolean {
+    return this.#accepting;
+  }
+
+  unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
+    const { clock, wheel, ids } = this.options;
+    const call = new OutboundCall(this, head, sink);
+    this.#calls.add(call);
+    this.options.room.open++;
+    if (!this.#accepting) {
+      void Promise.resolve().then(() => call.fail(this.#closedError()));
+      return call;
+    }
+    if (head.timeout > 0) wheel.set(call, clock.now() + head.timeout);
+    call.start(body, ids());
+    return call;
+  }
+
+  open(head: RequestHeader): ClientStream {
+    return new RefusedStream(
+      this.#accepting
+        ? unimplementedStream(head.endpoint).at({ service: head.service, endpoint: head.endpoint })
+        : this.#closedError(),
+    );
+  }
+
+  leave(call: OutboundCall, unreachable: MuonError | undefined): void {
+    this.options.wheel.cancel(call);
+    if (this.#calls.delete(call)) this.options.room.open--;
+    if (unreachable !== undefined) {
+      this.#accepting = false;
+      this.#unreachable = unreachable;
+    }
+    if (!this.#accepting && this.#calls.size === 0) this.#close(this.#unreachable);
+  }
+
+  async drain(signal?: AbortSignal): Promise<void> {
+    this.#accepting = false;
+    if (this.#calls.size === 0) this.#close(undefined);
+    else await untilAborted(this.closed, signal).catch(() => {});
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#accepting = false;
+    for (const call of [...this.#calls]) {
+      call.fail(new MuonError("unavailable", "the connection was closed", { id: "muon.mucp" }));
+    }
+    this.#close(undefined);
+    return Promise.resolve();
+  }
+
+  #closedError(): MuonError {
+    return new MuonError("unavailable", "the connection is closed", { id: "muon.mucp", notProcessed: true });
+  }
+}
+
+/** A stream that fails immediately: this transport does not support streams. */
+class RefusedStream implements ClientStream {
+  readonly header: Promise<Metadata>;
+  readonly trailer: Promise<Metadata>;
+  readonly streaming: Promise<boolean>;
+  readonly messages: AsyncIterable<Uint8Array>;
+  readonly #error: MuonError;
+
+  constructor(error: MuonError) {
+    this.#error = error;
+    const refused = rejected(error);
+    this.header = this.trailer = this.streaming = refused;
+    this.messages = { [Symbol.asyncIterator]: () => ({ next: () => refused }) };
+  }
+
+  send(_body: Uint8Array): Promise<void> {
+    return rejected(this.#error);
+  }
+
+  end(): void {}
+
+  cancel(): void {}
+}
