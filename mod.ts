@@ -196,10 +196,10 @@ export type { Input } from "./runtime/base/schema/input.ts";
 export type { Handler, Interceptor, Invocation } from "./runtime/base/model/interceptor.ts";
 export type { Resource } from "./runtime/base/model/resource.ts";
 export { bind } from "./runtime/base/model/bind.ts";
-export { declared } from "./runtime/server/declared_error.ts";
-export { recheck } from "./runtime/server/rechecks.ts";
+export { declared } from "./runtime/server/server.ts";
+export { recheck } from "./runtime/server/guard.ts";
 export { Metadata } from "./runtime/base/model/metadata.ts";
-export { httpStatusOf as httpStatus } from "./runtime/transport/http/errors.ts";
+export { httpStatusOf as httpStatus } from "./runtime/transport/http_calls.ts";
 
 export type { MeshOptions, ServiceOptions } from "./runtime/config/options.ts";
 export type { Mesh } from "./runtime/mesh/mesh.ts";

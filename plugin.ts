@@ -37,11 +37,12 @@ export type {
   WatchOptions,
 } from "./runtime/registry/registry.ts";
 export {
+  checkDeregistration,
+  checkRegistration,
   createPolledRegistry,
   type PolledBackend,
   type PolledRegistryOptions,
-} from "./runtime/registry/polled.ts";
-export { checkDeregistration, checkRegistration } from "./runtime/registry/registration.ts";
+} from "./runtime/registry/driver.ts";
 export {
   type EndpointRecord,
   type Node,
@@ -52,7 +53,14 @@ export {
 export { mergeRecords } from "./runtime/base/model/record/record_set.ts";
 
 // Brokers.
-export type { ScheduledMessage, ScheduledMessages, ScheduledQuery } from "./runtime/broker/scheduled.ts";
+export {
+  checkSubscribe,
+  type LetterStore,
+  type ScheduledMessage,
+  type ScheduledMessages,
+  type ScheduledQuery,
+  type StoredLetter,
+} from "./runtime/broker/rules.ts";
 export {
   type Broker,
   type BrokerAbilities,
@@ -74,9 +82,15 @@ export {
   verdictOf,
 } from "./runtime/broker/broker.ts";
 export type { QueueControl, WaitingMessage } from "./runtime/broker/queue_control.ts";
-export { checkSubscribe } from "./runtime/broker/delivery_policy.ts";
-export { Consumer, type ConsumerOptions } from "./runtime/broker/consumer.ts";
-export { type BrokerContext, createBroker } from "./runtime/broker/create_broker.ts";
+export {
+  type BrokerContext,
+  Consumer,
+  type ConsumerOptions,
+  createBroker,
+  type Member,
+  type Reserved,
+  type ScheduleStore,
+} from "./runtime/broker/create_broker.ts";
 export type {
   BrokerDriver,
   JoinOptions,
@@ -85,9 +99,6 @@ export type {
   QueueDriver,
   TopicMessage,
 } from "./runtime/broker/driver.ts";
-export type { Member, Reserved } from "./runtime/broker/member.ts";
-export type { ScheduleStore } from "./runtime/broker/scheduler.ts";
-export type { LetterStore, StoredLetter } from "./runtime/broker/stored_letters.ts";
 export type { Receipt } from "./runtime/base/model/call.ts";
 
 // Selectors.

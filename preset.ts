@@ -31,7 +31,7 @@ export const BUILT_IN: BuiltIn = {
       muon: () => import("./runtime/registry/muon/muon.ts"),
       nats: () => import("./engines/nats/registry/nats.ts"),
       zookeeper: () => import("./engines/zookeeper/registry/zookeeper.ts"),
-      memory: () => import("./runtime/registry/memory.ts"),
+      memory: () => import("./runtime/registry/memory/memory.ts"),
     },
     broker: {
       sqlite: () => import("./engines/sqlite/broker/sqlite.ts"),
@@ -44,7 +44,7 @@ export const BUILT_IN: BuiltIn = {
       postgres: () => import("./engines/postgres/broker/postgres.ts"),
       rabbitmq: () => import("./engines/rabbitmq/broker/rabbitmq.ts"),
       redis: () => import("./engines/redis/broker/redis.ts"),
-      memory: () => import("./runtime/broker/memory.ts"),
+      memory: () => import("./runtime/broker/memory/memory.ts"),
     },
     transport: {
       grpc: () => import("./interop/grpc/grpc.ts"),

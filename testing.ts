@@ -21,10 +21,10 @@
 // are loaded with this module.
 import "./runtime/registry/file/file.ts";
 import "./runtime/registry/gossip/gossip.ts";
-import "./runtime/registry/memory.ts";
+import "./runtime/registry/memory/memory.ts";
 import "./interop/go_micro/mdns/mdns.ts";
 import "./runtime/broker/http/http.ts";
-import "./runtime/broker/memory.ts";
+import "./runtime/broker/memory/memory.ts";
 import "./engines/sqlite/broker/sqlite.ts";
 import "./interop/grpc/grpc.ts";
 import "./runtime/transport/http/http.ts";

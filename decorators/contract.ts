@@ -29,7 +29,7 @@ import type {
 } from "./contract_types.ts";
 import { contractOf, validEntriesOf } from "./contract_of.ts";
 import { CALL_OPTIONS, checkCallable, checkEndpointNames, readMethod } from "./endpoint.ts";
-import { missingFieldFinder } from "./missing_fields.ts";
+import { missingFieldFinder } from "./internal/missing_fields.ts";
 import { Problems } from "./problems.ts";
 
 export type { WorkflowContract } from "../runtime/base/model/workflow.ts";

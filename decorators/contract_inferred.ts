@@ -5,7 +5,7 @@
  * @module
  */
 
-export type * from "./shared_inferred.ts";
+export type * from "./internal/shared_inferred.ts";
 export type {
   CallOptions,
   Client,

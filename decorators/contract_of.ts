@@ -12,9 +12,9 @@ import { checkNames } from "../runtime/base/model/policy.ts";
 import { schemaProblem } from "../runtime/base/schema/schema.ts";
 import { WORKFLOW_CONTRACT_OPTIONS } from "../runtime/base/model/workflow.ts";
 import type { MethodContracts, WorkflowContracts } from "./contract_types.ts";
-import type { MissingFieldFinder } from "./missing_fields.ts";
+import type { MissingFieldFinder } from "./internal/missing_fields.ts";
 import type { Problems } from "./problems.ts";
-import { readable } from "./readable.ts";
+import { readable } from "./internal/readable.ts";
 
 /** The fields of a service definition that differ from one contract to another. */
 export interface ContractFields

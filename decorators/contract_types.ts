@@ -12,7 +12,7 @@ import type { Arrived } from "../runtime/base/schema/arrived.ts";
 import type { StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
 import type { WorkflowContract } from "../runtime/base/model/workflow.ts";
 import type { MethodOptions } from "./options.ts";
-import type { RouteFit } from "./route_types.ts";
+import type { RouteFit } from "./internal/route_types.ts";
 import type { Misfit, Parsed, Wire } from "./types.ts";
 
 /** A method of a contract: the options of `@Method`, without `interceptors`. A stream needs `kind`. */

@@ -17,7 +17,7 @@ import { type Interceptor, interceptorsProblem } from "../runtime/base/model/int
 import { schemaProblem } from "../runtime/base/schema/schema.ts";
 import type { MethodOptions } from "./options.ts";
 import { type At, checkStrings, type Problems } from "./problems.ts";
-import { withStreamOptions } from "./stream_options.ts";
+import { withStreamOptions } from "./internal/stream_options.ts";
 
 /** The options of a method that concern its callers, and that a `.proto` file cannot express. */
 export const CALL_OPTIONS = [

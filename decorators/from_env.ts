@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Class, nameOf } from "./reflect.ts";
+import { type Class, nameOf } from "./internal/reflect.ts";
 import { checkTakesNoArguments, definitionOf, scan, type Scanned } from "./scan.ts";
 
 const CREATE_INSTANCE = Symbol.for("muon.edge.create");

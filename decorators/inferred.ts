@@ -5,7 +5,7 @@
  * @module
  */
 
-export type * from "./shared_inferred.ts";
+export type * from "./internal/shared_inferred.ts";
 export type { ServiceOptions as ServiceClassOptions } from "./options.ts";
 export type { Plugin } from "../runtime/plugin/plugin.ts";
 export type { MethodContract } from "./contract_types.ts";
@@ -37,11 +37,9 @@ export type {
   SubscribeOptions,
   Subscription,
 } from "../runtime/broker/broker.ts";
-export type { MemoryDeadLetters } from "../runtime/broker/dead_letters.ts";
-export type { DeliveryPolicy } from "../runtime/broker/delivery_policy.ts";
+export type { Handed, History, Inbox, MemoryDeadLetters } from "../runtime/broker/inbox.ts";
+export type { DeliveryPolicy } from "../runtime/broker/rules.ts";
 export type { HttpPublisherOptions } from "../runtime/broker/http/publisher.ts";
-export type { Inbox } from "../runtime/broker/inbox.ts";
-export type { Handed, History } from "../runtime/broker/inbox_options.ts";
 export type { CodecName, PackingLimits } from "../runtime/codec/codec.ts";
 export type {
   ActionContext,
@@ -79,7 +77,7 @@ export type {
   PluginKinds,
 } from "../runtime/plugin/plugin.ts";
 export type { DenoKvRegistryOptions } from "../runtime/registry/denokv/store.ts";
-export type { RecordHub } from "../runtime/registry/hub.ts";
+export type { RecordHub } from "../runtime/registry/driver.ts";
 export type { Zlib } from "../interop/go_micro/mdns/payload.ts";
 export type { ExpiredRecords, RegisterOptions } from "../runtime/registry/registry.ts";
 export type {
@@ -123,9 +121,8 @@ export type {
   Silence,
   Transport,
 } from "../runtime/transport/transport.ts";
-export type { CallParent } from "../runtime/client/client_core.ts";
+export type { CallParent, CallRepeater, SignalCalls } from "../runtime/client/client.ts";
 export type { Detachment, DetachmentOptions } from "../runtime/client/detachment.ts";
-export type { SignalCalls } from "../runtime/client/signal_calls.ts";
 export type { Codec, Marshal } from "../runtime/codec/codec.ts";
 export type { Values } from "../runtime/base/model/context.ts";
 export type { Attempt, MuonErrorOptions, Where } from "../runtime/base/model/errors.ts";
@@ -157,4 +154,3 @@ export type {
 } from "../runtime/base/http/native_server.ts";
 export type { System } from "../runtime/base/system/platform.ts";
 export type { SiteNeeds, SiteProtocol } from "../runtime/base/http/protocol_router.ts";
-export type { CallRepeater } from "../runtime/client/client_core.ts";

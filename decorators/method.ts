@@ -8,7 +8,7 @@ import type { ErrorDeclarations } from "../runtime/base/model/declared_errors.ts
 import type { Kind } from "../runtime/base/model/endpoint.ts";
 import { given, type MethodNote, noteMember, optionsProblem, unknownOptionProblems } from "./bag.ts";
 import type { MethodOptions } from "./options.ts";
-import type { RouteFit } from "./route_types.ts";
+import type { RouteFit } from "./internal/route_types.ts";
 import type { MaybeSchema, MethodDecoratorOf } from "./types.ts";
 
 const OPTIONS: Readonly<Record<keyof MethodOptions, true>> = {

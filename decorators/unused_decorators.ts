@@ -7,7 +7,7 @@
 
 import type { ServiceDefinition } from "../runtime/base/model/definition.ts";
 import { type Notes, ownNotes } from "./bag.ts";
-import { lineage, nameOf } from "./reflect.ts";
+import { lineage, nameOf } from "./internal/reflect.ts";
 
 /**
  * Checks that no guard of a class is lost if its instance is served with a definition.

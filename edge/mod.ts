@@ -36,8 +36,8 @@ import type { EdgeOptions } from "./core/options.ts";
 import { calls, type EdgePart, type Loaders, loadersOf, withEvents, withProtobuf } from "./core/parts.ts";
 import { checkDefaultSite } from "./core/site.ts";
 import { type HostWarmUp, WARM_UP, warmUp } from "./core/warm_up.ts";
-import { describeService } from "../runtime/server/describe_service.ts";
-import { withShortcuts } from "../runtime/server/shortcuts.ts";
+import { describeService } from "../runtime/server/debug.ts";
+import { withShortcuts } from "../runtime/server/guard.ts";
 import { keepContextForImports } from "../runtime/base/system/async_context.ts";
 import type { System } from "../runtime/base/system/platform.ts";
 
@@ -87,10 +87,10 @@ export type { Input } from "../runtime/base/schema/input.ts";
 export type { Handler, Interceptor, Invocation } from "../runtime/base/model/interceptor.ts";
 export type { Resource } from "../runtime/base/model/resource.ts";
 export { bind } from "../runtime/base/model/bind.ts";
-export { declared } from "../runtime/server/declared_error.ts";
-export { recheck } from "../runtime/server/rechecks.ts";
+export { declared } from "../runtime/server/server.ts";
+export { recheck } from "../runtime/server/guard.ts";
 export { Metadata } from "../runtime/base/model/metadata.ts";
-export { httpStatusOf as httpStatus } from "../runtime/transport/http/errors.ts";
+export { httpStatusOf as httpStatus } from "../runtime/transport/http_calls.ts";
 
 export type { Registry } from "../runtime/registry/registry.ts";
 export { byLabel, byVersion } from "../runtime/selector/filters.ts";

@@ -10,15 +10,20 @@ export type { Rule } from "./auth/rules.ts";
 export type { AuditEntry, ConfigChange, ConfigStore, StoredConfig } from "./config/store.ts";
 export type { Tree } from "./config/tree.ts";
 export type { StoreMethods } from "./kv/service_methods.ts";
-export type { MysqlQueries, PostgresQueries } from "./outbox/orm/layer_types.ts";
+export type { MysqlQueries, PostgresQueries } from "./outbox/driver.ts";
 export type { By } from "./responses/shortcut.ts";
-export type { FieldValue } from "./store/query.ts";
+export type { FieldValue } from "./store/search.ts";
 export type { RunResult } from "./workflow/client.ts";
 export type { OutputOf, Received, Signals, TaskType } from "./workflow/flow.ts";
 export type { RecordedLine, RecordedValues, Span, SpanKind } from "../runtime/base/model/span.ts";
 export type { RewriteOptions, RewriteProgress } from "./db/rewrite.ts";
 export type { Transaction, TransactionBucket } from "./kv/transaction.ts";
 export type { PerKey } from "./limits/numbers.ts";
-export type { ChangeQuery, ChangeReport } from "./store/change_reads.ts";
-export type { LiveStore, SnapshotPage } from "./store/live_store.ts";
-export type { RecentWrites, RecentWritesQuery } from "./store/written_since.ts";
+export type {
+  ChangeQuery,
+  ChangeReport,
+  LiveStore,
+  RecentWrites,
+  RecentWritesQuery,
+  SnapshotPage,
+} from "./store/driver.ts";

@@ -25,8 +25,7 @@ export type {
   DbQuery,
   DbValue,
 } from "./store/db.ts";
-export type { Condition, Field, ListField, Query } from "./store/query.ts";
-export { duplicateField } from "./store/unique.ts";
+export { type Condition, duplicateField, type Field, type ListField, type Query } from "./store/search.ts";
 export { type Row, type Table, table, type TableOptions } from "./db/table.ts";
 export { deleteMany } from "./db/delete_many.ts";
 export { rewrite } from "./db/rewrite.ts";
@@ -50,7 +49,7 @@ export type {
   KvStep,
   KvWatchOptions,
 } from "./store/kv.ts";
-export { type Backend, type Swap, type Versioned, VersionedKv } from "./store/versioned.ts";
+export { type Backend, type Swap, type Versioned, VersionedKv } from "./store/driver.ts";
 export { event, type EventToPublish } from "./outbox/waiting_event.ts";
 export type { FirstOptions } from "./outbox/first.ts";
 export { type Outbox, outbox, type OutboxOptions, type OutboxPublishOptions } from "./outbox/outbox.ts";
@@ -65,7 +64,7 @@ export type {
   ServerDatabase,
   ServerTransaction,
   SqliteDatabase,
-} from "./outbox/orm/layer_types.ts";
+} from "./outbox/driver.ts";
 export { accountOf, allow, allowAnyone } from "./auth/allow.ts";
 export { allowPublic } from "./auth/allow_public.ts";
 export { describeGuard } from "./auth/describe_guard.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { uniqueIdOf } from "../runtime/broker/event_identity.ts";
+import { uniqueIdOf } from "../runtime/broker/rules.ts";
 import type { PublishOptions } from "../runtime/base/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/base/model/context.ts";
 import { DECLARED_ERROR_DETAIL } from "../runtime/base/model/declared_detail.ts";

@@ -7,7 +7,7 @@
 import { scan } from "../decorators/scan.ts";
 import { storedNameOf } from "../runtime/base/model/job.ts";
 import type { ExportedJournal } from "../runtime/base/model/workflow.ts";
-import { memberOf } from "../runtime/server/table.ts";
+import { memberOf } from "../runtime/server/server.ts";
 import { realTurn } from "./turns.ts";
 
 /**

@@ -14,7 +14,7 @@ export type { RestTarget } from "./rest/rest_server.ts";
 export type { OutputTarget } from "./rest/route_response.ts";
 export type { StreamTarget } from "./rest/route_events.ts";
 export type { RouteMatch } from "./rest/route_table.ts";
-export type { Recheck } from "../runtime/server/rechecks.ts";
+export type { Recheck } from "../runtime/server/guard.ts";
 export type { Absences } from "./routing/missing_services.ts";
 export type { Account } from "./access/accounts.ts";
 export type { AdmissionOptions } from "./access/admission.ts";

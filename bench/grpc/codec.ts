@@ -5,7 +5,7 @@
  */
 import process from "node:process";
 import { create, type DescMessage, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { binaryMarshal } from "../../interop/protobuf/binary.ts";
+import { binaryMarshal } from "../../interop/protobuf/internal/binary.ts";
 import { measure, settings } from "../load.ts";
 import { HelloReplySchema, HelloRequestSchema, ItemSchema } from "./bench_pb.ts";
 

@@ -7,7 +7,7 @@
 import process from "node:process";
 import * as z from "zod";
 import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
-import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory/memory.ts";
 import { load, serve, settings } from "../load.ts";
 import { system as systemOfRuntime } from "../system.ts";
 

@@ -13,7 +13,7 @@ import type {
   Subscription,
 } from "../../runtime/broker/broker.ts";
 import { brokerOf } from "../../runtime/broker/routes.ts";
-import { MESSAGES_AWAITING_FORWARD } from "../../runtime/broker/member.ts";
+import { MESSAGES_AWAITING_FORWARD } from "../../runtime/broker/create_broker.ts";
 import {
   type AnnouncedSubscription,
   type PushResponse,
@@ -24,7 +24,7 @@ import { messageOf } from "../../runtime/base/model/errors.ts";
 import { RecordWatch } from "../../runtime/base/model/record/record_watch.ts";
 import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
-import { deadlineIn } from "../../runtime/mesh/phases.ts";
+import { deadlineIn } from "../../runtime/base/system/phases.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { EDGE_SECRET, EdgeKey } from "../../runtime/base/system/edge_key.ts";
 import { fetchOf } from "../../runtime/base/http/fetch.ts";

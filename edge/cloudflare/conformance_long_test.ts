@@ -10,8 +10,8 @@ import { system as edgeSystem } from "../mod.ts";
 import type { DeadLetter } from "../../runtime/broker/broker.ts";
 import { createBroker } from "../../runtime/broker/create_broker.ts";
 import { SILENT } from "../../runtime/base/log/log.ts";
-import { compileQuery } from "../../os/store/query.ts";
-import { rowsReadFor } from "../../os/store/rows_read.ts";
+import { compileQuery } from "../../os/store/internal/query.ts";
+import { rowsReadFor } from "../../os/store/internal/rows_read.ts";
 import { toBase64, utf8 } from "../../runtime/base/util/bytes.ts";
 import { testBuiltInBroker } from "../../tests/support/broker_pins.ts";
 import { testDb } from "../../testing/conformance/db.ts";
@@ -19,11 +19,11 @@ import { testKv } from "../../testing/conformance/kv.ts";
 import { testLock } from "../../testing/conformance/lock.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
-import type { ObjectNamespace, QueueBinding } from "./bindings.ts";
-import { QueuesDriver } from "./broker.ts";
-import { decodeCbor, durableObjectClient } from "./object_client.ts";
-import { Mailbox, type QueueMessage } from "./mailbox.ts";
-import { ObjectStore } from "./store.ts";
+import type { ObjectNamespace, QueueBinding } from "./internal/bindings.ts";
+import { QueuesDriver } from "./internal/broker.ts";
+import { decodeCbor, durableObjectClient } from "./internal/object_client.ts";
+import { Mailbox, type QueueMessage } from "./internal/mailbox.ts";
+import { ObjectStore } from "./internal/store.ts";
 
 const system = edgeSystem();
 /** The consumer of the running test. */

@@ -7,7 +7,7 @@ import { Method, Service, Subscribe } from "../mod.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { OPERATOR_TOKEN, PlayedCloudflare } from "../../tests/support/fakes/played_cloudflare.ts";
 import { event, kv } from "../../os/mod.ts";
-import { encodeQueuedEvent } from "./queued_event.ts";
+import { encodeQueuedEvent } from "./internal/queued_event.ts";
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;

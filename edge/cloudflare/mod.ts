@@ -14,7 +14,7 @@
  */
 
 import { definitionOf } from "../../decorators/scan.ts";
-import { withShortcuts } from "../../runtime/server/shortcuts.ts";
+import { withShortcuts } from "../../runtime/server/guard.ts";
 import type { Runnable } from "../../decorators/types.ts";
 import { type Edge, edge, type EdgeSettings, system } from "../mod.ts";
 import { CORE, type EdgeCore, type HasCore } from "../core/core.ts";
@@ -26,12 +26,12 @@ import { EdgeSettings as Settings } from "../core/settings.ts";
 import type { WaitUntil } from "../core/invocation.ts";
 import type { EveryScheduler } from "../../os/sync/every.ts";
 import { storedNameOf } from "../../runtime/base/model/job.ts";
-import { durableObjectsOf } from "./bindings.ts";
-import { QueueConsumer } from "./consumer.ts";
-import { postponeBatch } from "./failed_start.ts";
-import { JobWaker, wakeJob } from "./job_wakes.ts";
-import type { QueueMessage } from "./mailbox.ts";
-import { createDurableObjectClass, type DurableObjectHost, type SystemAndLogger } from "./object.ts";
+import { durableObjectsOf } from "./internal/bindings.ts";
+import { QueueConsumer } from "./internal/consumer.ts";
+import { postponeBatch } from "./internal/failed_start.ts";
+import { JobWaker, wakeJob } from "./internal/job_wakes.ts";
+import type { QueueMessage } from "./internal/mailbox.ts";
+import { createDurableObjectClass, type DurableObjectHost, type SystemAndLogger } from "./internal/object.ts";
 import {
   DEAD_LETTERS_PATH,
   DELAYED_EVENTS_PATH,
@@ -39,20 +39,20 @@ import {
   manageDelayedEvents,
   refuseWithoutOperatorToken,
   WORKFLOWS_PATH,
-} from "./operator.ts";
+} from "./internal/operator.ts";
 import {
   BINDINGS_REGISTRY_PLUGIN,
   fetchThroughBindings,
   SERVICE_RECORDS_PATH,
   type WorkerRecords,
-} from "./registry.ts";
-import { OBJECT_STORE_PLUGINS } from "./store.ts";
-import { warmUpFor } from "./warm_up.ts";
-import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "./worker_types.ts";
+} from "./internal/registry.ts";
+import { OBJECT_STORE_PLUGINS } from "./internal/store.ts";
+import { warmUpFor } from "./internal/warm_up.ts";
+import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "./internal/worker_types.ts";
 
 export { withAdmin } from "./admin/with_admin.ts";
-export type { MuonObjectClass } from "./object.ts";
-export type { CloudflareWorker } from "./worker_types.ts";
+export type { MuonObjectClass } from "./internal/object.ts";
+export type { CloudflareWorker } from "./internal/worker_types.ts";
 
 const DEFAULT_PLUGINS = { registry: "cloudflare", broker: "cloudflare", kv: "cloudflare:" };
 /** The execution context for a caller that passes no `ctx`. Work that continues after the response may then be cut off. */
@@ -167,7 +167,7 @@ export function cloudflare(
     const refusal = isTrusted ? undefined : await refuseWithoutOperatorToken(request, core);
     if (refusal !== undefined) return refusal;
     if (isForWorkflows) {
-      const { manageWorkflows } = await import("./workflow_operator.ts");
+      const { manageWorkflows } = await import("./internal/workflow_operator.ts");
       return await manageWorkflows(request, definitions, core.visit(waitUntil, environment));
     }
     await using broker = consumer.open(core, environment).broker;

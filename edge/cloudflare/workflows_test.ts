@@ -11,7 +11,7 @@ import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts"
 import { shopWith } from "../../tests/support/worlds/workflow_world.ts";
 import { WorkflowKeys } from "../../os/workflow/store/keys.ts";
 import { cloudflare } from "./mod.ts";
-import { WorkflowAlarms } from "./workflow_alarms.ts";
+import { WorkflowAlarms } from "./internal/workflow_alarms.ts";
 
 const TRIALS = {
   name: "trials",

@@ -7,14 +7,11 @@
 
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
-import { asRequestPeer } from "../../runtime/server/request_peer.ts";
+import { asRequestPeer, createServer, type Server } from "../../runtime/server/server.ts";
 import { limitsOf } from "../../runtime/base/model/policy.ts";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import { type AnyResource, RELAY_DUE } from "../../runtime/base/model/resource.ts";
-import { createServer, type Server } from "../../runtime/server/server.ts";
-import { checkGuards } from "../../runtime/server/guard_rules.ts";
-import { guardResourcesOf } from "../../runtime/server/guards.ts";
-import { prepareInterceptors } from "../../runtime/server/interceptor_needs.ts";
+import { checkGuards, guardResourcesOf, prepareInterceptors } from "../../runtime/server/guard.ts";
 import type { MeshCore } from "../../runtime/mesh/mesh_core.ts";
 import { createOps, type OpsOptions, unready } from "../../runtime/server/ops.ts";
 import type { Recorder } from "../../runtime/tracing/recorder.ts";
@@ -26,20 +23,20 @@ import type { Peer, Protocol, RequestHead } from "../../runtime/base/http/host.t
 import type { System } from "../../runtime/base/system/platform.ts";
 import { StartError } from "../../runtime/base/system/start_error.ts";
 import { CONTENT_TYPES } from "../../runtime/transport/http/http.ts";
-import { HttpServer } from "../../runtime/transport/http/server.ts";
-import { EdgeDispatcher, type EdgeRequest } from "./dispatcher.ts";
+import { HttpServer } from "../../runtime/transport/http_calls.ts";
+import { EdgeDispatcher, type EdgeRequest } from "./internal/dispatcher.ts";
 import type { WatchedEnvironment } from "./environment.ts";
-import type { EdgeEventDependencies, EdgeSubscription } from "./events.ts";
+import type { EdgeEventDependencies, EdgeSubscription } from "./internal/events.ts";
 import { edgeLogger, waitForErrorReports } from "./log.ts";
 import type { EdgeEnvironment, HostedOptions } from "./options.ts";
 import { type Loaders, missingPartError } from "./parts.ts";
 import { type EdgeAddress, parseAdvertisedAddress } from "./address.ts";
-import type { pushProblem } from "./push.ts";
+import type { pushProblem } from "./internal/push.ts";
 import { EdgeSettings } from "./settings.ts";
 import { defaultSiteOf } from "./site.ts";
-import type { EdgeSystemClient } from "./system_client.ts";
+import type { EdgeSystemClient } from "./internal/system_client.ts";
 import { EdgeInvocation, keepMeshOpenInterceptor, outgoingOf, type WaitUntil } from "./invocation.ts";
-import { checkWorkflows } from "./workflows.ts";
+import { checkWorkflows } from "./internal/workflows.ts";
 import { OPEN_DOOR, type SiteEntryPointOptions } from "../../runtime/service/web.ts";
 import type { Outgoing } from "../../runtime/server/server_call.ts";
 

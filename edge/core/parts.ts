@@ -7,7 +7,7 @@
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Web } from "../../runtime/service/web.ts";
-import type { LoadProtobuf } from "../../runtime/server/server_options.ts";
+import type { LoadProtobuf } from "../../runtime/server/server.ts";
 import type { EdgeBuiltIn } from "./settings.ts";
 
 /** An optional feature that can be passed to `leanEdge`, such as `withRoutes`. */
@@ -22,7 +22,7 @@ export interface EdgePart {
  */
 export interface Loaders {
   /** Imports the code for the registry, calls, publishing, resources and plugins. */
-  readonly link?: () => Promise<typeof import("./system_client.ts")>;
+  readonly link?: () => Promise<typeof import("./internal/system_client.ts")>;
   /** Imports the span recorder. */
   readonly recorder?: () => Promise<typeof import("../../runtime/tracing/recorder.ts")>;
   /** The loaders of muon's built-in registries and brokers. */
@@ -30,26 +30,26 @@ export interface Loaders {
   /** Imports the code of the default site, which serves the `http` routes of methods. */
   readonly routes?: () => Promise<{ defineWeb(): Web }>;
   /** Imports the code for `@Subscribe`. */
-  readonly events?: () => Promise<typeof import("./push.ts")>;
+  readonly events?: () => Promise<typeof import("./internal/push.ts")>;
   /** Imports the code for `@Every`. */
-  readonly jobs?: () => Promise<typeof import("./jobs.ts")>;
+  readonly jobs?: () => Promise<typeof import("./internal/jobs.ts")>;
   /** Imports the protobuf support for methods with schemas. */
   readonly protobuf?: LoadProtobuf;
 }
 
 /** The loaders of the part `withCalls`. Each entry module adds the loaders of its platform to them. */
 export const calls: Loaders = {
-  link: () => import("./system_client.ts"),
+  link: () => import("./internal/system_client.ts"),
   recorder: () => import("../../runtime/tracing/recorder.ts"),
   builtIn: {
     registry: { muon: () => import("../../runtime/registry/muon/muon.ts") },
-    broker: { muon: () => import("./system_broker.ts") },
+    broker: { muon: () => import("./internal/system_broker.ts") },
   },
 };
 const events: EdgePart & Loaders = {
   name: "withEvents",
-  events: () => import("./push.ts"),
-  jobs: () => import("./jobs.ts"),
+  events: () => import("./internal/push.ts"),
+  jobs: () => import("./internal/jobs.ts"),
 };
 const protobuf: EdgePart & Loaders = {
   name: "withProtobuf",

@@ -7,17 +7,20 @@
  * @module
  */
 
-import { checkOptions } from "../../runtime/config/check_options.ts";
-import type { Written } from "../../runtime/config/choices.ts";
-import { given, parsePlainValue, type PlainKind } from "../../runtime/config/flag_values.ts";
-import { isSetByKubernetes } from "../../runtime/config/kubernetes_variables.ts";
-import { refuseMisspelt, VARIABLE_PREFIX } from "../../runtime/config/misspelt_variables.ts";
-import type { PluginLoader } from "../../runtime/config/plugin_catalog.ts";
 import {
+  checkOptions,
+  given,
+  isSetByKubernetes,
+  parsePlainValue,
+  type PlainKind,
   type PluginByUrl,
+  refuseMisspelt,
   type ResourceSettings,
   settingInCode,
-} from "../../runtime/config/resource_settings.ts";
+  VARIABLE_PREFIX,
+} from "../../runtime/config/values.ts";
+import type { Written } from "../../runtime/config/choices.ts";
+import type { PluginLoader } from "../../runtime/config/plugin_catalog.ts";
 import { isError } from "../../runtime/base/model/errors.ts";
 import {
   type ConfiguredPlugin,

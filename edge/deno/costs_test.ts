@@ -106,7 +106,7 @@ test("a logout holds at once, and leaves nothing to retry in a system without a 
   await tokens.verify(token);
   await tokens.revoke(token);
   await assert.rejects(tokens.verify(token), { status: "unauthenticated" });
-  await import("../core/system_broker.ts");
+  await import("../core/internal/system_broker.ts");
   await clock.nextTurn();
   await clock.advance(70_000);
   assert.deepEqual(await database.billOf(() => clock.advance(60_000)), { reads: 30, commits: 0 });

@@ -22,10 +22,10 @@ import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
 import { edgeLogger } from "../core/log.ts";
 import { StartError } from "../../runtime/base/system/start_error.ts";
-import { CronJobRunner } from "./cron.ts";
-import { MINUTE } from "./wake_times.ts";
+import { CronJobRunner } from "./internal/cron.ts";
+import { MINUTE } from "./internal/wake_times.ts";
 
-export { denoDeploy } from "./deploy.ts";
+export { denoDeploy } from "./internal/deploy.ts";
 
 /**
  * The delays after which Deno retries a cron call in which the services could not start, in ms. Deno allows five delays

@@ -9,9 +9,9 @@ import type { Node } from "../../runtime/base/model/record/record.ts";
 import { authorityOf } from "../../runtime/base/system/host_port.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
 import { createMucpTransport } from "../go_micro/mucp/mucp.ts";
-import { tlsFor } from "../../runtime/transport/node_tls.ts";
+import { tlsFor } from "../../runtime/transport/driver.ts";
 import type { Connection, DialOptions } from "../../runtime/transport/transport.ts";
-import { GrpcConnection } from "./connection.ts";
+import { GrpcConnection } from "./internal/connection.ts";
 import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 
 /**

@@ -15,10 +15,10 @@ import type { HttpStream, Peer, RequestHead } from "../../runtime/base/http/host
 import type { DialTlsOptions, System } from "../../runtime/base/system/platform.ts";
 import { TimerWheel } from "../../runtime/base/util/timer_wheel.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
-import { speaksOf } from "../../runtime/transport/speaks.ts";
+import { speaksOf } from "../../runtime/transport/driver.ts";
 import type { ServedProtocol, Transport } from "../../runtime/transport/transport.ts";
 import type { GrpcContext } from "./context.ts";
-import type { GrpcServer } from "./server.ts";
+import type { GrpcServer } from "./internal/server.ts";
 import { loadOnce } from "../../runtime/base/util/async.ts";
 
 /** Name of the transport, and of the protocol in a node's record. */
@@ -27,7 +27,7 @@ const CONTENT_TYPE = /^application\/grpc(?:$|[+; ])/i;
 
 // Cache the imports, because a repeated `import()` takes real time, which a simulation does not wait for.
 const loadClient = loadOnce(() => import("./dial.ts"));
-const loadServer = loadOnce(() => import("./server.ts"));
+const loadServer = loadOnce(() => import("./internal/server.ts"));
 
 /** Options of {@link createGrpcTransport}. */
 export interface GrpcOptions {

@@ -13,11 +13,11 @@ import type { HeaderField, HttpStream, HttpStreamEvents, Peer } from "../../runt
 import { rejected } from "../../runtime/base/util/lazy_promise.ts";
 import { WheelTimer } from "../../runtime/base/util/timer_wheel.ts";
 import { writeError } from "../go_micro/mucp/errors.ts";
-import { withProtobufDetails } from "../../runtime/transport/protobuf_details.ts";
+import { statusFields, withProtobufDetails } from "../../runtime/transport/driver.ts";
 import type { CallHandler, CallWatcher, IncomingCall } from "../../runtime/transport/transport.ts";
-import type { AbandonedHandlers } from "./abandoned.ts";
+import type { AbandonedHandlers } from "./internal/abandoned.ts";
 import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
-import { appendPairs, GZIP_ENCODING_FIELD, metadataRefusal, withFields } from "./headers.ts";
+import { appendPairs, GZIP_ENCODING_FIELD, metadataRefusal, withFields } from "./internal/headers.ts";
 import {
   type Message,
   MessageIterator,
@@ -25,8 +25,7 @@ import {
   type MessageSource,
   MessageWriter,
 } from "./messages.ts";
-import type { GrpcRequest } from "./request.ts";
-import { statusFields } from "../../runtime/transport/grpc_wire.ts";
+import type { GrpcRequest } from "./internal/request.ts";
 
 const OK_TRAILERS = [indexedField("grpc-status", "0")];
 /**

@@ -6,5 +6,5 @@
  */
 
 export type { Misfit } from "../../decorators/types.ts";
-export type { ProtoErrors } from "./proto.ts";
+export type { ProtoErrors } from "./internal/proto.ts";
 export type { TypeInfo } from "../../runtime/codec/codec.ts";

@@ -15,7 +15,7 @@
  * @module
  */
 
-export { message, type MessageOptions, type MessageSchema } from "./message.ts";
+export { message, type MessageOptions, type MessageSchema } from "./internal/message.ts";
 export {
   proto,
   type ProtoCalls,
@@ -24,7 +24,7 @@ export {
   type ProtoMethodOptions,
   type ProtoOptions,
   type ProtoService,
-} from "./proto.ts";
+} from "./internal/proto.ts";
 
 // Loads the names that declaration files need for inferred types.
 export type {} from "./inferred.ts";

@@ -16,9 +16,9 @@ import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { TOKEN_TTL } from "./auth.ts";
 import { ACCOUNTS_PREFIX, AUTH_BUCKET, authChanged, REFRESH_TOKENS_PREFIX } from "./layout.ts";
-import { provider, unsupportedByProvider } from "./provider.ts";
+import { provider, unsupportedByProvider } from "./internal/provider.ts";
 import { AUTH_ID_PATTERN } from "./rules.ts";
-import { StoreAuth } from "./store.ts";
+import { StoreAuth } from "./internal/store.ts";
 
 /** An account that can log in. */
 export interface ServiceAccount {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { IS_TOKEN_IGNORED } from "../../runtime/events/event_credentials.ts";
+import { IS_TOKEN_IGNORED } from "../../runtime/events/credentials.ts";
 import type { Guard, Interceptor } from "../../runtime/base/model/interceptor.ts";
 
 /**

@@ -15,9 +15,9 @@ import type {
 } from "../../runtime/base/model/resource.ts";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import { tokenScheme } from "../../runtime/base/model/token_scheme.ts";
-import { deadlineIn } from "../../runtime/mesh/phases.ts";
+import { deadlineIn } from "../../runtime/base/system/phases.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
-import { decodeAccount, eventCredentials } from "../../runtime/events/event_credentials.ts";
+import { decodeAccount, eventCredentials } from "../../runtime/events/credentials.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import type { AuthorOptions } from "../shared/changes.ts";
 import { recordsOf } from "../shared/registered_nodes.ts";
@@ -34,9 +34,9 @@ import {
   type VerifiedToken,
 } from "./auth.ts";
 import { AUTH_BUCKET, RULES_PREFIX } from "./layout.ts";
-import { DEFAULT_AUTH, provider, unsupportedByProvider } from "./provider.ts";
+import { DEFAULT_AUTH, provider, unsupportedByProvider } from "./internal/provider.ts";
 import { ruleProblem, scopeProblem } from "./rule_check.ts";
-import { parseStoredRule, RuleStore } from "./rule_store.ts";
+import { parseStoredRule, RuleStore } from "./internal/rule_store.ts";
 import { type Called, decide, parseRule, type Rule, sortRules } from "./rules.ts";
 import { addToBoundedCache, TokenCache } from "./token_cache.ts";
 import { withWarmUp } from "../shared/warm_ups.ts";

@@ -13,7 +13,7 @@ import { createOwnerProver, OWNER_PROOF } from "../../runtime/base/system/owner_
 import { TokenSource } from "../../runtime/base/system/token_source.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
-import { provider, unsupportedByProvider } from "./provider.ts";
+import { provider, unsupportedByProvider } from "./internal/provider.ts";
 
 /**
  * The credentials with which this process calls the services of `muon os`: a proof that it can read the user's key

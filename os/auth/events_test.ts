@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { type Context, type Interceptor, Method, Service, SILENT, Subscribe } from "../../mod.ts";
 import { Metadata } from "../../plugin.ts";
-import { isCredential } from "../../runtime/events/event_credentials.ts";
+import { isCredential } from "../../runtime/events/credentials.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer } from "../../tests/support/worlds/auth_world.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";

@@ -19,9 +19,9 @@ import {
   type VerifiedToken,
 } from "./auth.ts";
 import { accountFromClaims, type ClaimRules, claimRules, isNoAccessToken, splitCommaList } from "./claims.ts";
-import { ANY_TENANT, Issuer, type IssuerOptions, parseJsonObject } from "./issuer.ts";
+import { ANY_TENANT, Issuer, type IssuerOptions, parseJsonObject } from "./internal/issuer.ts";
 import { checkJose, type Jwk, unverifiedClaims, verifyJwt } from "./jwt.ts";
-import { unsupportedByProvider } from "./provider.ts";
+import { unsupportedByProvider } from "./internal/provider.ts";
 import { toBase64, utf8 } from "../../runtime/base/util/bytes.ts";
 
 /** Assumed lifetime of a token whose response has no `expires_in`, in s. */

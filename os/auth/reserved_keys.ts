@@ -8,7 +8,7 @@
 
 import type { Context } from "../../runtime/base/model/context.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import { ACCOUNT_HEADER } from "../../runtime/events/event_credentials.ts";
+import { ACCOUNT_HEADER } from "../../runtime/events/credentials.ts";
 import type { KvChange, KvStep } from "../store/kv.ts";
 import { encodeOutboxEntry, outboxEventOfStep } from "../outbox/outbox_entries.ts";
 import { accountOf } from "./allow.ts";

@@ -7,7 +7,7 @@ import { VirtualFiles } from "../../testing.ts";
 import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { kv, lock, osCredentials, type Rule, table } from "../mod.ts";
 import { authDefinition, OS_PARTS, serveOs } from "../services.ts";
-import { parseStoredRule, storedRule } from "./rule_store.ts";
+import { parseStoredRule, storedRule } from "./internal/rule_store.ts";
 import { decide, parseRule } from "./rules.ts";
 
 async function start(world: AuthWorld, rules: Partial<Rule>[]) {

@@ -34,7 +34,7 @@ import { authenticator } from "./authenticator.ts";
 import { withAccountsForAnonymousCaller } from "./oauth_routes.ts";
 import { OWNER } from "./owner.ts";
 import { withEndpointName } from "./rule_check.ts";
-import { requireRule } from "./rule_store.ts";
+import { requireRule } from "./internal/rule_store.ts";
 import { AUTH_ID_PATTERN, parseRule, type Rule } from "./rules.ts";
 
 /** The scope that allows a caller to have tokens signed, as if the caller could read the signing key. */

@@ -10,13 +10,13 @@ import type { Resource, ResourceContext } from "../../runtime/base/model/resourc
 import { takeOptions } from "../../runtime/base/model/passed_value.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import type { AuthorOptions } from "../shared/changes.ts";
-import { accountStreams } from "./account_streams.ts";
+import { accountStreams } from "./internal/account_streams.ts";
 import { type Account, invalidToken, type IssueOptions, type NewAccount } from "./auth.ts";
 import { authenticator } from "./authenticator.ts";
 import { unverifiedClaims } from "./jwt.ts";
-import { provider, unsupportedByProvider } from "./provider.ts";
-import { newSid, sessionOf } from "./session_records.ts";
-import { StoreAuth } from "./store.ts";
+import { provider, unsupportedByProvider } from "./internal/provider.ts";
+import { newSid, sessionOf } from "./internal/session_records.ts";
+import { StoreAuth } from "./internal/store.ts";
 
 /** How the next token of a session differs from the token that is extended. */
 export interface ExtendOptions {

@@ -7,16 +7,16 @@
 import { messageOf, MuonError, textOf } from "../../runtime/base/model/errors.ts";
 import type { ResourceContext, ResourceFact } from "../../runtime/base/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
-import { deadlineIn } from "../../runtime/mesh/phases.ts";
+import { deadlineIn } from "../../runtime/base/system/phases.ts";
 import { isSecret, redact, REDACTED } from "../../runtime/base/log/redact.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { isPlainObject } from "../shared/freeze.ts";
 import { stores } from "../kv/stores.ts";
 import { isUnavailable } from "../store/kv.ts";
-import { type ResolvedSettings, resolveSettings } from "./resolve.ts";
-import { salvage, withChange } from "./salvage.ts";
-import { type Layer, type Source, sourcesOf } from "./sources.ts";
+import { type ResolvedSettings, resolveSettings } from "./internal/resolve.ts";
+import { salvage, withChange } from "./internal/salvage.ts";
+import { type Layer, type Source, sourcesOf } from "./internal/sources.ts";
 import { CONFIG_BUCKET } from "./store.ts";
 import { isEqual, isWithin, leaves } from "./tree.ts";
 

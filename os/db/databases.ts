@@ -36,7 +36,7 @@ export const DB_STORE_KIND: StoreKind = {
     cassandra: () => import("../../engines/cassandra/store/cassandra.ts"),
     elasticsearch: () => import("../../engines/elasticsearch/store/elasticsearch.ts"),
     opensearch: () => import("../../engines/elasticsearch/store/elasticsearch.ts"),
-    registry: () => import("./registered.ts"),
+    registry: () => import("./internal/registered.ts"),
     muon: () => import("./service.ts"),
     [WORKER_STORE]: () => import("../../edge/cloudflare/admin/remote_store.ts"),
   },

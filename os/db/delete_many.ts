@@ -21,9 +21,9 @@ import { CONFLICT } from "../kv/key_mutexes.ts";
 import { type Fence, fenceConditionOf } from "../store/fence.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
 import { fullKeyOf } from "../store/names.ts";
-import type { AnyQuery, Query } from "../store/query.ts";
+import type { AnyQuery, Query } from "../store/search.ts";
 import { type Table, TableCore } from "./table.ts";
-import type { TableSearch } from "./table_search.ts";
+import type { TableSearch } from "./internal/table_search.ts";
 
 /**
  * The maximum number of entries in one commit. It is limited because the other writes of this process wait for each

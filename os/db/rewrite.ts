@@ -24,10 +24,9 @@ import type { StoreCall } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/key_mutexes.ts";
 import { fullFeaturedStoreNames } from "../store/abilities.ts";
 import type { Kv, KvEntry } from "../store/kv.ts";
-import { PAGE_BYTES } from "../store/ranges.ts";
-import { duplicateField } from "../store/unique.ts";
-import { upgradeStoredValue } from "./upgraded_value.ts";
-import { countReplacedFields } from "./replaced_fields.ts";
+import { duplicateField, PAGE_BYTES } from "../store/search.ts";
+import { upgradeStoredValue } from "./internal/upgraded_value.ts";
+import { countReplacedFields } from "./internal/replaced_fields.ts";
 
 /** The number of values that are written concurrently. The stores combine concurrent writes. */
 const CONCURRENT_WRITES = 100;

@@ -7,7 +7,7 @@ import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
 import { stores } from "../kv/stores.ts";
 import { kv, rewrite, table } from "../mod.ts";
-import { PAGE_BYTES } from "../store/ranges.ts";
+import { PAGE_BYTES } from "../store/internal/ranges.ts";
 
 async function world(values) {
   const lines = [];

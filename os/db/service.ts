@@ -15,7 +15,16 @@ import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import type { Entry } from "../kv/bucket.ts";
 import { isRevisionConflict } from "../kv/bucket_writes.ts";
-import { compoundFieldsOf } from "../store/compound_index.ts";
+import {
+  addIndex,
+  addUnique,
+  type AnyQuery,
+  checkedField,
+  checkStoreSupportsQuery,
+  compileQuery,
+  compoundFieldsOf,
+  decompileQuery,
+} from "../store/search.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { isKey, isName, listFieldOf } from "../store/names.ts";
@@ -37,12 +46,10 @@ import {
 } from "../kv/service_methods.ts";
 import { stores } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/key_mutexes.ts";
-import { addIndex, addUnique, checkStoreSupportsQuery } from "../store/query_abilities.ts";
 import { asSearchableDb, databases } from "./databases.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
-import { type AnyQuery, checkedField, compileQuery, decompileQuery } from "../store/query.ts";
 import { TableCore } from "./table.ts";
-import { TABLE_PAGE_SIZE } from "./table_pages.ts";
+import { TABLE_PAGE_SIZE } from "./internal/table_pages.ts";
 
 /** A request that identifies one row. */
 export interface RowRequest {

@@ -27,31 +27,32 @@ import {
   type WriteOptions,
 } from "../kv/bucket.ts";
 import type { Draft } from "../kv/draft.ts";
-import { isCompoundFieldList } from "../store/compound_index.ts";
-import { LOCKS_BUCKET } from "../store/fence.ts";
-import type { KvEntry } from "../store/kv.ts";
-import { MAX_INDEXED_BYTES } from "../store/long_texts.ts";
-import { checkName, isFieldName, listFieldOf } from "../store/names.ts";
-import { type StoreCall, stores } from "../kv/stores.ts";
-import { duplicateError, duplicateField } from "../store/unique.ts";
-import { databases } from "./databases.ts";
-import { dateFieldsOf, missortedDateOf } from "./date_fields.ts";
-import { digestFieldOf, isStoredAsParsed, withIndexableValues } from "./row_values.ts";
-import { type SharedTableState, TableIndexes, UNPARSED_UNIQUE_WARNING } from "./table_indexes.ts";
-import { TablePages } from "./table_pages.ts";
-import { defaultsFor, TableSearch } from "./table_search.ts";
-import type { StoredValue } from "../kv/stored_value.ts";
 import {
   type AnyQuery,
   compileQuery,
   cursorOf,
   cursorPositionOf,
+  duplicateError,
+  duplicateField,
   type Field,
+  isCompoundFieldList,
   isSearchableText,
   type ListField,
   type Query,
   sortDefaultOf,
-} from "../store/query.ts";
+} from "../store/search.ts";
+import { LOCKS_BUCKET } from "../store/fence.ts";
+import type { KvEntry } from "../store/kv.ts";
+import { MAX_INDEXED_BYTES } from "../store/sql.ts";
+import { checkName, isFieldName, listFieldOf } from "../store/names.ts";
+import { type StoreCall, stores } from "../kv/stores.ts";
+import { databases } from "./databases.ts";
+import { dateFieldsOf, missortedDateOf } from "./internal/date_fields.ts";
+import { digestFieldOf, isStoredAsParsed, withIndexableValues } from "./internal/row_values.ts";
+import { type SharedTableState, TableIndexes, UNPARSED_UNIQUE_WARNING } from "./internal/table_indexes.ts";
+import { TablePages } from "./internal/table_pages.ts";
+import { defaultsFor, TableSearch } from "./internal/table_search.ts";
+import type { StoredValue } from "../kv/stored_value.ts";
 import { readMissingKey, withWarmUp } from "../shared/warm_ups.ts";
 
 /** An entry that a query found. */

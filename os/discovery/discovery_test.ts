@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Registry, ServiceOptions } from "../../mod.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import { createMuonRegistry } from "../../runtime/registry/muon/muon.ts";
 import { eventually, testServiceOf } from "../../testing/conformance/part.ts";
 import { greeter, testRegistry } from "../../testing/conformance/registry.ts";

@@ -1,7 +1,7 @@
 /** `muon os discovery --read_only` between a writer and its clients. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import { fetchOf } from "../../runtime/base/http/fetch.ts";
 import { collectStream, eventually, testServiceOf } from "../../testing/conformance/part.ts";
 import { greeter } from "../../testing/conformance/registry.ts";

@@ -17,7 +17,7 @@ import {
   type SnapshotRequest,
 } from "../../runtime/registry/muon/snapshot.ts";
 import { checkNotReserved } from "../auth/reserved_keys.ts";
-import { checkDeregistration, checkRegistration } from "../../runtime/registry/registration.ts";
+import { checkDeregistration, checkRegistration } from "../../runtime/registry/driver.ts";
 import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
 import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
 import { ANY_TEXT, type Field, fields, numberIn, optional, TEXT } from "../shared/fields.ts";

@@ -7,7 +7,7 @@
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import type { Snapshot, SnapshotRequest } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
-import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
+import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
 import type { System } from "../../runtime/base/system/platform.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";

@@ -11,7 +11,7 @@ import { isOfCall, MuonError } from "../../runtime/base/model/errors.ts";
 import type { ReadFrom } from "../../runtime/base/model/event.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { traceIdOf, TRACEPARENT } from "../../runtime/base/model/trace.ts";
-import { withoutCredentials } from "../../runtime/events/event_credentials.ts";
+import { withoutCredentials } from "../../runtime/events/credentials.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import {

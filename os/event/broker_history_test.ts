@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, SILENT, system } from "../../mod.ts";
-import { BROKER_ABILITIES } from "../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../runtime/broker/internal/abilities.ts";
 import { createBroker } from "../../runtime/broker/create_broker.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
 import { BrokerHistory } from "./broker_history.ts";

@@ -45,7 +45,7 @@ import { checkName, fullKeyOf } from "../store/names.ts";
 import { bytesErrorHintOf, checkInvalidDates, invalidDatePathsOf, toStoredJson } from "./message_values.ts";
 import { checkReadsBack, type StoredValue, toStoredValue } from "./stored_value.ts";
 import { type StoreCall, stores } from "./stores.ts";
-import { UnchangedParts } from "./unchanged_parts.ts";
+import { UnchangedParts } from "./internal/unchanged_parts.ts";
 import { CONFLICT } from "./key_mutexes.ts";
 import { readMissingKey, withWarmUp } from "../shared/warm_ups.ts";
 

@@ -10,7 +10,7 @@ import { text } from "../../runtime/base/util/bytes.ts";
 import { Closing } from "../../runtime/base/util/closing.ts";
 import type { KvChange, KvEntry } from "../store/kv.ts";
 import { isRetryable } from "../store/retries.ts";
-import type { IsolateCopies, IsolateCopy } from "./isolate_copies.ts";
+import type { IsolateCopies, IsolateCopy } from "./internal/isolate_copies.ts";
 import type { Store } from "./stores.ts";
 import { isNewerFormat } from "../../runtime/base/model/stored_format.ts";
 

@@ -10,7 +10,7 @@ import type { Limits } from "../../runtime/base/model/policy.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { Kv, KvAbilities, KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
 import type { StoreMethods } from "./service_methods.ts";
-import { WatchRunner } from "../store/watches.ts";
+import { WatchRunner } from "../store/driver.ts";
 
 /** The number of bytes in a message that are reserved for everything except the value. */
 const MESSAGE_OVERHEAD_BYTES = 4_096;

@@ -31,8 +31,8 @@ import {
   type KvRange,
   type KvStep,
 } from "../store/kv.ts";
-import { StoreOriginCheck, type WithOrigin } from "../store/origin.ts";
-import { IsolateCopies } from "./isolate_copies.ts";
+import { StoreOriginCheck, type WithOrigin } from "../store/driver.ts";
+import { IsolateCopies } from "./internal/isolate_copies.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
 import type { PreparedEvent } from "../outbox/prepare_event.ts";

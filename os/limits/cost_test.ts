@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";
-import { newLimiterState, releaseLease, tryAdmit } from "./admission.ts";
-import { RecheckScheduler } from "./rechecks.ts";
+import { newLimiterState, releaseLease, tryAdmit } from "./internal/admission.ts";
+import { RecheckScheduler } from "./internal/rechecks.ts";
 
 /** Plays a backlog without a service, which would need too long for 10,000 events. */
 async function play(count, { rate, concurrency, takes = 0, keys = 1, nodes = 1 }) {

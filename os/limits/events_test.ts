@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { createMemoryBroker } from "../../runtime/broker/memory.ts";
+import { createMemoryBroker } from "../../runtime/broker/memory/memory.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { LimitWorld } from "../../tests/support/worlds/limit_world.ts";
 import { away } from "../../tests/support/worlds/workflow_world.ts";

@@ -9,13 +9,13 @@ import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
 import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
 import { checkNames } from "../../runtime/base/model/policy.ts";
 import type { Resource } from "../../runtime/base/model/resource.ts";
-import { type InterceptorNeeds, interceptorsOf } from "../../runtime/server/interceptor_needs.ts";
+import { type InterceptorNeeds, interceptorsOf } from "../../runtime/server/guard.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
 import { type Rate, RateLimit } from "../../runtime/base/util/rate_limit.ts";
-import type { LimitsPerKey } from "./admission.ts";
+import type { LimitsPerKey } from "./internal/admission.ts";
 import type { RateAndBurst } from "./time_slots.ts";
-import { type LimitKeyFunction, limitKeyOf } from "./key.ts";
-import { LIMIT_ERROR_ID, sharedLimit } from "./shared_limit.ts";
+import { type LimitKeyFunction, limitKeyOf } from "./internal/key.ts";
+import { LIMIT_ERROR_ID, sharedLimit } from "./internal/shared_limit.ts";
 import { type LimitNumbers, limitNumbersOf, limitsOf, type PerKey } from "./numbers.ts";
 
 /**

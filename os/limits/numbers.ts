@@ -7,8 +7,8 @@
 import type { Context } from "../../runtime/base/model/context.ts";
 import { valueText } from "../../runtime/base/model/errors.ts";
 import type { Invocation } from "../../runtime/base/model/interceptor.ts";
-import type { LimitsPerKey } from "./admission.ts";
-import { checkInputAfterFailure } from "./key.ts";
+import type { LimitsPerKey } from "./internal/admission.ts";
+import { checkInputAfterFailure } from "./internal/key.ts";
 import type { RateAndBurst } from "./time_slots.ts";
 import { perSecond } from "./written_rate.ts";
 

@@ -9,7 +9,7 @@ import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/base/model/rec
 import { compare } from "../../runtime/base/model/record/record_set.ts";
 import { RecordWatch } from "../../runtime/base/model/record/record_watch.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
-import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
+import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import type { Timer } from "../../runtime/base/system/clock.ts";
 import { PushIterator } from "../../runtime/base/util/push_iterator.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";

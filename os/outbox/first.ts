@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ADDITIONAL_QUEUE_METHODS } from "../../runtime/events/queue_handlers.ts";
+import { ADDITIONAL_QUEUE_METHODS } from "../../runtime/events/events.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { valueText } from "../../runtime/base/model/errors.ts";
 import { checkNames } from "../../runtime/base/model/policy.ts";

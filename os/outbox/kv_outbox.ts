@@ -4,16 +4,20 @@
  * @module
  */
 
-import { PAGE_BYTES } from "../../runtime/broker/pages.ts";
-import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
+import { PAGE_BYTES, type ScheduledMessage, type ScheduledQuery } from "../../runtime/broker/rules.ts";
 import { ANY_BROKER } from "../../runtime/base/model/event.ts";
 import { savesStatements, SLOW_POLL_INTERVAL } from "../../runtime/base/system/poll_tick.ts";
 import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 import { type Logger, SILENT } from "../../runtime/base/log/log.ts";
 import { EMPTY, text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { Closing } from "../../runtime/base/util/closing.ts";
-import { ALIAS_OVERDUE_AFTER, BrokerAliases, type BrokerIdStore, type OwnBroker } from "./broker_aliases.ts";
-import { KvTimers } from "./kv_timers.ts";
+import {
+  ALIAS_OVERDUE_AFTER,
+  BrokerAliases,
+  type BrokerIdStore,
+  type OwnBroker,
+} from "./internal/broker_aliases.ts";
+import { KvTimers } from "./internal/kv_timers.ts";
 import {
   type Backlog,
   BacklogCounter,

@@ -32,7 +32,7 @@ import { uuid } from "../../runtime/base/system/entropy.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
 import { sharedBy } from "../../runtime/base/util/shared.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
-import { ownBrokerOf } from "./broker_aliases.ts";
+import { ownBrokerOf } from "./internal/broker_aliases.ts";
 import { claimOf, type FirstOptions } from "./first.ts";
 import type {
   EmbeddedDatabase,
@@ -41,7 +41,7 @@ import type {
   ServerDatabase,
   ServerTransaction,
 } from "./orm/layer_types.ts";
-import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
+import { openOutbox, type TransactionalOutbox } from "./internal/open_outbox.ts";
 import { hasMethods, underlyingClientOf, untrackedOrmOf } from "./orm/layers.ts";
 import { type PreparedEvent, prepareEvent } from "./prepare_event.ts";
 import { Relays } from "./relay/relays.ts";

@@ -16,7 +16,7 @@
  * @module
  */
 
-import { OCCURRENCE_HEADER, uniqueIdOf } from "../../runtime/broker/event_identity.ts";
+import { OCCURRENCE_HEADER, uniqueIdOf } from "../../runtime/broker/rules.ts";
 import { ANY_BROKER } from "../../runtime/base/model/event.ts";
 import { fromBase64, text, toBase64, utf8 } from "../../runtime/base/util/bytes.ts";
 import type { TargetService } from "./outbox_store.ts";

@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { ScheduledMessages } from "../../runtime/broker/scheduled.ts";
+import type { ScheduledMessages } from "../../runtime/broker/rules.ts";
 import type { LaneState, OutboxState } from "../../runtime/base/model/event.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
 

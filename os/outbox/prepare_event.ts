@@ -6,12 +6,12 @@
  */
 
 import { brokerOf } from "../../runtime/broker/routes.ts";
-import { eventCredentials, hasCredentials } from "../../runtime/events/event_credentials.ts";
+import { eventCredentials, hasCredentials } from "../../runtime/events/credentials.ts";
 import {
   eventInvocation,
   type InterceptedEvent,
   interceptStoredEvent,
-} from "../../runtime/events/event_interceptors.ts";
+} from "../../runtime/events/preparation.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";

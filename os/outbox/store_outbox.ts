@@ -30,10 +30,10 @@ import {
 } from "./waiting_event.ts";
 import { storeWeaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
-import { ownBrokerOf } from "./broker_aliases.ts";
+import { ownBrokerOf } from "./internal/broker_aliases.ts";
 import { KvOutbox } from "./kv_outbox.ts";
 import { enqueueStepOf, type EventName } from "./outbox_entries.ts";
-import { SingleEventOutbox } from "./single_event_outbox.ts";
+import { SingleEventOutbox } from "./internal/single_event_outbox.ts";
 
 /** How often a process without a relay checks for events that a dead process has left behind, in ms. */
 const ORPHAN_POLL_INTERVAL = 2_000;

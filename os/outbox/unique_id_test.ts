@@ -1,7 +1,7 @@
 /** Which events of an outbox have the same `ctx.uniqueEventId`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { notBeforeOf, uniqueIdOf } from "../../runtime/broker/event_identity.ts";
+import { notBeforeOf, uniqueIdOf } from "../../runtime/broker/internal/event_identity.ts";
 import { inKv, inSqlite } from "../../tests/support/outbox/storages.ts";
 import { down, start } from "../../tests/support/outbox/world.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
-import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/event_identity.ts";
+import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/rules.ts";
 import { brokerOf, externalBrokerOf } from "../../runtime/broker/routes.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/base/model/call.ts";
@@ -17,8 +17,7 @@ import { FENCE, Metadata } from "../../runtime/base/model/metadata.ts";
 import { takeOptions } from "../../runtime/base/model/passed_value.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { checkGuarantees } from "../../runtime/events/guarantees.ts";
-import { PassedEvent } from "../../runtime/events/passed_event.ts";
+import { checkGuarantees, PassedEvent, recordFormOf } from "../../runtime/events/preparation.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
@@ -26,13 +25,12 @@ import {
   inheritedAccount,
   type Sealed,
   stripCredentials,
-} from "../../runtime/events/event_credentials.ts";
-import { recordFormOf } from "../../runtime/events/record_options.ts";
+} from "../../runtime/events/credentials.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
-import { headersOfRecordFormat, type StoredRecordFormat } from "./record_format.ts";
+import { headersOfRecordFormat, type StoredRecordFormat } from "./internal/record_format.ts";
 
 /**
  * The header that holds the name of the service that wrote an event. Like all headers that begin with `Micro-Outbox`,

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { createService, Service, SILENT, Subscribe } from "../../mod.ts";
-import { ACCOUNT_HEADER } from "../../runtime/events/event_credentials.ts";
+import { ACCOUNT_HEADER } from "../../runtime/events/credentials.ts";
 import { FENCE } from "../../runtime/base/model/metadata.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { inKv, inSqlite } from "../../tests/support/outbox/storages.ts";

@@ -13,18 +13,18 @@ import type { Handler, Interceptor, Invocation } from "../../runtime/base/model/
 import { SET_COOKIE } from "../../runtime/base/model/metadata.ts";
 import { checkNames } from "../../runtime/base/model/policy.ts";
 import type { BuiltInResource, Resource } from "../../runtime/base/model/resource.ts";
-import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
+import type { ShortcutTarget } from "../../runtime/server/guard.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";
 import { exactDigest } from "./digest.ts";
-import { isAbortedOrOutOfTime, type SharedLoadResult, SharedLoads } from "./loads.ts";
+import { isAbortedOrOutOfTime, type SharedLoadResult, SharedLoads } from "./internal/loads.ts";
 import {
   decodeStoredValue,
   encodeStoredValue,
   replayResponse,
   type StoredResponse,
   watchMetadata,
-} from "./response.ts";
+} from "./internal/response.ts";
 import {
   CACHE_BUCKET,
   type CacheLookupResult,
@@ -33,7 +33,7 @@ import {
   MemoryCachePartition,
   StoreCachePartition,
   withCacheStoreTimeout,
-} from "./cache_partitions.ts";
+} from "./internal/cache_partitions.ts";
 import {
   awaitOptionResult,
   type By,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError, SILENT, topic } from "../../mod.ts";
-import { createMemoryBroker } from "../../runtime/broker/memory.ts";
+import { createMemoryBroker } from "../../runtime/broker/memory/memory.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";

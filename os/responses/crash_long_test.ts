@@ -7,7 +7,7 @@ import { simulate } from "../../testing.ts";
 import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { once } from "../mod.ts";
-import { CLAIM_GRACE_PERIOD } from "./claims.ts";
+import { CLAIM_GRACE_PERIOD } from "./internal/claims.ts";
 
 const K = { idempotencyKey: "k" };
 const ONCE = { interceptors: [once({ compare: () => "anyone" })] };

@@ -8,7 +8,7 @@ import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { stores } from "../kv/stores.ts";
 import { allowAnyone, auth, cached, once } from "../mod.ts";
-import { decodeStoredValue } from "./response.ts";
+import { decodeStoredValue } from "./internal/response.ts";
 
 const K = { idempotencyKey: "k" };
 const sha256 = (text) => createHash("sha256").update(text).digest("hex");

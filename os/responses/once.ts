@@ -19,13 +19,13 @@ import {
 } from "../../runtime/base/model/idempotency.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
 import { checkNames } from "../../runtime/base/model/policy.ts";
-import { asReply } from "../../runtime/server/reply_error.ts";
+import { asReply } from "../../runtime/server/server.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
+import type { ShortcutTarget } from "../../runtime/server/guard.ts";
 import { refusedValueOf } from "../../runtime/base/schema/schema.ts";
-import { type HandlerOutcome, idempotencyKeys, ONCE_ID } from "./claims.ts";
+import { type HandlerOutcome, idempotencyKeys, ONCE_ID } from "./internal/claims.ts";
 import { digest } from "./digest.ts";
-import { replayResponse, watchMetadata } from "./response.ts";
+import { replayResponse, watchMetadata } from "./internal/response.ts";
 import {
   awaitOptionResult,
   type By,

@@ -8,7 +8,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { allow, auth, kv, once } from "../mod.ts";
-import { CLAIM_GRACE_PERIOD } from "./claims.ts";
+import { CLAIM_GRACE_PERIOD } from "./internal/claims.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
 const K = { idempotencyKey: "k" };

@@ -6,7 +6,7 @@ import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { stores } from "../kv/stores.ts";
 import { once } from "../mod.ts";
-import { decodeStoredValue, encodeStoredValue } from "./response.ts";
+import { decodeStoredValue, encodeStoredValue } from "./internal/response.ts";
 
 /** Starts two nodes that take `by` and `compare` from the metadata. `send` returns the run, or the error's status. */
 async function shopOf({ handler = (_input, _ctx, run) => run, ...method } = {}) {

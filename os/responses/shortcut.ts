@@ -11,9 +11,9 @@ import { ownError } from "../../runtime/base/model/own_errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/base/model/resource.ts";
 import { uploadOf } from "../../runtime/base/model/upload.ts";
-import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
+import { completeInvocationOf } from "../../runtime/server/server.ts";
 import { withMembers } from "../../runtime/server/served.ts";
-import type { Shortcut, ShortcutTarget } from "../../runtime/server/shortcuts.ts";
+import type { Shortcut, ShortcutTarget } from "../../runtime/server/guard.ts";
 import { isStream } from "../../runtime/base/util/async.ts";
 
 /** Returns a string that identifies the caller, or `undefined` if the caller is unknown. */

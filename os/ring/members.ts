@@ -8,7 +8,7 @@ import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Node } from "../../runtime/base/model/record/record.ts";
 import { RecordWatch } from "../../runtime/base/model/record/record_watch.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
-import { ownerOf } from "../../runtime/selector/rendezvous.ts";
+import { ownerOf } from "../../runtime/selector/strategies/rendezvous.ts";
 
 /** Callbacks for changes in the membership of a ring. */
 export interface MemberEvents {

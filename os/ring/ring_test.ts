@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, type Mesh, MuonError, type Service, SILENT, system } from "../../mod.ts";
-import { ownerOf } from "../../runtime/selector/rendezvous.ts";
+import { ownerOf } from "../../runtime/selector/strategies/rendezvous.ts";
 import { below, seeded } from "../../runtime/base/system/random.ts";
 import { VirtualClock, VirtualFiles } from "../../testing.ts";
 import { testKv } from "../../testing/conformance/kv.ts";

@@ -8,7 +8,7 @@ import type { Context } from "../../runtime/base/model/context.ts";
 import { MuonError, valueText } from "../../runtime/base/model/errors.ts";
 import { checkNames } from "../../runtime/base/model/policy.ts";
 import type { Resource, ResourceContext, ResourceFact } from "../../runtime/base/model/resource.ts";
-import { ownerOf } from "../../runtime/selector/rendezvous.ts";
+import { ownerOf } from "../../runtime/selector/strategies/rendezvous.ts";
 import type { Service } from "../../runtime/service/service.ts";
 import type { Timer } from "../../runtime/base/system/clock.ts";
 import { allowInOs } from "../auth/allow.ts";

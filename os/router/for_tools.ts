@@ -9,7 +9,7 @@ import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
 import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Weight } from "../../runtime/base/model/selection.ts";
-import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
+import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { fileInNamespace } from "../../runtime/base/system/namespace.ts";
 import { JsonDocuments } from "../kv/documents.ts";

@@ -12,7 +12,7 @@ import type {
   ResourceFact,
 } from "../../runtime/base/model/resource.ts";
 import type { Weight } from "../../runtime/base/model/selection.ts";
-import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
+import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
 import { LOAD_TTL, LOADS_BUCKET, ROUTES_BUCKET, RouteTable, WEIGHT_NAME_PREFIX, weightsOf } from "./table.ts";

@@ -6,7 +6,7 @@
 
 import { isLoopback } from "../../runtime/base/system/host_port.ts";
 import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
-import { deadlineIn } from "../../runtime/mesh/phases.ts";
+import { deadlineIn } from "../../runtime/base/system/phases.ts";
 import { fetchOf } from "../../runtime/base/http/fetch.ts";
 import type { System } from "../../runtime/base/system/platform.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";

@@ -10,7 +10,7 @@ import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { harnessOf, manualWall, withStore } from "../../tests/support/stores.ts";
 import { storeSource, transfer } from "../../toolkit/store/transfer.ts";
 import { authenticatorWithRules } from "../auth/authenticator.ts";
-import { checkStoreSupportsQuery } from "./query_abilities.ts";
+import { checkStoreSupportsQuery } from "./internal/query_abilities.ts";
 import { databases } from "../db/databases.ts";
 import type { Db, DbAbilities, DbQuery } from "./db.ts";
 import { config, kv, lock, routed } from "../mod.ts";

@@ -16,7 +16,7 @@ import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
 import { looseText } from "../../runtime/base/util/bytes.ts";
 import type { IsolateCacheSlot } from "../shared/recent.ts";
-import { type ChangeQuery, type ChangeReport, NO_REVISION } from "./change_reads.ts";
+import { type ChangeQuery, type ChangeReport, NO_REVISION } from "./internal/change_reads.ts";
 import type {
   Kv,
   KvChange,

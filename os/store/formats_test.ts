@@ -5,7 +5,7 @@ import { createService, jsonLogger, type Service, topic } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { UserKey } from "../../runtime/base/system/user_key.ts";
 import { text, utf8 } from "../../runtime/base/util/bytes.ts";
-import { createMemoryBroker } from "../../runtime/broker/memory.ts";
+import { createMemoryBroker } from "../../runtime/broker/memory/memory.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { auth, config, configStore, event, kv, lock, router } from "../mod.ts";
 import { KvMemory, MemoryKv } from "./drivers/memory.ts";

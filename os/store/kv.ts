@@ -5,10 +5,10 @@
  */
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import type { ChangeQuery, ChangeReport } from "./change_reads.ts";
-import type { KvChange, KvDumped, KvEntry, KvOptions } from "./entries.ts";
-import type { LiveStore } from "./live_store.ts";
-import type { RecentWrites, RecentWritesQuery } from "./written_since.ts";
+import type { ChangeQuery, ChangeReport } from "./internal/change_reads.ts";
+import type { KvChange, KvDumped, KvEntry, KvOptions } from "./internal/entries.ts";
+import type { LiveStore } from "./internal/live_store.ts";
+import type { RecentWrites, RecentWritesQuery } from "./internal/written_since.ts";
 
 export type { KvChange, KvDumped, KvEntry, KvOptions };
 

@@ -12,7 +12,7 @@ import { testKv } from "../../testing/conformance/kv.ts";
 import { recovered } from "../../tests/support/faulty_store.ts";
 import { sharedServers, testStore, withStore } from "../../tests/support/stores.ts";
 import { without } from "../../tools/programs.ts";
-import { searchSql } from "./sql_search.ts";
+import { searchSql } from "./internal/sql_search.ts";
 import { table } from "../mod.ts";
 import { DIALECT, IS_ALIVE_SQL } from "../../engines/postgres/store/sql.ts";
 

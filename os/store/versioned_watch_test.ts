@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { PlayedBackend } from "../../tests/support/fakes/played_backend.ts";
 import { SteppedClock, track } from "../../tests/support/stepped_time.ts";
-import { VersionedKv } from "./versioned.ts";
+import { VersionedKv } from "./internal/versioned.ts";
 
 const value = utf8("x");
 const ANY_KEY = undefined;

@@ -7,7 +7,7 @@ import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { joinResponseMessages } from "./inspect/messages.ts";
 import { decode } from "./replay/journal_entries.ts";
-import { RUN_ID } from "./schemas.ts";
+import { RUN_ID } from "./internal/schemas.ts";
 import { encodeRunRecord } from "./store/run_record.ts";
 
 const signals = { go: z.void() };

@@ -19,7 +19,7 @@ import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
-import { workflowEndpointsOf } from "./contract.ts";
+import { workflowEndpointsOf } from "./internal/contract.ts";
 import { operationMemberName } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus, RunUpdate } from "./flow.ts";
 import type { PauseAction } from "./inspect/messages.ts";

@@ -12,7 +12,7 @@ import { IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
 import type { Invocation } from "../../runtime/base/model/interceptor.ts";
 import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/base/model/workflow.ts";
 import { WORKFLOW_OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
-import { operationSchemasOf, RUN_ID } from "./schemas.ts";
+import { operationSchemasOf, RUN_ID } from "./internal/schemas.ts";
 
 /** The workflow, the operation and the run that a call addresses. */
 export interface WorkflowCall {

@@ -30,7 +30,7 @@ import type { WorkflowInspector } from "../../runtime/base/model/workflow.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { workflowMethodsOf } from "./endpoints.ts";
-import type { Engine } from "./engine.ts";
+import type { Engine } from "./internal/engine.ts";
 import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
 import { runOwnersProblem, type WorkflowOptions, workflowSettingsOf } from "./options.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
@@ -190,7 +190,7 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   readonly #declaration: WorkflowDeclaration;
   readonly #store: Store;
   readonly #engines: Map<WorkflowDeclaration, Map<string, Engine>>;
-  #engineModule: typeof import("./engine.ts") | undefined;
+  #engineModule: typeof import("./internal/engine.ts") | undefined;
 
   constructor(context: ResourceContext, declaration: WorkflowDeclaration) {
     this.#context = context;
@@ -252,7 +252,10 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
     await Promise.all(Array.from(ownEngines, ({ worker }) => worker.handOver()));
   }
 
-  async #loadEngineModule(): Promise<typeof import("./engine.ts")> {
-    return this.#engineModule ??= await importApart(() => import("./engine.ts"), this.#context.system.clock);
+  async #loadEngineModule(): Promise<typeof import("./internal/engine.ts")> {
+    return this.#engineModule ??= await importApart(
+      () => import("./internal/engine.ts"),
+      this.#context.system.clock,
+    );
   }
 }

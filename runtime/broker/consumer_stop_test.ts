@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { PlayedQueue } from "../../tests/support/fakes/played_queue.ts";
 import { track } from "../../tests/support/stepped_time.ts";
-import { MESSAGES_AWAITING_FORWARD } from "./member.ts";
+import { MESSAGES_AWAITING_FORWARD } from "./internal/member.ts";
 
 /** In a turn that never ends, only the first handler starts. */
 const ENDLESS_TURN = { endOfTurn() {} };

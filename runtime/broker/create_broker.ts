@@ -8,7 +8,7 @@ import { checkTopicName } from "../base/model/definition.ts";
 import { MuonError } from "../base/model/errors.ts";
 import { type Logger, SILENT } from "../base/log/log.ts";
 import type { Platform, System } from "../base/system/platform.ts";
-import { suggestBrokersWith } from "./abilities.ts";
+import { suggestBrokersWith } from "./internal/abilities.ts";
 import {
   type Broker,
   type BrokerAbilities,
@@ -25,18 +25,52 @@ import {
   type SubscribeOptions,
   type Subscription,
 } from "./broker.ts";
-import { Consumer, DEFAULT_CONCURRENCY, type InternalConsumerOptions } from "./consumer.ts";
-import { MemoryDeadLetters } from "./dead_letters.ts";
-import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } from "./delivery_policy.ts";
+import { Consumer, DEFAULT_CONCURRENCY, type InternalConsumerOptions } from "./internal/consumer.ts";
+import { MemoryDeadLetters } from "./internal/dead_letters.ts";
+import {
+  checkSubscribe,
+  type DeliveryPolicy,
+  deliveryPolicyOf,
+  STORED_RETRY,
+} from "./internal/delivery_policy.ts";
 import type { BrokerDriver, InternalJoinOptions, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
 import { Inbox } from "./inbox.ts";
-import type { InternalMember } from "./member.ts";
+import type { InternalMember } from "./internal/member.ts";
 import { fitHeaders } from "./native.ts";
 import type { QueueControl } from "./queue_control.ts";
 import { isInspectOnly } from "./routes.ts";
-import { Scheduler } from "./scheduler.ts";
-import { PublishSequence } from "./sequence.ts";
-import { StoredDeadLetters } from "./stored_letters.ts";
+import { Scheduler } from "./internal/scheduler.ts";
+import { PublishSequence } from "./internal/sequence.ts";
+import { StoredDeadLetters } from "./internal/stored_letters.ts";
+
+export { ChangeNotifier } from "./internal/changes.ts";
+export { Consumer, type ConsumerOptions } from "./internal/consumer.ts";
+export {
+  checkLease,
+  DEFAULT_BROKER_LEASE,
+  IN_TRANSIT_WAIT,
+  type InternalMember,
+  type InternalReserved,
+  LEASE_FLAG,
+  type Member,
+  MESSAGES_AWAITING_FORWARD,
+  type Reserved,
+} from "./internal/member.ts";
+export { OrderedBatches } from "./internal/ordered_batches.ts";
+export { checkSequencePosition } from "./internal/position.ts";
+export {
+  checkRetention,
+  deletedQueueRowOf,
+  DISK_RETENTION,
+  eventsDeletedError,
+  nextRetention,
+  RETENTION_FLAG,
+  type TopicRole,
+  UNSET_RETENTION,
+} from "./internal/retention.ts";
+export { DeliveryQueue, RetryShare, UNBLOCKED_OFFSET } from "./internal/retry_share.ts";
+export type { ScheduleStore } from "./internal/scheduler.ts";
+export { parseStoredHeader } from "./internal/stored_header.ts";
 
 /** The latest time that a `Date` can have, in ms since the epoch. */
 const MAX_DATE_TIME = 8.64e15;

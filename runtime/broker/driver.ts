@@ -6,10 +6,10 @@
  */
 
 import type { BrokerAbilities, Message, QueueState, ReadFrom, ReadOptions, StoredMessage } from "./broker.ts";
-import type { Member } from "./member.ts";
+import type { Member } from "./internal/member.ts";
 import type { QueueControl } from "./queue_control.ts";
-import type { ScheduleStore } from "./scheduler.ts";
-import type { LetterStore } from "./stored_letters.ts";
+import type { ScheduleStore } from "./internal/scheduler.ts";
+import type { LetterStore } from "./internal/stored_letters.ts";
 
 /** The settings of a subscription that a driver needs. */
 export interface JoinOptions {

@@ -9,13 +9,16 @@ import { redact } from "../base/log/redact.ts";
 import { isError, messageOf, MuonError } from "../base/model/errors.ts";
 import { retryPolicyOf } from "../base/model/policy.ts";
 import { isPostponement, type Message, type QueueState, verdictOf } from "./broker.ts";
-import { CrowdedRetries, isFullInbox } from "./inbox_retries.ts";
-import { retryDelay } from "./delivery_policy.ts";
-import { type Handed, type History, type InboxOptions, NEW } from "./inbox_options.ts";
-import { DeliveryQueue, maxRunningRetries } from "./retry_share.ts";
-import { InboxWarnings } from "./inbox_warnings.ts";
+import { CrowdedRetries, isFullInbox } from "./internal/inbox_retries.ts";
+import { retryDelay } from "./internal/delivery_policy.ts";
+import { type Handed, type History, type InboxOptions, NEW } from "./internal/inbox_options.ts";
+import { DeliveryQueue, maxRunningRetries } from "./internal/retry_share.ts";
+import { InboxWarnings } from "./internal/inbox_warnings.ts";
 
-export * from "./inbox_options.ts";
+export * from "./internal/inbox_options.ts";
+
+export type { MemoryDeadLetters } from "./internal/dead_letters.ts";
+export type { Handed, History } from "./internal/inbox_options.ts";
 
 /** Default number of deliveries at the same time. */
 export const CONCURRENCY = 64;

@@ -8,9 +8,18 @@
 import { fromBase64, hasAt, text, utf8 } from "../base/util/bytes.ts";
 import { fnv1a64 } from "../base/util/fnv.ts";
 import { type Message, RefusedMessage, TOMBSTONE_HEADER } from "./broker.ts";
-import { decodeMessage, encodeMessage, MESSAGE_KEY_HEADER } from "./envelope.ts";
-import { OCCURRENCE_HEADER } from "./event_identity.ts";
-import { TIME_HEADER, withoutCopiedHeaders } from "./headers.ts";
+import { decodeMessage, encodeMessage, MESSAGE_KEY_HEADER } from "./internal/envelope.ts";
+import { OCCURRENCE_HEADER } from "./internal/event_identity.ts";
+import { TIME_HEADER, withoutCopiedHeaders } from "./internal/headers.ts";
+
+export {
+  type DecodedDelivery,
+  decodeMessage,
+  encodeMessage,
+  MESSAGE_KEY_HEADER,
+} from "./internal/envelope.ts";
+export { createPipelinedPublishers } from "./internal/pipeline.ts";
+export { ImpossibleLetter, isOutage, MAX_REFUSED } from "./internal/refusals.ts";
 
 /**
  * The format in which messages are written. `native` uses the server's headers. `micro` uses Go Micro's

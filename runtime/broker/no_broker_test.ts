@@ -10,7 +10,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { event, kv, outbox } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { outboxes } from "../events/outboxes.ts";
-import { createMemoryRegistry } from "../registry/memory.ts";
+import { createMemoryRegistry } from "../registry/memory/memory.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-no-broker-"));
 after(() => rmSync(folder, { recursive: true, force: true }));

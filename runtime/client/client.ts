@@ -15,22 +15,33 @@ import { interceptPassed, type PassedValue, takeOptions } from "../base/model/pa
 import { type Logger, SILENT } from "../base/log/log.ts";
 import { fixedPolicy } from "../base/model/policy_provider.ts";
 import type { SpanRecorder } from "../base/model/span.ts";
-import type { AskOptions } from "../selector/readiness_probes.ts";
+import type { AskOptions } from "../selector/registry_selector.ts";
 import { TimerWheel } from "../base/util/timer_wheel.ts";
 import { traceIdOf, traces } from "../base/model/trace.ts";
 import type { CallHandler, Transport } from "../transport/transport.ts";
-import type { BalancedAddresses } from "./balanced_addresses.ts";
-import { spanOf } from "./call_span.ts";
-import { siteOf } from "./callers.ts";
-import { ClientCall } from "./client_call.ts";
-import type { CallParent, ClientCore, NearPick, OwnNodes } from "./client_core.ts";
-import { ConnectionPool } from "./connection_pool.ts";
-import { DeclaredMethods, type DeclaredResults } from "./declared_methods.ts";
-import type { HeadersFor } from "./edge_proofs.ts";
-import { MadeCalls, type MadeStats } from "./made_calls.ts";
+import type { BalancedAddresses } from "./internal/balanced_addresses.ts";
+import { spanOf } from "./internal/call_span.ts";
+import { siteOf } from "./internal/callers.ts";
+import { ClientCall } from "./internal/client_call.ts";
+import type { CallParent, ClientCore, NearPick, OwnNodes } from "./internal/client_core.ts";
+import { ConnectionPool } from "./internal/connection_pool.ts";
+import { DeclaredMethods, type DeclaredResults } from "./internal/declared_methods.ts";
+import type { HeadersFor } from "./internal/edge_proofs.ts";
+import { MadeCalls, type MadeStats } from "./internal/made_calls.ts";
 import { PendingCall } from "./pending_call.ts";
-import { checkOptions, type Target } from "./target.ts";
-import { wantedNamespaces } from "./wanted_namespaces.ts";
+import { checkOptions, type Target } from "./internal/target.ts";
+import { wantedNamespaces } from "./internal/wanted_namespaces.ts";
+
+export { BalancedAddresses, type NameSelector } from "./internal/balanced_addresses.ts";
+export type { CallParent, CallRepeater, NearPick, OwnNodes } from "./internal/client_core.ts";
+export { callDefaults, withDefaults } from "./internal/client_options.ts";
+export { Compatibility, type CompatibilityOptions } from "./internal/compatibility.ts";
+export type { DeclaredResults } from "./internal/declared_methods.ts";
+export { edgeProofs } from "./internal/edge_proofs.ts";
+export { clientMetrics } from "./internal/metrics.ts";
+export { type ClientMethod, createProxy } from "./internal/proxy.ts";
+export type { SignalCalls } from "./internal/signal_calls.ts";
+export { Target } from "./internal/target.ts";
 
 /** Options of {@link RpcClient}. */
 export interface RpcClientOptions extends Pick<ClientCore, "system" | "selector" | "codecs" | "policy"> {

@@ -22,7 +22,7 @@ import type {
 import { until } from "../../testing/conformance/real_time.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { RpcClient, type RpcClientOptions } from "./client.ts";
-import { Target } from "./target.ts";
+import { Target } from "./internal/target.ts";
 
 const marshal = json().bind();
 

@@ -9,7 +9,7 @@ import { MuonError, valueText } from "../base/model/errors.ts";
 import { LEFTOVERS, leftoversOf, MAX_DELAY, type Timer, type TimerOptions } from "../base/system/clock.ts";
 import type { System } from "../base/system/platform.ts";
 import { isPromise } from "../base/util/async.ts";
-import { SignalCalls } from "./signal_calls.ts";
+import { SignalCalls } from "./internal/signal_calls.ts";
 
 /** How long a detached context lasts by default, in ms. */
 export const DETACH_TIMEOUT = 5_000;

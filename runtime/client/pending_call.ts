@@ -10,7 +10,7 @@ import { isError, MuonError, ofCall } from "../base/model/errors.ts";
 import { MappedStream } from "../base/util/map_stream.ts";
 import { Metadata } from "../base/model/metadata.ts";
 import type { CallHandle } from "../transport/transport.ts";
-import { addAwaiting } from "./callers.ts";
+import { addAwaiting } from "./internal/callers.ts";
 
 /** The decoded response stream of a call. */
 export interface Answers extends AsyncIterable<unknown> {

@@ -11,7 +11,7 @@ import { EMPTY, isBytes, plainBytes } from "../base/util/bytes.ts";
 import { serializable } from "../base/util/serializable.ts";
 import { type ImportPackage, loadPackage, rethrow } from "../base/system/packages.ts";
 import type { Codec, Marshal } from "./codec.ts";
-import { checkMaxDepth } from "./limits.ts";
+import { checkMaxDepth } from "./internal/limits.ts";
 
 /** Options of {@link createBsonCodec}. */
 export interface BsonOptions {

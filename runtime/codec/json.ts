@@ -9,7 +9,7 @@ import { MuonError } from "../base/model/errors.ts";
 import { LongIntegerError, readJson, writeJson } from "../base/util/json.ts";
 import { LIMITS } from "../base/model/policy.ts";
 import type { Codec, Marshal } from "./codec.ts";
-import { checkMaxDepth } from "./limits.ts";
+import { checkMaxDepth } from "./internal/limits.ts";
 
 /** Options of {@link json}. */
 export interface JsonOptions {

@@ -11,8 +11,8 @@ import { concat, EMPTY, looseText } from "../base/util/bytes.ts";
 import { serializable } from "../base/util/serializable.ts";
 import { type ImportPackage, loadPackage, rethrow } from "../base/system/packages.ts";
 import type { Codec, Marshal } from "./codec.ts";
-import { checkMaxDepth } from "./limits.ts";
-import { checkMsgpack, type TextStart } from "./msgpack_check.ts";
+import { checkMaxDepth } from "./internal/limits.ts";
+import { checkMsgpack, type TextStart } from "./internal/msgpack_check.ts";
 
 /**
  * The type of a private extension that wraps a text which begins with U+FEFF. It is never sent; only the decoder sees

@@ -6,10 +6,10 @@
  * @module
  */
 
-import { FLAGS } from "./flag_table.ts";
+import { FLAGS } from "./internal/flag_table.ts";
 import type { MeshOptions } from "./options.ts";
-import type { Setting } from "./setting_source.ts";
-import { UsageError } from "./usage_error.ts";
+import type { Setting } from "./internal/setting_source.ts";
+import { UsageError } from "./internal/usage_error.ts";
 import { isConfigured, splitUrl } from "../plugin/plugin.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "./plugin_catalog.ts";
 

@@ -8,7 +8,7 @@ import { messageOf } from "../base/model/errors.ts";
 import { isObject } from "../base/model/record/record.ts";
 import { loadPackage, rethrow } from "../base/system/packages.ts";
 import { fileJson, fileText } from "../base/util/text_file.ts";
-import { UsageError } from "./usage_error.ts";
+import { UsageError } from "./internal/usage_error.ts";
 
 /** A config file. */
 export interface ConfigFile {

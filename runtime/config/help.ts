@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type Flag, FLAGS, seconds } from "./flag_table.ts";
-import type { FlagKind } from "./flag_values.ts";
+import { type Flag, FLAGS, seconds } from "./internal/flag_table.ts";
+import type { FlagKind } from "./internal/flag_values.ts";
 import type { ServiceOptions } from "./options.ts";
 import type { OwnFlags } from "../base/model/custom_flags.ts";
 import { isConfigured } from "../plugin/plugin.ts";

@@ -12,9 +12,9 @@ import { importApart } from "../base/system/async_context.ts";
 import type { Platform } from "../base/system/platform.ts";
 import { redactAddress } from "../base/log/redact.ts";
 import { StartError } from "../base/system/start_error.ts";
-import { checkOwn } from "./check_flags.ts";
+import { checkOwn } from "./internal/check_flags.ts";
 import type { MeshOptions } from "./options.ts";
-import { UsageError } from "./usage_error.ts";
+import { UsageError } from "./internal/usage_error.ts";
 import type { OwnFlag, OwnFlags } from "../base/model/custom_flags.ts";
 import {
   isConfigured,

@@ -16,9 +16,9 @@ import type { AnySchema } from "../base/schema/schema.ts";
 import type { Outgoing } from "../server/server_call.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
-import { SubscriptionStats } from "./event_stats.ts";
-import { eventHandler } from "./event_handler.ts";
-import { Publisher } from "./publisher.ts";
+import { SubscriptionStats } from "./internal/event_stats.ts";
+import { eventHandler } from "./internal/event_handler.ts";
+import { Publisher } from "./internal/publisher.ts";
 
 const codecs = new Codecs([cbor(), json()]);
 const Created = z.object({ id: z.string(), at: z.number().default(0) });

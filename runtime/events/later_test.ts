@@ -5,9 +5,9 @@ import { connect, createService, SILENT } from "../../mod.ts";
 import { system } from "../../preset.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { RefusedMessage } from "../broker/broker.ts";
-import { createMemoryBroker } from "../broker/memory.ts";
-import { LazyBroker } from "../../edge/core/lazy_broker.ts";
-import { normalizedServerName } from "./broker_name.ts";
+import { createMemoryBroker } from "../broker/memory/memory.ts";
+import { LazyBroker } from "../../edge/core/internal/lazy_broker.ts";
+import { normalizedServerName } from "./internal/broker_name.ts";
 
 const DAY = 86_400_000;
 

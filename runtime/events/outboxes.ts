@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { ScheduledMessages } from "../broker/scheduled.ts";
+import type { ScheduledMessages } from "../broker/rules.ts";
 import { MuonError } from "../base/model/errors.ts";
 import { ownError } from "../base/model/own_errors.ts";
 import { ANY_BROKER, type OutboxState, stuckSince } from "../base/model/event.ts";
 import type { Resource, ResourceContext } from "../base/model/resource.ts";
 import type { Timer } from "../base/system/clock.ts";
-import type { DelayedEventSource } from "./delayed_events.ts";
+import type { DelayedEventSource } from "./internal/delayed_events.ts";
 
 /**
  * When to check for events that no process publishes, in ms: `first` is the delay after the first outbox was opened,

@@ -4,15 +4,14 @@
  * @module
  */
 
-import { BROKER_ABILITIES } from "../broker/abilities.ts";
+import { BROKER_ABILITIES, PAGE_BYTES } from "../broker/rules.ts";
 import type { Broker, QueueState } from "../broker/broker.ts";
-import { PAGE_BYTES } from "../broker/pages.ts";
 import type { QueueControl } from "../broker/queue_control.ts";
 import { brokerOf, externalBrokerOf } from "../broker/routes.ts";
 import type { Queue, WaitingEvents, WaitingQuery } from "../mesh/queue.ts";
 import { MuonError } from "../base/model/errors.ts";
 import { checkOptionNames } from "../base/util/unknown_options.ts";
-import { excerptOf, redactAndShorten } from "./dead_letters.ts";
+import { excerptOf, redactAndShorten } from "./internal/dead_letters.ts";
 
 /** The default and the maximum number of events on a page. */
 const PAGE_SIZE = { usual: 50, most: 1_000 } as const;

@@ -5,8 +5,8 @@ import { z } from "zod";
 import { createService, jsonLogger, Method, Service, Subscribe, topic } from "../../mod.ts";
 import { event, Every, kv } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
-import { createMemoryBroker } from "../broker/memory.ts";
-import { mergeSubscriptionOptions } from "./queue_handlers.ts";
+import { createMemoryBroker } from "../broker/memory/memory.ts";
+import { mergeSubscriptionOptions } from "./internal/queue_handlers.ts";
 
 function world() {
   const clock = new VirtualClock();

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Context, createService, SILENT } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
-import { createMemoryBroker } from "../broker/memory.ts";
-import { listDeadLetters, redriveDeadLetters, removeDeadLetters } from "./dead_letters.ts";
-import { combineHandlers } from "./queue_handlers.ts";
+import { createMemoryBroker } from "../broker/memory/memory.ts";
+import { listDeadLetters, redriveDeadLetters, removeDeadLetters } from "./internal/dead_letters.ts";
+import { combineHandlers } from "./internal/queue_handlers.ts";
 
 /** Starts a service that handles the topics "a" and "b", and keeps the context of each delivery. */
 async function start(handle: (event: unknown, ctx: Context) => unknown = () => {}) {

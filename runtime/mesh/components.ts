@@ -5,12 +5,15 @@
  */
 
 import type { Broker } from "../broker/broker.ts";
-import type { BalancedAddresses } from "../client/balanced_addresses.ts";
-import type { OwnNodes } from "../client/client_core.ts";
-import type { DeclaredResults } from "../client/declared_methods.ts";
-import type { Compatibility, CompatibilityOptions } from "../client/compatibility.ts";
+import type {
+  BalancedAddresses,
+  Compatibility,
+  CompatibilityOptions,
+  DeclaredResults,
+  OwnNodes,
+} from "../client/client.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import type { FindElsewhere } from "../events/other_brokers.ts";
+import type { FindElsewhere } from "../events/events.ts";
 import type { Credentials } from "../base/model/call.ts";
 import type { ServiceDefinition } from "../base/model/definition.ts";
 import type { Isolate } from "../base/model/resource.ts";
@@ -18,13 +21,13 @@ import type { Logger } from "../base/log/log.ts";
 import type { System } from "../base/system/platform.ts";
 import type { InScope } from "../base/system/scopes.ts";
 import type { Registry } from "../registry/registry.ts";
-import type { ProbeResults } from "../selector/readiness_probes.ts";
+import type { ProbeResults } from "../selector/registry_selector.ts";
 import type { Selector } from "../selector/selector.ts";
 import type { Transport } from "../transport/transport.ts";
-import type { Neighbours } from "./neighbours.ts";
+import type { Neighbours } from "./internal/neighbours.ts";
 import type { MeshOptions } from "../config/options.ts";
 import type { BuiltIn } from "../config/plugin_catalog.ts";
-import type { ResourceSettings } from "../config/resource_settings.ts";
+import type { ResourceSettings } from "../config/values.ts";
 import type { OptionalParts } from "./optional_parts.ts";
 import type { PartOptions } from "./part_factory.ts";
 import type { Recorder } from "../tracing/recorder.ts";

@@ -10,7 +10,7 @@ import type { Logger } from "../base/log/log.ts";
 import type { System } from "../base/system/platform.ts";
 import { PackageError } from "../base/system/packages.ts";
 import { StartError } from "../base/system/start_error.ts";
-import { METHODS } from "../config/check_options.ts";
+import { METHODS } from "../config/values.ts";
 import type {
   Advertised,
   ConfiguredPlugin,
@@ -19,7 +19,7 @@ import type {
   PluginKinds,
 } from "../plugin/plugin.ts";
 import { isPromise } from "../base/util/async.ts";
-import { type Deadline, deadlineAfterLoads, deadlineIn, until } from "./phases.ts";
+import { type Deadline, deadlineAfterLoads, deadlineIn, until } from "../base/system/phases.ts";
 
 /** How long a plugin may take to create its implementation, in ms. */
 const CREATE_TIMEOUT = 30_000;

@@ -12,7 +12,7 @@ import { type Job, type JobDefinition, type JobResult, storedNameOf } from "../b
 import { Metadata } from "../base/model/metadata.ts";
 import type { SpanEnd } from "../base/model/span.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
-import { memberOf } from "../server/table.ts";
+import { memberOf } from "../server/server.ts";
 import type { RunInContext, System } from "../base/system/platform.ts";
 import { redact } from "../base/log/redact.ts";
 import { untilAborted } from "../base/util/async.ts";

@@ -13,14 +13,17 @@ import type {
   UntypedCall,
 } from "../base/model/call.ts";
 import type { Broker, DeadLetters } from "../broker/broker.ts";
-import { RpcClient } from "../client/client.ts";
-import { clientMetrics } from "../client/metrics.ts";
-import { callDefaults, withDefaults } from "../client/client_options.ts";
-import type { Compatibility } from "../client/compatibility.ts";
+import {
+  callDefaults,
+  clientMetrics,
+  type Compatibility,
+  createProxy,
+  edgeProofs,
+  RpcClient,
+  Target,
+  withDefaults,
+} from "../client/client.ts";
 import { Detachment, type DetachmentOptions } from "../client/detachment.ts";
-import { edgeProofs } from "../client/edge_proofs.ts";
-import { createProxy } from "../client/proxy.ts";
-import { Target } from "../client/target.ts";
 import type { Caller, Context, Topic } from "../base/model/context.ts";
 import {
   checkServiceName,
@@ -47,23 +50,27 @@ import {
 import type { Resource } from "../base/model/resource.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { StandardSchemaV1 } from "../base/schema/schema.ts";
-import type { AskOptions } from "../selector/readiness_probes.ts";
-import { probeReadiness } from "../selector/registry_selector.ts";
+import { type AskOptions, probeReadiness } from "../selector/registry_selector.ts";
 import type { Traffic } from "../server/debug.ts";
 import type { Outgoing, Parent } from "../server/server_call.ts";
 import type { CallHandler } from "../transport/transport.ts";
-import { BackgroundWork } from "./phases.ts";
+import { BackgroundWork } from "../base/system/phases.ts";
 import type { Components } from "./components.ts";
-import { publicationMetrics } from "../events/event_stats.ts";
+import { publicationMetrics, Publisher, readEvents } from "../events/events.ts";
 import { outboxes } from "../events/outboxes.ts";
-import { Publisher } from "../events/publisher.ts";
-import { readEvents } from "../events/stored_events.ts";
-import { Resources } from "./resources.ts";
-import type { Neighbour } from "./neighbours.ts";
+import { Resources } from "./internal/resources.ts";
+import type { Neighbour } from "./internal/neighbours.ts";
 import type { MeshOptions, ServiceOptions } from "../config/options.ts";
-import { settingsOfCode } from "../config/resource_settings.ts";
+import { settingsOfCode } from "../config/values.ts";
 import type { Mesh } from "./mesh.ts";
 import { type Queue, queueOf } from "./queue.ts";
+
+export { checkEnvironment, environmentMetadata } from "./internal/environments.ts";
+export { registerGatewayTraffic, trafficWithGateways } from "./internal/gateway_traffic.ts";
+export { Neighbour } from "./internal/neighbours.ts";
+export { registeredServices } from "./internal/registered_services.ts";
+export { reasonOf, type Resources } from "./internal/resources.ts";
+export { RunningChecks } from "./internal/running_checks.ts";
 
 /**
  * How long resources may close before the loops over endless streams throw, in ms. A `close` may await such a loop. It may also

@@ -6,9 +6,9 @@
 
 import type { Codec, CodecName } from "../codec/codec.ts";
 import type { ServiceDefinition } from "../base/model/definition.ts";
-import type { LoadProtobuf } from "../server/server_options.ts";
+import type { LoadProtobuf } from "../server/server.ts";
 import type { System } from "../base/system/platform.ts";
-import type { Settings } from "../config/flags.ts";
+import type { Settings } from "../config/settings.ts";
 import type { MeshOptions } from "../config/options.ts";
 
 /** Returns the response of a site whose service is not running. */

@@ -6,7 +6,7 @@
 
 import type { Codec } from "../codec/codec.ts";
 import type { MeshOptions } from "../config/options.ts";
-import { Origins } from "../config/setting_source.ts";
+import { Origins } from "../config/settings.ts";
 import { connectionTimesOf } from "../base/http/connection_times.ts";
 import { type Limits, limitsOf } from "../base/model/policy.ts";
 import {

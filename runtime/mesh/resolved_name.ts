@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { NameSelector } from "../client/balanced_addresses.ts";
+import type { NameSelector } from "../client/client.ts";
 import { hostAndPort } from "../base/system/server_address.ts";
 import { messageOf, MuonError } from "../base/model/errors.ts";
 import { AUTHORITY, UNLISTED } from "../base/model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../base/model/record/record.ts";
-import { createFollowedRegistry } from "../registry/followed.ts";
+import { createFollowedRegistry } from "../registry/driver.ts";
 import { createSelector, type SelectorOptions } from "../selector/registry_selector.ts";
 import type { System } from "../base/system/platform.ts";
 

@@ -12,12 +12,12 @@ import {
 } from "../../plugin.ts";
 import { BUILT_IN } from "../../preset.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
-import { suggestBrokersWith } from "../broker/abilities.ts";
-import { createMemoryBroker, MemoryBus } from "../broker/memory.ts";
+import { suggestBrokersWith } from "../broker/internal/abilities.ts";
+import { createMemoryBroker, MemoryBus } from "../broker/memory/memory.ts";
 import { utf8 } from "../base/util/bytes.ts";
 import { raw } from "../codec/raw.ts";
-import { createMemoryRegistry } from "../registry/memory.ts";
-import { createRandom } from "../selector/random.ts";
+import { createMemoryRegistry } from "../registry/memory/memory.ts";
+import { createRandom } from "../selector/strategies/random.ts";
 import { createMemoryTransport } from "../transport/memory/memory.ts";
 import { createVirtualSystem, type VirtualSystemOptions } from "../../testing/virtual_platform.ts";
 import type { VirtualClock } from "../../testing/virtual_clock.ts";

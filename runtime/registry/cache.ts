@@ -11,7 +11,7 @@ import type { System } from "../base/system/platform.ts";
 import { RecordWatch } from "../base/model/record/record_watch.ts";
 import type { ServiceRecord } from "../base/model/record/record.ts";
 import { checkOptionNames } from "../base/util/unknown_options.ts";
-import { RecordHub } from "./hub.ts";
+import { RecordHub } from "./internal/hub.ts";
 import {
   type ExpiredRecords,
   type Registry,

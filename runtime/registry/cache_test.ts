@@ -8,8 +8,8 @@ import { seeded } from "../base/system/random.ts";
 import { GRACE } from "../base/model/record/record_watch.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createCachedRegistry } from "./cache.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "./memory.ts";
-import { createPolledRegistry, type PolledBackend } from "./polled.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "./memory/memory.ts";
+import { createPolledRegistry, type PolledBackend } from "./internal/polled.ts";
 import type { Registry, RegistryEvent } from "./registry.ts";
 
 testRegistry({

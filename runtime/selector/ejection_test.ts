@@ -4,10 +4,10 @@ import { test } from "node:test";
 import { pickContext, record } from "../../testing/conformance/selector.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { MuonError, type Status } from "../base/model/errors.ts";
-import { createMemoryRegistry } from "../registry/memory.ts";
+import { createMemoryRegistry } from "../registry/memory/memory.ts";
 import { jsonLogger } from "../base/log/log.ts";
 import { seeded } from "../base/system/random.ts";
-import { MAX_TRACKED_TIMEOUT_METHODS } from "./node_state.ts";
+import { MAX_TRACKED_TIMEOUT_METHODS } from "./internal/node_state.ts";
 import { createSelector } from "./registry_selector.ts";
 
 const METHODS = ["Slow", "Later", "Healthy"];

@@ -7,7 +7,7 @@
 import { hasEndpoint } from "../base/model/record/node_endpoints.ts";
 import type { ServiceRecord } from "../base/model/record/record.ts";
 import { parseVersionRange } from "../base/model/record/version.ts";
-import { Reused } from "./reused.ts";
+import { Reused } from "./internal/reused.ts";
 import type { Filter } from "./selector.ts";
 
 const FILTERS = new Reused<Filter>();

@@ -11,11 +11,11 @@
  * @module
  */
 
-export { formatDecision } from "./decision.ts";
+export { formatDecision } from "./internal/decision.ts";
 export { byAddress, byEndpoint, byLabel, byVersion } from "./filters.ts";
-export { createLeastConn } from "./leastconn.ts";
-export { createP2c } from "./p2c.ts";
-export { createRandom } from "./random.ts";
-export { createRoundRobin } from "./roundrobin.ts";
+export { createLeastConn } from "./strategies/leastconn.ts";
+export { createP2c } from "./strategies/p2c.ts";
+export { createRandom } from "./strategies/random.ts";
+export { createRoundRobin } from "./strategies/roundrobin.ts";
 export type { Candidate, Decision, Filter, Outcome, PickContext, Strategy, Weight } from "./selector.ts";
 export { byLabelWeight, byOwnWeight } from "./weights.ts";

@@ -23,9 +23,9 @@ import {
   noneFits,
   type RegistryState,
   type SkippedRecords,
-} from "./decision.ts";
-import { drawClass, type Eligible } from "./eligible.ts";
-import { type Ejected, NodeState, type Probe } from "./node_state.ts";
+} from "./internal/decision.ts";
+import { drawClass, type Eligible } from "./internal/eligible.ts";
+import { type Ejected, NodeState, type Probe } from "./internal/node_state.ts";
 import type {
   Candidate,
   Decision,
@@ -37,13 +37,17 @@ import type {
   Strategy,
   Weight,
 } from "./selector.ts";
-import type { AskHealth, ProbeResults } from "./readiness_probes.ts";
-import { ServiceWatch, type ServiceWatchOptions } from "./service_watch.ts";
-import { SharedDecisions } from "./shared_decisions.ts";
+import type { AskHealth, ProbeResults } from "./internal/readiness_probes.ts";
+import { ServiceWatch, type ServiceWatchOptions } from "./internal/service_watch.ts";
+import { SharedDecisions } from "./internal/shared_decisions.ts";
 import { createStrategy } from "./strategies.ts";
 import { subsetOf } from "./subset.ts";
 import { weightOf } from "./weights.ts";
 import { Closing } from "../base/util/closing.ts";
+
+export { DECISION, expiredText, formatDecision } from "./internal/decision.ts";
+export { CALLER_ERRORS, type SilenceCheck } from "./internal/node_state.ts";
+export { type AskOptions, NO_RESPONSE, type ProbeResults } from "./internal/readiness_probes.ts";
 
 /** How long the names of other services are kept for errors, in ms. */
 const NAMES_FRESH = 5_000;

@@ -6,10 +6,10 @@ import { ScriptedRegistry } from "../../tests/support/fakes/scripted_registry.ts
 import { MuonError } from "../base/model/errors.ts";
 import { lineLogger } from "../base/log/log.ts";
 import { seeded } from "../base/system/random.ts";
-import { createMemoryRegistry } from "../registry/memory.ts";
+import { createMemoryRegistry } from "../registry/memory/memory.ts";
 import type { Registry, RegistryEvent } from "../registry/registry.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import { DECISION, formatDecision, nobodyKnown } from "./decision.ts";
+import { DECISION, formatDecision, nobodyKnown } from "./internal/decision.ts";
 import { createSelector, type SelectorOptions } from "./registry_selector.ts";
 import type { Decision, Filter } from "./selector.ts";
 import { byVersion } from "./filters.ts";

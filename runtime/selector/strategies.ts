@@ -5,10 +5,10 @@
  */
 
 import type { Random } from "../base/system/random.ts";
-import { createLeastConn } from "./leastconn.ts";
-import { createP2c } from "./p2c.ts";
-import { createRandom } from "./random.ts";
-import { createRoundRobin } from "./roundrobin.ts";
+import { createLeastConn } from "./strategies/leastconn.ts";
+import { createP2c } from "./strategies/p2c.ts";
+import { createRandom } from "./strategies/random.ts";
+import { createRoundRobin } from "./strategies/roundrobin.ts";
 import type { Strategy } from "./selector.ts";
 
 const STRATEGIES: Readonly<Record<string, (random: Random) => Strategy>> = {

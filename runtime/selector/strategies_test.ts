@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { candidates, pickContext, testStrategy } from "../../testing/conformance/selector.ts";
 import { seeded } from "../base/system/random.ts";
-import { createLeastConn } from "./leastconn.ts";
-import { createP2c } from "./p2c.ts";
-import { createRandom } from "./random.ts";
-import { createRoundRobin } from "./roundrobin.ts";
+import { createLeastConn } from "./strategies/leastconn.ts";
+import { createP2c } from "./strategies/p2c.ts";
+import { createRandom } from "./strategies/random.ts";
+import { createRoundRobin } from "./strategies/roundrobin.ts";
 import type { Candidate, Strategy } from "./selector.ts";
 import { createStrategy, STRATEGY_NAMES } from "./strategies.ts";
 

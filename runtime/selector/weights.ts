@@ -4,7 +4,7 @@
  * @module
  */
 
-import { Reused } from "./reused.ts";
+import { Reused } from "./internal/reused.ts";
 import type { Candidate, PickContext, Weight } from "./selector.ts";
 
 const WEIGHTS = /* @__PURE__ */ new Reused<Weight>();

@@ -21,12 +21,12 @@ import type { Decision } from "../base/model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../base/model/span.ts";
 import { REREAD } from "../base/model/workflow.ts";
 import { LATENCY_BUCKETS } from "../base/util/latency.ts";
-import { describeService } from "./describe_service.ts";
-import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
-import type { Intercepted } from "./interceptor_needs.ts";
+import { describeService } from "./internal/describe_service.ts";
+import { EndpointStats, type ServiceEntry, type TableEntry } from "./internal/table.ts";
+import type { Intercepted } from "./internal/interceptor_needs.ts";
 
 export type { EndpointDescription } from "../base/schema/description.ts";
-export { describeService, type Description } from "./describe_service.ts";
+export { describeService, type Description } from "./internal/describe_service.ts";
 
 /** What the `Debug` endpoints need to know of the process. */
 export interface DebugInfo {

@@ -4,7 +4,7 @@ import type { ServiceDefinition } from "../base/model/definition.ts";
 import { Latency, LATENCY_BUCKETS } from "../base/util/latency.ts";
 import { CallStats } from "../base/model/call_stats.ts";
 import { serverMetrics } from "./metrics.ts";
-import { serviceEntry } from "./table.ts";
+import { serviceEntry } from "./internal/table.ts";
 
 const debug = {
   node: "n1",

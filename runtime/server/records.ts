@@ -16,8 +16,8 @@ import { GUARDS } from "../base/model/guard_description.ts";
 import type { EndpointRecord, ServiceRecord, ValueRecord } from "../base/model/record/record.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../base/model/record/value_record.ts";
 import { describeSchemas, jsonHash, schemaHash } from "../base/schema/description.ts";
-import { describeGuards, ignoresToken } from "./guards.ts";
-import type { Intercepted } from "./interceptor_needs.ts";
+import { describeGuards, ignoresToken } from "./internal/guards.ts";
+import type { Intercepted } from "./internal/interceptor_needs.ts";
 
 /** Most characters for the requests and responses in a record: registries refuse records above 64 KiB. */
 const MAX_VALUES = 16_384;

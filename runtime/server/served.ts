@@ -12,7 +12,7 @@ import {
   type SubscriptionDefinition,
 } from "../base/model/definition.ts";
 import type { ServiceOptions } from "../config/options.ts";
-import type { Origins } from "../config/setting_source.ts";
+import type { Origins } from "../config/settings.ts";
 import { editionProblem } from "../base/model/edition.ts";
 
 /** A definition and the object that implements it. */

@@ -9,14 +9,25 @@ import { captureContext, importApart } from "../base/system/async_context.ts";
 import type { CallStats } from "../base/model/call_stats.ts";
 import type { ServiceDefinition } from "../base/model/definition.ts";
 import type { CallHandler, IncomingCall, RefusedCall } from "../transport/transport.ts";
-import { Admission } from "./admission.ts";
-import { CallOutcomes } from "./call_outcomes.ts";
-import { CallRunner } from "./call_runner.ts";
+import { Admission } from "./internal/admission.ts";
+import { CallOutcomes } from "./internal/call_outcomes.ts";
+import { CallRunner } from "./internal/call_runner.ts";
 import type { DebugInfo } from "./debug.ts";
-import { EndpointLookup } from "./endpoint_lookup.ts";
-import { asksForOptions } from "./method_options.ts";
-import type { ServerOptions } from "./server_options.ts";
-import { type ServiceEntry, serviceEntry } from "./table.ts";
+import { EndpointLookup } from "./internal/endpoint_lookup.ts";
+import { asksForOptions } from "./internal/method_options.ts";
+import type { ServerOptions } from "./internal/server_options.ts";
+import { type ServiceEntry, serviceEntry } from "./internal/table.ts";
+
+export { CallLog } from "./internal/call_log.ts";
+export { joinSpan } from "./internal/call_span.ts";
+export { completeInvocationOf, interceptOnServer } from "./internal/copied_calls.ts";
+export { declared, declaredError } from "./internal/declared_error.ts";
+export { HANDLER_STARTED } from "./internal/handler_start.ts";
+export { notFoundLogger } from "./internal/not_found.ts";
+export { asReply } from "./internal/reply_error.ts";
+export { asRequestPeer, isRequestPeer } from "./internal/request_peer.ts";
+export type { LoadProtobuf } from "./internal/server_options.ts";
+export { memberOf, type ServiceEntry } from "./internal/table.ts";
 
 /** Handles the calls of transports. */
 export interface Server {

@@ -36,11 +36,10 @@ import type { RunInContext } from "../base/system/platform.ts";
 import type { StandardSchemaV1 } from "../base/schema/schema.ts";
 import type { OpenSpan } from "../base/model/span.ts";
 import type { CallWatcher, IncomingCall } from "../transport/transport.ts";
-import type { CallParent } from "../client/client_core.ts";
+import type { CallParent, SignalCalls } from "../client/client.ts";
 import type { Detachment, DetachmentOptions } from "../client/detachment.ts";
-import type { SignalCalls } from "../client/signal_calls.ts";
 import { fitsBinary, newTraceparent, type Traced, traceIdOf, TRACEPARENT } from "../base/model/trace.ts";
-import { declaredError } from "./declared_error.ts";
+import { declaredError } from "./internal/declared_error.ts";
 
 /** What the calls that a handler makes inherit from the call that it handles. */
 export type Parent = CallParent;

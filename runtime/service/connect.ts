@@ -8,9 +8,9 @@
 import { providePackages } from "../base/system/packages.ts";
 import { atTopLevel } from "../base/system/async_context.ts";
 import { withoutNull } from "../base/util/without_null.ts";
-import { checkMeshOptions, checkOptions } from "../config/check_options.ts";
+import { checkMeshOptions, checkOptions } from "../config/values.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
-import { readSettings, type Settings, withSettings } from "../config/flags.ts";
+import { readSettings, type Settings, withSettings } from "../config/settings.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
 import type { PartOptions } from "../mesh/part_factory.ts";
@@ -18,8 +18,8 @@ import { type ConnectOptions, MESH_OPTIONS, type MeshOptions } from "../config/o
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { checkProjectNamespace } from "./project_namespace.ts";
 import { checkTls } from "./tls.ts";
-import { renewTls, tlsReader } from "./tls_renewal.ts";
-import { checkWaiting, waitForServices } from "./wait_for.ts";
+import { renewTls, tlsReader } from "./internal/tls_renewal.ts";
+import { checkWaiting, waitForServices } from "./internal/wait_for.ts";
 import { rethrowWithPermissionAdvice } from "../base/system/deno_permissions.ts";
 
 /**

@@ -6,7 +6,7 @@
 
 import type { ServiceOptions } from "../config/options.ts";
 import { MuonError } from "../base/model/errors.ts";
-import { type Deadline, until } from "../mesh/phases.ts";
+import { type Deadline, until } from "../base/system/phases.ts";
 import type { Service } from "./service.ts";
 
 type HookOf<S> = (service: S) => unknown;

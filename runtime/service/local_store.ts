@@ -7,12 +7,12 @@
 
 import type { ServiceRecord } from "../base/model/record/record.ts";
 import type { AnyResource, Resource } from "../base/model/resource.ts";
-import { rankOf } from "../selector/rendezvous.ts";
+import { rankOf } from "../selector/strategies/rendezvous.ts";
 import { abortAfter } from "../base/system/clock.ts";
 import type { Platform } from "../base/system/platform.ts";
 import { StartError } from "../base/system/start_error.ts";
 import { untilAborted } from "../base/util/async.ts";
-import type { ServiceRuntimeOptions } from "./start_options.ts";
+import type { ServiceRuntimeOptions } from "./internal/start_options.ts";
 
 /** A marker resource that is open in a process that uses the store in the default local file. */
 export const localStore: Resource<void> = { name: "local store", open() {} };

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Settings } from "../config/flags.ts";
+import type { Settings } from "../config/settings.ts";
 import type { ConnectOptions } from "../config/options.ts";
 import type { Inodes, Platform } from "../base/system/platform.ts";
 import { StartError } from "../base/system/start_error.ts";

@@ -13,8 +13,8 @@ import type { Random } from "../base/system/random.ts";
 import type { ServiceRecord } from "../base/model/record/record.ts";
 import { type Registry, renewOrRegister } from "../registry/registry.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../config/options.ts";
-import type { Origins } from "../config/setting_source.ts";
-import { deadlineIn, until } from "../mesh/phases.ts";
+import type { Origins } from "../config/settings.ts";
+import { deadlineIn, until } from "../base/system/phases.ts";
 
 /** Options of {@link Registration}. */
 export interface RegistrationOptions {

@@ -5,7 +5,7 @@ import { ScriptedRegistry } from "../../tests/support/fakes/scripted_registry.ts
 import { MuonError } from "../base/model/errors.ts";
 import { lineLogger } from "../base/log/log.ts";
 import { seeded } from "../base/system/random.ts";
-import { createMemoryRegistry } from "../registry/memory.ts";
+import { createMemoryRegistry } from "../registry/memory/memory.ts";
 import type { Registry } from "../registry/registry.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { Registration, type RegistrationOptions } from "./registration.ts";

@@ -9,7 +9,7 @@ import type { SiteStats } from "../base/model/site_stats.ts";
 import type { Peer, Protocol, RequestHead } from "../base/http/host.ts";
 import type { Logger } from "../base/log/log.ts";
 import { asksForSocket } from "../base/http/protocol_router.ts";
-import { notFoundLogger } from "../server/not_found.ts";
+import { notFoundLogger } from "../server/server.ts";
 import type { RunInContext } from "../base/system/platform.ts";
 import { scoped } from "../base/system/scopes.ts";
 

@@ -14,9 +14,8 @@ import type {
   Receipt,
   UntypedCall,
 } from "../base/model/call.ts";
-import { callDefaults } from "../client/client_options.ts";
+import { callDefaults, type ClientMethod, createProxy } from "../client/client.ts";
 import { PendingCall } from "../client/pending_call.ts";
-import { type ClientMethod, createProxy } from "../client/proxy.ts";
 import type { ReadOptions, StoredEvent } from "../base/model/event.ts";
 import type { Context, Topic } from "../base/model/context.ts";
 import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../base/model/definition.ts";
@@ -31,31 +30,38 @@ import type { StandardSchemaV1 } from "../base/schema/schema.ts";
 import { providePackages } from "../base/system/packages.ts";
 import { StartError } from "../base/system/start_error.ts";
 import { withoutNull } from "../base/util/without_null.ts";
-import { checkMeshOptions, checkOptions, checkServiceOptions } from "../config/check_options.ts";
+import { checkMeshOptions, checkOptions, checkServiceOptions, UsageError } from "../config/values.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { openMesh } from "./connect.ts";
-import { handledOf, subscribedOf } from "./declarations.ts";
+import { handledOf, subscribedOf } from "./internal/declarations.ts";
 import type { HotRun } from "./hot_runs.ts";
-import { checkGuards } from "../server/guard_rules.ts";
-import { Lifecycle } from "./lifecycle.ts";
-import type { OnlySite } from "./start_options.ts";
-import { StopSignals } from "./stop_signals.ts";
-import { asksForDescription, asksForHelp, asksForProto, findFlag } from "../config/command_line.ts";
-import { readSettings, type Settings, withSettings } from "../config/flags.ts";
-import { checkOwn } from "../config/check_flags.ts";
-import { withShortcuts } from "../server/shortcuts.ts";
-import { flagAsked, formatAsked, giveUp } from "./startup_failure.ts";
+import { checkGuards, withShortcuts } from "../server/guard.ts";
+import { Lifecycle } from "./internal/lifecycle.ts";
+import type { OnlySite } from "./internal/start_options.ts";
+import { StopSignals } from "./internal/stop_signals.ts";
+import {
+  asksForDescription,
+  asksForHelp,
+  asksForProto,
+  checkOwn,
+  findFlag,
+  Origins,
+  readSettings,
+  type Settings,
+  withSettings,
+} from "../config/settings.ts";
+import { flagAsked, formatAsked, giveUp } from "./internal/startup_failure.ts";
 import { type Handled, servedBy, type Subscribed } from "../server/served.ts";
 import { unobservedErrors } from "../mesh/mesh_core.ts";
 import { SERVICE_OPTIONS, type ServiceOptions } from "../config/options.ts";
-import { ServiceRuntime } from "./service_runtime.ts";
+import { ServiceRuntime } from "./internal/service_runtime.ts";
 import { isConfigured } from "../plugin/plugin.ts";
-import { Origins } from "../config/setting_source.ts";
-import { UsageError } from "../config/usage_error.ts";
 import type { Routes } from "./routes.ts";
-import { checkWaiting } from "./wait_for.ts";
+import { checkWaiting } from "./internal/wait_for.ts";
 import type { FetchHandler, FetchOptions, Service, SubscribeToOptions } from "./service.ts";
 import { checkWeb } from "./web.ts";
+
+export type { ServiceParts } from "./internal/service_parts.ts";
 
 /** Implements {@link Service}. */
 export class ServiceCore implements Service {

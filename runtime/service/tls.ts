@@ -10,7 +10,7 @@ import type { System, TlsFault } from "../base/system/platform.ts";
 import { StartError } from "../base/system/start_error.ts";
 import { isLoopback } from "../base/system/host_port.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
-import { Origins, type Setting } from "../config/setting_source.ts";
+import { Origins, type Setting } from "../config/settings.ts";
 
 /**
  * Returns the key and certificate to listen with.

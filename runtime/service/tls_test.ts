@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../base/model/errors.ts";
-import { Origins } from "../config/setting_source.ts";
-import { UsageError } from "../config/usage_error.ts";
+import { Origins } from "../config/internal/setting_source.ts";
+import { UsageError } from "../config/internal/usage_error.ts";
 import { checkExposure, listenTls } from "./tls.ts";
 
 test("TLS is on if there are certificate and key, unless it is turned off", () => {

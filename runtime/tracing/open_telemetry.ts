@@ -9,7 +9,7 @@ import type { SpanEnd, SpanStart } from "../base/model/span.ts";
 import { isSyntheticTrace, traceIdOf, TRACEPARENT } from "../base/model/trace.ts";
 import type { Logger } from "../base/log/log.ts";
 import { loadPackage, rethrow } from "../base/system/packages.ts";
-import { type Attributes, spanAtEnd, spanAtStart } from "./span_conventions.ts";
+import { type Attributes, spanAtEnd, spanAtStart } from "./internal/span_conventions.ts";
 
 /** The part of `@opentelemetry/api` that muon uses. */
 interface OpenTelemetryApi {

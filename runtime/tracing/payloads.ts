@@ -7,7 +7,7 @@
 
 import type { OpenSpan, PayloadRecorder, PayloadTap, Recent, Span, ValueCodec } from "../base/model/span.ts";
 import { isSecret, REDACTED } from "../base/log/redact.ts";
-import { PayloadText } from "./payload_text.ts";
+import { PayloadText } from "./internal/payload_text.ts";
 
 /** The number of latest calls whose payloads are stored. */
 const MAX_PAYLOADS = 500;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { json } from "../codec/json.ts";
-import { PayloadText } from "./payload_text.ts";
+import { PayloadText } from "./internal/payload_text.ts";
 import { Payloads } from "./payloads.ts";
 
 function written(values: unknown[], longest = 200) {

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import type { Db, DbAbilities } from "../../os/store/db.ts";
-import type { AnyQuery } from "../../os/store/query.ts";
+import type { AnyQuery } from "../../os/store/search.ts";
 import { type Table, table } from "../../os/db/table.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { testDbCompound } from "./db_compound.ts";
@@ -252,6 +252,5 @@ export type {
   KvStep,
   KvWatchOptions,
 } from "../../os/store/kv.ts";
-export type { ChangeQuery } from "../../os/store/change_reads.ts";
+export type { ChangeQuery, RecentWritesQuery } from "../../os/store/driver.ts";
 export type { KvEntry } from "../../os/store/kv.ts";
-export type { RecentWritesQuery } from "../../os/store/written_since.ts";

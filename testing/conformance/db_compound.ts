@@ -10,8 +10,14 @@ import { deleteMany } from "../../os/db/delete_many.ts";
 import { table } from "../../os/db/table.ts";
 import type { Db } from "../../os/store/db.ts";
 import type { KvEntry, KvStep } from "../../os/store/kv.ts";
-import { searchEntries, toDbValue } from "../../os/store/memory_search.ts";
-import { type AnyQuery, compileQuery, cursorOf, cursorPositionOf } from "../../os/store/query.ts";
+import {
+  type AnyQuery,
+  compileQuery,
+  cursorOf,
+  cursorPositionOf,
+  searchEntries,
+  toDbValue,
+} from "../../os/store/search.ts";
 import { seeded } from "../../runtime/base/system/random.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";

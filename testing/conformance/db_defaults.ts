@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { table } from "../../os/db/table.ts";
 import type { DbAbilities } from "../../os/store/db.ts";
-import type { Query } from "../../os/store/query.ts";
+import type { Query } from "../../os/store/search.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { createTestDefiner, type KvSuite, StoreUser } from "./store_user.ts";

@@ -494,6 +494,11 @@ export type {
   KvStep,
   KvWatchOptions,
 } from "../../os/store/kv.ts";
-export type { ChangeQuery, ChangeReport } from "../../os/store/change_reads.ts";
-export type { LiveStore, SnapshotPage } from "../../os/store/live_store.ts";
-export type { RecentWrites, RecentWritesQuery } from "../../os/store/written_since.ts";
+export type {
+  ChangeQuery,
+  ChangeReport,
+  LiveStore,
+  RecentWrites,
+  RecentWritesQuery,
+  SnapshotPage,
+} from "../../os/store/driver.ts";

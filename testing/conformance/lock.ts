@@ -189,6 +189,5 @@ export type {
   KvStep,
   KvWatchOptions,
 } from "../../os/store/kv.ts";
-export type { ChangeQuery } from "../../os/store/change_reads.ts";
+export type { ChangeQuery, RecentWritesQuery } from "../../os/store/driver.ts";
 export type { KvEntry } from "../../os/store/kv.ts";
-export type { RecentWritesQuery } from "../../os/store/written_since.ts";

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
-import { applyEvent } from "../../runtime/registry/hub.ts";
+import { applyEvent } from "../../runtime/registry/driver.ts";
 import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
 
 /** Summarizes service records as one line for each version, with the ids of its nodes. */

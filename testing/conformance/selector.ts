@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MuonError, type MuonErrorOptions } from "../../runtime/base/model/errors.ts";
-import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory/memory.ts";
 import { type Random, seeded } from "../../runtime/base/system/random.ts";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";

@@ -15,7 +15,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import { DECLARED_ERROR_DETAIL, declaredOf } from "../../runtime/base/model/declared_detail.ts";
-import { declaredError } from "../../runtime/server/declared_error.ts";
+import { declaredError } from "../../runtime/server/internal/declared_error.ts";
 import { lineLogger } from "../../runtime/base/log/loggers.ts";
 import { seeded } from "../../runtime/base/system/random.ts";
 import { inMemory } from "../../testing.ts";

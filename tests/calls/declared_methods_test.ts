@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Context, definitionOf, type MeshOptions, Method, Service, SILENT } from "../../mod.ts";
 import { once } from "../../os/mod.ts";
-import { DeclaredMethods } from "../../runtime/client/declared_methods.ts";
+import { DeclaredMethods } from "../../runtime/client/internal/declared_methods.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import { Metadata } from "../../runtime/base/model/metadata.ts";
 import { AUTHORITY } from "../../runtime/base/model/record/foreign_nodes.ts";

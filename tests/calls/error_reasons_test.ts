@@ -6,7 +6,7 @@ import { EngineError } from "../../runtime/base/system/server_errors.ts";
 import { errorReason, withReason } from "../../runtime/base/model/errors.ts";
 import { errorForOutside } from "../../web/rest/outside_error.ts";
 import { parseError, stringifyError } from "../../runtime/transport/requests/errors.ts";
-import { failureOf } from "../../toolkit/cli/errors.ts";
+import { failureOf } from "../../toolkit/cli/internal/errors.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { simulate } from "../../testing/simulate.ts";
 import { definition } from "../support/worlds/service_world.ts";

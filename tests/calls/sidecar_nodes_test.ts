@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, SILENT, system as realSystem } from "../../mod.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 
 const system = await realSystem();
 const notFound = () => Response.json({ detail: "no such coupon" }, { status: 404 });

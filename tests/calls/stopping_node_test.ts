@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, jsonLogger, SILENT, system as realSystem } from "../../mod.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { definition, registryThat } from "../support/worlds/service_world.ts";
 

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, type Context, createService, Method, Service } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { foreignRecord } from "../../runtime/registry/foreign.ts";
-import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { foreignRecord } from "../../runtime/registry/internal/foreign.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory/memory.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { registryThat, within } from "../support/worlds/service_world.ts";
 

@@ -12,7 +12,7 @@ import { WebSocket, WebSocketServer } from "ws";
 import { system as edgeSystem } from "../../edge/mod.ts";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { allow, allowPublic, auth } from "../../os/mod.ts";
-import { RECHECK_INTERVAL } from "../../runtime/server/rechecks.ts";
+import { RECHECK_INTERVAL } from "../../runtime/server/internal/rechecks.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { startMuon } from "../support/command.ts";
 import { defineWeb } from "../../web/site/mod.ts";

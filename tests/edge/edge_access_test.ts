@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { edge, Method, Service, Subscribe, system } from "../../edge/mod.ts";
-import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory/memory.ts";
 import { EDGE_PROOF, EdgeKey } from "../../runtime/base/system/edge_key.ts";
 import { SILENT } from "../../runtime/base/log/log.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";

@@ -6,7 +6,7 @@ import { edge, leanEdge, Method, Service, Subscribe, withCalls, withRoutes } fro
 import { createService } from "../../mod.ts";
 import { limit } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { MAX_LOOKUP_AGE } from "../../edge/core/lookups.ts";
+import { MAX_LOOKUP_AGE } from "../../edge/core/internal/lookups.ts";
 import { EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../../runtime/base/system/edge_key.ts";
 import { lineLogger } from "../../runtime/base/log/log.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";

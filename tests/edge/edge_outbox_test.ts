@@ -6,7 +6,7 @@ import { type Context, Method, Service, system, topic } from "../../edge/mod.ts"
 import memory from "../../os/store/drivers/memory.ts";
 import { event, kv } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { BROKER_ABILITIES } from "../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../runtime/broker/internal/abilities.ts";
 import { createBroker } from "../../runtime/broker/create_broker.ts";
 import { openEdge } from "../support/edge.ts";
 

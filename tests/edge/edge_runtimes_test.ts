@@ -19,7 +19,7 @@ import { connect, createService, type Mesh, type MuonError, type Service } from 
 import { auth, osCredentials } from "../../os/mod.ts";
 import { serveOs } from "../../os/services.ts";
 import { SILENT } from "../../runtime/base/log/log.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
 import { forEdge } from "../../tools/build/edge.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { connect, createService, SILENT, topic } from "../../mod.ts";
 import { accountOf, allowAnyone, event, kv } from "../../os/mod.ts";
-import { createMemoryBroker } from "../../runtime/broker/memory.ts";
+import { createMemoryBroker } from "../../runtime/broker/memory/memory.ts";
 import { system } from "../../preset.ts";
 import { lineLogger } from "../../runtime/base/log/log.ts";
 import { text, utf8 } from "../../runtime/base/util/bytes.ts";

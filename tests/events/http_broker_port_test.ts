@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { createHttpBroker, type HttpBroker, type HttpBrokerOptions } from "../../runtime/broker/http/http.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import type { Host } from "../../runtime/base/http/host.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { messageOf, testBroker } from "../../testing/conformance/broker.ts";
 import { ownSystem, runtime } from "../support/own_adapter.ts";

@@ -4,9 +4,9 @@ import { test } from "node:test";
 import * as z from "zod";
 import { connect, createService, SILENT, topic } from "../../mod.ts";
 import { event, kv } from "../../os/mod.ts";
-import { createOtherBrokerFinder } from "../../runtime/events/other_brokers.ts";
+import { createOtherBrokerFinder } from "../../runtime/events/internal/other_brokers.ts";
 import { simulate, VirtualClock } from "../../testing.ts";
-import { checkBrokers } from "../../toolkit/cli/check_events.ts";
+import { checkBrokers } from "../../toolkit/cli/internal/check_events.ts";
 
 const [paid, seen, unheard] = ["order.paid", "order.seen", "order.unheard"].map((name) =>
   topic(name, z.string())

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { createService, Service, Subscribe } from "../../mod.ts";
 import { Every } from "../../os/mod.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
-import { createMemoryBroker } from "../../runtime/broker/memory.ts";
+import { createMemoryBroker } from "../../runtime/broker/memory/memory.ts";
 import { BillingNodes, broken, working } from "../support/worlds/billing_nodes.ts";
 import { registryThat } from "../support/worlds/service_world.ts";
 

@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { connect, SILENT } from "../../mod.ts";
-import { STORED_RETRY } from "../../runtime/broker/delivery_policy.ts";
+import { STORED_RETRY } from "../../runtime/broker/internal/delivery_policy.ts";
 import { SERVICE_DEFAULTS, WAIT_TIMEOUT } from "../../runtime/config/options.ts";
 import { CALL_POLICY, LIMITS } from "../../runtime/base/model/policy.ts";
 import { EJECTION } from "../../runtime/selector/ejection.ts";

@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { dockerFilesOf } from "../../toolkit/cli/project_image.ts";
-import { projectSourcesOf } from "../../toolkit/cli/project_sources.ts";
+import { dockerFilesOf } from "../../toolkit/cli/internal/project_image.ts";
+import { projectSourcesOf } from "../../toolkit/cli/internal/project_sources.ts";
 import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import { buildImage } from "../support/dockerfiles.ts";

@@ -68,10 +68,9 @@ test("importing muon loads the default plugins but the broker, so that a start w
 test("importing the OS loads only the decorator and the client of workflows, and not their engine", async () => {
   const loaded = [...await loadedWith(["mod.ts", "os/mod.ts", "testing.ts"])];
   assert.deepEqual(
-    loaded.filter((file) => file.startsWith("os/workflow/")).sort(),
-    ["client", "contract", "endpoints", "flow", "options", "progress", "schemas", "workflow"].map((name) =>
-      `os/workflow/${name}.ts`
-    ),
+    loaded.filter((file) => file.startsWith("os/workflow/")).map((file) => posix.basename(file, ".ts"))
+      .sort(),
+    ["client", "contract", "endpoints", "flow", "options", "progress", "schemas", "workflow"],
   );
 });
 

@@ -26,7 +26,7 @@ const SUITES = [
   { file: "adapters/net/net_host_test.ts" },
   { file: "adapters/machine/sqlite_test.ts" },
   { file: "os/store/kv_test.ts" },
-  { file: "runtime/service/tls_renewal_test.ts" },
+  { file: "runtime/service/internal/tls_renewal_test.ts" },
   { file: "tests/calls/async_context_test.ts" },
   { file: "tests/doors/native_site_test.ts" },
   { file: "tests/doors/requests_test.ts" },

@@ -17,7 +17,7 @@ import {
   workflows,
 } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory/memory.ts";
 import { fakeContext, inMemory, VirtualClock } from "../../testing.ts";
 import { createGateway, staticFiles } from "../../web/gateway/mod.ts";
 

@@ -14,8 +14,8 @@ import { definePlugin } from "../../plugin.ts";
 import { system } from "../../preset.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";
-import { projectNamespace } from "../../toolkit/cli/project.ts";
-import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { projectNamespace } from "../../toolkit/cli/internal/project.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory/memory.ts";
 import { SILENT } from "../../runtime/base/log/log.ts";
 import { serverOrSkip } from "../support/server.ts";
 

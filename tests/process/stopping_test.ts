@@ -16,7 +16,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import type { MuonError } from "../../mod.ts";
-import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory/memory.ts";
 import { ownSystem } from "../support/own_adapter.ts";
 
 /** Long enough that a test which waits for it fails. */

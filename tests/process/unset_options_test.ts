@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import type { CallPolicy } from "../../plugin.ts";
-import { CALL_OPTIONS } from "../../runtime/client/target.ts";
+import { CALL_OPTIONS } from "../../runtime/client/internal/target.ts";
 import { MESH_OPTIONS, type MeshOptions, SERVICE_OPTIONS } from "../../runtime/config/options.ts";
 import { openEdge } from "../support/edge.ts";
 

@@ -5,7 +5,7 @@ import semver from "semver";
 import manifest from "../../package.json" with { type: "json" };
 import { Method, Service } from "../../edge/mod.ts";
 import { connect, createService, MuonError, SILENT } from "../../mod.ts";
-import { FLAGS } from "../../runtime/config/flag_table.ts";
+import { FLAGS } from "../../runtime/config/internal/flag_table.ts";
 import { helpText } from "../../runtime/config/help.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
 import { createFileRegistry } from "../../runtime/registry/file/file.ts";

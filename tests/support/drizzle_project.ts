@@ -6,7 +6,7 @@
 
 import { appendFile, mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { TEMPLATES } from "../../toolkit/cli/project_template.ts";
+import { TEMPLATES } from "../../toolkit/cli/internal/project_template.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import type { Spawned, SpawnOptions } from "./processes.ts";
 import { blockWith, Project } from "./project.ts";

@@ -5,7 +5,7 @@
  */
 
 import { type Edge, edge, type EdgeOptions, type EdgeSettings, system } from "../../edge/mod.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory/memory.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import type { System } from "../../plugin.ts";
 

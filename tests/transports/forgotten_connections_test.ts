@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, SILENT } from "../../mod.ts";
 import * as muon from "../../mod.ts";
-import { SILENCE_THRESHOLD } from "../../runtime/transport/silent_timeouts.ts";
+import { SILENCE_THRESHOLD } from "../../runtime/transport/internal/silent_timeouts.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { breakableLink } from "../support/fakes/breakable_link.ts";
 import { createFeed, FeedState } from "../support/feed.ts";

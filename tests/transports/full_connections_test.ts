@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { system } from "../../mod.ts";
-import { PROGRESS_CHECK_INTERVAL } from "../../runtime/client/unanswered_calls.ts";
+import { PROGRESS_CHECK_INTERVAL } from "../../runtime/client/internal/unanswered_calls.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { createMemoryTransport } from "../../runtime/transport/memory/memory.ts";
 import { until } from "../../testing/conformance/real_time.ts";

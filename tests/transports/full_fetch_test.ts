@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PROGRESS_CHECK_INTERVAL } from "../../runtime/client/unanswered_calls.ts";
+import { PROGRESS_CHECK_INTERVAL } from "../../runtime/client/internal/unanswered_calls.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { openStreams, startFeed } from "../support/feed.ts";
 

@@ -12,13 +12,13 @@ import { Service } from "../../decorators/service.ts";
 import { workflows } from "../../os/workflow/client.ts";
 import type { Flow } from "../../os/workflow/flow.ts";
 import { Workflow } from "../../os/workflow/workflow.ts";
-import { message } from "../../interop/protobuf/message.ts";
+import { message } from "../../interop/protobuf/internal/message.ts";
 import {
   proto,
   type ProtoMethodOptions,
   type ProtoOptions,
   type ProtoService,
-} from "../../interop/protobuf/proto.ts";
+} from "../../interop/protobuf/internal/proto.ts";
 import type { Client, StreamCall, UnaryCall } from "../../runtime/base/model/call.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
 import { safe, type Throws } from "../../runtime/base/model/declared_errors.ts";

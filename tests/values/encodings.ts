@@ -12,14 +12,14 @@ import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import { json } from "../../runtime/codec/json.ts";
 import { createMsgpackCodec } from "../../runtime/codec/msgpack.ts";
 import { JSON_OUTPUT_MARK, PACKED_MARK } from "../../runtime/codec/packed/format.ts";
-import { decodeEvent, type EncodedEvent, encodeEvent } from "../../runtime/events/event_codec.ts";
+import { decodeEvent, type EncodedEvent, encodeEvent } from "../../runtime/events/internal/event_codec.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { Value } from "../../interop/protobuf/derived/well_known.ts";
-import * as responses from "../../os/responses/response.ts";
+import * as responses from "../../os/responses/internal/response.ts";
 import * as facts from "../../os/workflow/replay/journal_entries.ts";
 import { tag, untag } from "../../web/client/tagged_json.ts";
 import { taggedJson } from "../../web/calls/typed_client.ts";
-import { jsonOfOutput } from "../../web/gateway/json_outputs.ts";
+import { jsonOfOutput } from "../../web/gateway/internal/json_outputs.ts";
 import { packed } from "../support/suites/packed_properties.ts";
 import { CBOR, type Column, fits, JSON_TEXT, REFUSED, UNSPECIFIED } from "./expected.ts";
 

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { createService } from "../../mod.ts";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import { createFileRegistry } from "../../runtime/registry/file/file.ts";
-import { applyEvent } from "../../runtime/registry/hub.ts";
+import { applyEvent } from "../../runtime/registry/internal/hub.ts";
 import type { Simulation } from "../../testing.ts";
 import { causeFaults } from "./faults.ts";
 

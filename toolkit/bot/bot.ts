@@ -5,7 +5,7 @@
  * @module
  */
 
-import { asksForHelp } from "../../runtime/config/command_line.ts";
+import { asksForHelp } from "../../runtime/config/settings.ts";
 import { nearest } from "../../runtime/base/util/suggest.ts";
 import { CommandError, type Io, wrongUse } from "../cli/command.ts";
 import { COMMANDS, findCommand } from "../cli/commands.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { failureOf } from "./errors.ts";
+import { failureOf } from "./internal/errors.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
 import { methodNameOf, methodsOf, registryLabelOf, unreadableRecordText } from "./services.ts";
 import { formatDuration } from "./view/duration.ts";

@@ -4,14 +4,14 @@
  * @module
  */
 
-import { checkCalls, checkDeliveries, checkMissingServices, checkSites } from "./check_calls.ts";
-import { checkBrokers, checkStoredEvents } from "./check_events.ts";
-import { checkJobs } from "./check_jobs.ts";
-import { checkHealth, checkNodes, checkSettings } from "./check_nodes.ts";
+import { checkCalls, checkDeliveries, checkMissingServices, checkSites } from "./internal/check_calls.ts";
+import { checkBrokers, checkStoredEvents } from "./internal/check_events.ts";
+import { checkJobs } from "./internal/check_jobs.ts";
+import { checkHealth, checkNodes, checkSettings } from "./internal/check_nodes.ts";
 import { checkRegistry, checkRoutes, checkVersions } from "./check_records.ts";
-import { checkRules } from "./check_rules.ts";
-import { checkSigningKeys } from "./check_signing_keys.ts";
-import { checkWorkflows } from "./check_workflows.ts";
+import { checkRules } from "./internal/check_rules.ts";
+import { checkSigningKeys } from "./internal/check_signing_keys.ts";
+import { checkWorkflows } from "./internal/check_workflows.ts";
 import type { Finding, MeshSnapshot } from "./findings.ts";
 
 /** A check, together with its cost, which decides how often the dashboard runs it. */

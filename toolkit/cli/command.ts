@@ -6,9 +6,9 @@
 
 import type { CommandLine } from "../process/command_line.ts";
 import type { EndpointRecord, OwnFlags, OwnFlagValues, ServiceRecord } from "../../plugin.ts";
-import { CommandError } from "../../runtime/config/command_error.ts";
+import { CommandError } from "../../runtime/config/settings.ts";
 
-export { withOptionErrors as checked } from "../../runtime/config/option_error.ts";
+export { listOf, withOptionErrors as checked } from "../../runtime/config/settings.ts";
 
 /** The input and output of a command, and the format of the output. */
 export interface Io {
@@ -161,5 +161,3 @@ export function untilInterrupted({ signal }: Pick<Io, "signal">): Promise<never>
 
 /** The abort reason of {@link Io.signal} after SIGTERM, which is how a supervisor stops a server. */
 export class Terminated extends Error {}
-
-export { listOf } from "../../runtime/config/flag_list.ts";

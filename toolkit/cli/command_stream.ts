@@ -5,12 +5,12 @@
  */
 
 import type { Clock } from "../../plugin.ts";
-import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
+import { type Recheck, repeatCheck } from "../../runtime/server/guard.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { Io } from "./command.ts";
-import { type Failure, writeFailure } from "./errors.ts";
+import { type Failure, writeFailure } from "./internal/errors.ts";
 import { type CommandOutput, KEEP_ALIVE_INTERVAL, OUTPUT_CONTENT_TYPE } from "./proxy.ts";
 
 /** The most bytes of output that are buffered for a slow client. If there are more, the command is ended. */

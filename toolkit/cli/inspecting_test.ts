@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, topic } from "../../mod.ts";
 import { dbDefinition, dbService } from "../../os/db/service.ts";
-import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory/memory.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { runMuon } from "../../tests/support/command.ts";
 

@@ -4,12 +4,18 @@
  * @module
  */
 
-import { asksForHelp, takesValue, tokensOf } from "../../runtime/config/command_line.ts";
+import { asksForHelp, takesValue, tokensOf } from "../../runtime/config/settings.ts";
 import { nearest } from "../../runtime/base/util/suggest.ts";
 import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
-import { globalFlagTakesValue } from "./global_flags.ts";
-import { hasFlag, type MainOptions, reportFailure, runCommandEntry, withCommandLine } from "./run_command.ts";
+import { globalFlagTakesValue } from "./internal/global_flags.ts";
+import {
+  hasFlag,
+  type MainOptions,
+  reportFailure,
+  runCommandEntry,
+  withCommandLine,
+} from "./internal/run_command.ts";
 
 export type { MainOptions };
 
@@ -43,7 +49,7 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
       return await runCommandEntry(findCommand("version")!, [], io, options);
     }
     if (asksForHelp(args)) return await runCommandEntry(findCommand("help")!, [], io, options);
-    const { printOverview } = await import("./overview.ts");
+    const { printOverview } = await import("./internal/overview.ts");
     const flags = { ...COMMON_FLAGS, ...PROXY_FLAGS };
     return await withCommandLine(
       remainingArgs,

@@ -24,8 +24,8 @@ if (
 }
 const [{ main }, { createTerminalIo }, { commandSystem }] = await Promise.all([
   import("./main.ts"),
-  import("./terminal.ts"),
-  import("./command_system.ts"),
+  import("./internal/terminal.ts"),
+  import("./internal/command_system.ts"),
 ]);
 // Keep the process alive with a timer. Watching a registry does not do that, so Node would exit while a command waits.
 setInterval(() => {}, 2 ** 30);

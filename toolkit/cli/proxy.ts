@@ -9,10 +9,10 @@ import type { CommandLine } from "../process/command_line.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { networkReason } from "../process/network_error.ts";
 import { CommandError, type Io, type PROXY_FLAGS, wrongUse } from "./command.ts";
-import { writeNote } from "./errors.ts";
+import { writeNote } from "./internal/errors.ts";
 import { linesOf } from "../lines.ts";
 import { readAllText, readInputFile } from "./input.ts";
-import { writeOutput } from "./output_file.ts";
+import { writeOutput } from "./internal/output_file.ts";
 
 /** The URL path at which a sidecar runs commands. */
 export const COMMAND_PATH = "/-/command";

@@ -22,7 +22,7 @@ import {
   wrongUse,
 } from "./command.ts";
 import { findCommand } from "./commands.ts";
-import { type Failure, failureOf, writeFailure } from "./errors.ts";
+import { type Failure, failureOf, writeFailure } from "./internal/errors.ts";
 import { findMethod, methodNameOf } from "./services.ts";
 import { toHex } from "../../runtime/base/util/bytes.ts";
 

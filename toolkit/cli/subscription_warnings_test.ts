@@ -1,7 +1,7 @@
 /** The warnings of a subscription reach the log, the probes, the metrics and the commands. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createMemoryBroker } from "../../runtime/broker/memory.ts";
+import { createMemoryBroker } from "../../runtime/broker/memory/memory.ts";
 import { lineLogger } from "../../runtime/base/log/log.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";

@@ -11,10 +11,10 @@ import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import { readCommandLine } from "../process/command_line.ts";
-import type { Update } from "./model.ts";
+import type { Update } from "./internal/model.ts";
 import { MeshMonitor } from "./monitor.ts";
 import { readStats } from "./stats.ts";
-import { TrafficAggregator } from "./traffic.ts";
+import { TrafficAggregator } from "./internal/traffic.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
 @Service("orders")

@@ -4,7 +4,7 @@ import { setImmediate } from "node:timers/promises";
 import { readCommandLine } from "../process/command_line.ts";
 import { createService, type Interceptor } from "../../mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
-import type { Update } from "./model.ts";
+import type { Update } from "./internal/model.ts";
 import { MeshMonitor } from "./monitor.ts";
 
 test("nodes are asked once a second however many pages are open, and not at all when none is", async () => {

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { ServiceRecord } from "../../plugin.ts";
-import type { SpanView } from "./model.ts";
-import { PointAggregator, RateAggregator } from "./rates.ts";
+import type { SpanView } from "./internal/model.ts";
+import { PointAggregator, RateAggregator } from "./internal/rates.ts";
 import { type EndpointCounts, readStats } from "./stats.ts";
-import { sampleNodes } from "./targets.ts";
-import { TraceStore } from "./traces.ts";
+import { sampleNodes } from "./internal/targets.ts";
+import { TraceStore } from "./internal/traces.ts";
 
 test("Debug.Stats of a foreign program may return anything", () => {
   const wrong = [undefined, null, 7, "ok", [], { endpoints: null }, {

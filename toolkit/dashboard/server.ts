@@ -23,13 +23,13 @@ import { deliverEventNow, readLater } from "../inspect/delayed_events.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
 import { readResourceUsage } from "../inspect/resources.ts";
 import { WorkflowOperatorClient } from "../inspect/workflows.ts";
-import { appRoutesOf } from "./app_routes.ts";
-import { streamTestCall, tokenCallOptions } from "./call.ts";
-import { runInConsole } from "./console.ts";
-import { readLetterPage, redeliver } from "./dead_letters.ts";
+import { appRoutesOf } from "./internal/app_routes.ts";
+import { streamTestCall, tokenCallOptions } from "./internal/call.ts";
+import { runInConsole } from "./internal/console.ts";
+import { readLetterPage, redeliver } from "./internal/dead_letters.ts";
 import type { MeshMonitor } from "./monitor.ts";
 import { pageFile } from "../../web/static/page_files.ts";
-import { operateQueue } from "./queues.ts";
+import { operateQueue } from "./internal/queues.ts";
 import { objectOrEmpty } from "./stats.ts";
 
 /** The largest request body, in bytes. */

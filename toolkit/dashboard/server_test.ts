@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { type Shop, startShop, startWeb } from "../../tests/support/shop.ts";
-import type { Update } from "./model.ts";
+import type { Update } from "./internal/model.ts";
 
 let shop: Shop;
 let web: Awaited<ReturnType<typeof startWeb>>;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { OptionError } from "../../runtime/config/option_error.ts";
+import { OptionError } from "../../runtime/config/settings.ts";
 import { UserKey } from "../../runtime/base/system/user_key.ts";
 import type { CommandLine } from "../process/command_line.ts";
 

@@ -19,7 +19,7 @@ import {
   sumOfQueues,
 } from "../../runtime/base/model/event.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
-import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
+import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import { fileInNamespace } from "../../runtime/base/system/namespace.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";

@@ -6,8 +6,8 @@
 
 import type { Broker } from "../../runtime/broker/broker.ts";
 import { routesOf } from "../../runtime/broker/routes.ts";
-import { normalizedServerName } from "../../runtime/events/broker_name.ts";
-import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
+import { normalizedServerName } from "../../runtime/events/operator.ts";
+import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 

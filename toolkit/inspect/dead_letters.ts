@@ -12,7 +12,7 @@ import {
   listDeadLetters,
   redriveDeadLetters as redriveLetters,
   removeDeadLetters,
-} from "../../runtime/events/dead_letters.ts";
+} from "../../runtime/events/operator.ts";
 import { ExternalBroker } from "../../runtime/events/external/external_broker.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { LetterList, LetterQuery, Redriven } from "../../runtime/base/model/event.ts";

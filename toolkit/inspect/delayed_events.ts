@@ -13,7 +13,7 @@ import {
   listDelayedEvents,
   mergeDelayedEventLists,
   scheduledQueryOf,
-} from "../../runtime/events/delayed_events.ts";
+} from "../../runtime/events/operator.ts";
 import type { LaterList, ScheduledQuery } from "../../runtime/base/model/event.ts";
 import { redact } from "../../runtime/base/log/redact.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";

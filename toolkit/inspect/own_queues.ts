@@ -9,7 +9,7 @@ import { pinToNodeOptions, queryEachNode, registeredNodesOf } from "../../os/sha
 import type { NodeReadFailure } from "../../os/shared/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import type { Broker, DeadLetter } from "../../runtime/broker/broker.ts";
-import { patternsOverlap } from "../../runtime/broker/patterns.ts";
+import { patternsOverlap } from "../../runtime/broker/rules.ts";
 import { externalBrokerOf } from "../../runtime/broker/routes.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Stats } from "../../runtime/server/debug.ts";

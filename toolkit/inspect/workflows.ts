@@ -23,7 +23,7 @@ import { sendPauseRequest } from "../../os/workflow/inspect/pause_call.ts";
 import type { PauseState } from "../../os/workflow/store/pause_flag.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/base/model/workflow.ts";
-import { CommandError } from "../../runtime/config/command_error.ts";
+import { CommandError } from "../../runtime/config/settings.ts";
 import { type CommandLineWithTimeout, describeRecord } from "./describe_record.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";

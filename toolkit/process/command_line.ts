@@ -6,11 +6,10 @@
  */
 
 import { BUILT_IN, system as systemOfRuntime } from "../../preset.ts";
-import { flagsAsVariables } from "../../runtime/config/command_line.ts";
-import { readOwnFlags, readSettings, withSettings } from "../../runtime/config/flags.ts";
+import { flagsAsVariables, readOwnFlags, readSettings, withSettings } from "../../runtime/config/settings.ts";
 import type { OwnFlags, OwnFlagValues } from "../../runtime/base/model/custom_flags.ts";
 import { type MeshOptions, type ServiceOptions } from "../../runtime/config/options.ts";
-import { UsageError } from "../../runtime/config/usage_error.ts";
+import { UsageError } from "../../runtime/config/values.ts";
 import { isConfigured } from "../../runtime/plugin/plugin.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
@@ -266,7 +265,7 @@ export async function readCommandLine<const F extends OwnFlags>(
       if (mesh !== undefined || !isConfigured(options.broker)) {
         return await (callerMesh ??= mesh ??= openMesh());
       }
-      const { default: memory } = await import("../../runtime/broker/memory.ts");
+      const { default: memory } = await import("../../runtime/broker/memory/memory.ts");
       return await (callerMesh ??= openMesh({
         broker: memory(),
         brokerAddress: undefined,

@@ -21,7 +21,7 @@ import type {
 import type { SiteHostOptions } from "../../runtime/base/http/native_server.ts";
 import type { SiteProtocol } from "../../runtime/base/http/protocol_router.ts";
 import { answerOf } from "../../runtime/base/http/web_messages.ts";
-import { OptionError, withOptionErrors } from "../../runtime/config/option_error.ts";
+import { OptionError, withOptionErrors } from "../../runtime/config/settings.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { ServerMonitoring } from "./ops.ts";
 import { ALREADY_LOGGED_ERRORS } from "../../web/gateway/outside_error.ts";

@@ -9,7 +9,7 @@ import type { Mesh } from "../../mod.ts";
 import { registeredTelemetry } from "../../runtime/tracing/recorder.ts";
 import type { Host, Peer, Protocol, RequestHead } from "../../runtime/base/http/host.ts";
 import { METRICS_CONTENT_TYPE } from "../../runtime/base/util/metrics_text.ts";
-import { withOptionErrors } from "../../runtime/config/option_error.ts";
+import { withOptionErrors } from "../../runtime/config/settings.ts";
 import { isLoopback, parseAddress } from "../../runtime/base/system/host_port.ts";
 import { StartError } from "../../runtime/base/system/start_error.ts";
 import type { CommandLine } from "../process/command_line.ts";

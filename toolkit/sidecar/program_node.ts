@@ -9,10 +9,10 @@
  */
 
 import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
-import { EVENT_TIMEOUT } from "../../runtime/events/event_carrier.ts";
+import { EVENT_TIMEOUT } from "../../runtime/events/events.ts";
 import { brokerOf } from "../../runtime/broker/routes.ts";
-import { ACCOUNT_HEADER, CARRIED_ACCOUNT } from "../../runtime/events/event_credentials.ts";
-import { deadlineIn } from "../../runtime/mesh/phases.ts";
+import { ACCOUNT_HEADER, CARRIED_ACCOUNT } from "../../runtime/events/credentials.ts";
+import { deadlineIn } from "../../runtime/base/system/phases.ts";
 import { handlerOf } from "../../runtime/base/model/definition.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
 import type { CommandLine, CommandService, ServiceOverrides } from "../process/command_line.ts";
@@ -20,12 +20,12 @@ import { type Context, type Interceptor, MuonError, type ServiceDefinition } fro
 import { type DeliveryResult, type ServiceRecord, sleep } from "../../plugin.ts";
 import { UNREADY } from "../../runtime/base/model/record/readiness.ts";
 import { JSON_CODEC } from "../../web/rest/json.ts";
-import { encodeValue } from "../../runtime/transport/header_values.ts";
-import { isTransport } from "../../runtime/transport/http/headers.ts";
+import { encodeValue } from "../../runtime/transport/driver.ts";
+import { isTransport } from "../../runtime/transport/http_calls.ts";
 import { withoutOwnRecord } from "../cli/own_record.ts";
 import { networkReason } from "../process/network_error.ts";
-import { Semaphore } from "./semaphore.ts";
-import type { Workload } from "./workload.ts";
+import { Semaphore } from "./internal/semaphore.ts";
+import type { Workload } from "./internal/workload.ts";
 
 /** How long callers need to learn from the registry that a node has left, in ms. */
 const DEREGISTRATION_DELAY = 250;

@@ -12,7 +12,7 @@
  * @module
  */
 
-import { eventCredentials } from "../../runtime/events/event_credentials.ts";
+import { eventCredentials } from "../../runtime/events/credentials.ts";
 import { redactCredentials } from "../../runtime/base/log/redact.ts";
 import type { CommandService } from "../process/command_line.ts";
 import { MuonError, type Peer, SILENT } from "../../mod.ts";
@@ -27,7 +27,7 @@ import { responseOf } from "../../runtime/base/http/response.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import type { Recheck } from "../../runtime/server/rechecks.ts";
+import type { Recheck } from "../../runtime/server/guard.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";
 import { CommandError, type EventPublisher } from "../cli/command.ts";
 import { checkChangeAllowed, exposedMethod, type RemoteUser } from "../cli/remote_user.ts";
@@ -48,8 +48,13 @@ import { createForwarder } from "../../web/gateway/forward.ts";
 import { readRpc, type RpcRequest } from "../../web/handlers/rpc.ts";
 import { createExposedMethod, type ExposedMethod } from "../../web/routing/routes.ts";
 import { checkAuditTopic, encodeEventAccount, publishOptionsFor } from "../../web/access/publishing.ts";
-import { serveCommand } from "./commands.ts";
-import { publishRaw, serveBrokerSocket, serveRegistryRequest, serveRegistrySocket } from "./go_micro.ts";
+import { serveCommand } from "./internal/commands.ts";
+import {
+  publishRaw,
+  serveBrokerSocket,
+  serveRegistryRequest,
+  serveRegistrySocket,
+} from "./internal/go_micro.ts";
 import type { HealthCheck } from "./health.ts";
 import { adaptForCallByName } from "../../web/routing/by_name.ts";
 import { SchemaLoader } from "../../web/gateway/schemas.ts";

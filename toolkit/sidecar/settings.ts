@@ -5,7 +5,7 @@
  */
 
 import { readFile } from "node:fs/promises";
-import { advertisedAddress } from "../../runtime/config/address.ts";
+import { advertisedAddress } from "../../runtime/config/values.ts";
 import { isLoopback, parseAddress } from "../../runtime/base/system/host_port.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { SILENT } from "../../mod.ts";
@@ -14,10 +14,10 @@ import { wrongUse } from "../cli/command.ts";
 import { fileJson } from "../../runtime/base/util/text_file.ts";
 import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
-import { endpointsFromOpenApi } from "./openapi.ts";
+import { endpointsFromOpenApi } from "./internal/openapi.ts";
 import { freePort } from "./program.ts";
 import type { ProgramDescription } from "./program_node.ts";
-import { Workload } from "./workload.ts";
+import { Workload } from "./internal/workload.ts";
 import { shell } from "../shell.ts";
 
 /** The flags that describe the program, in addition to `--server_name` and `--server_address`. */

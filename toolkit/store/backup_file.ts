@@ -14,7 +14,7 @@ import { checkFormat } from "../../runtime/base/model/stored_format.ts";
 import { fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/base/util/bytes.ts";
 import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { linesOf } from "../lines.ts";
-import { removeOnInterruption } from "./interruption.ts";
+import { removeOnInterruption } from "./internal/interruption.ts";
 import { ALL_BUCKETS, type BucketSelection, isKeySelected, isPartial } from "./selection.ts";
 import { namespaceIn, preconditionError, type TransferEntry, type TransferSource } from "./transfer.ts";
 

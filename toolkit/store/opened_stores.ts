@@ -11,7 +11,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { normalizeStoreUrl } from "../../os/kv/urls.ts";
 import type { Kv } from "../../os/store/kv.ts";
 import { redactCredentials } from "../../runtime/base/log/redact.ts";
-import type { TargetStore } from "./workflows.ts";
+import type { TargetStore } from "./internal/workflows.ts";
 
 /** The facts about a store that can be learned without creating or changing it. */
 export interface InspectedStore {

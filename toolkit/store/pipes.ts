@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { untilAborted } from "../../runtime/base/util/async.ts";
 import { describeFileError } from "../../runtime/base/system/file_error.ts";
-import { removeOnInterruption } from "./interruption.ts";
+import { removeOnInterruption } from "./internal/interruption.ts";
 import { preconditionError } from "./transfer.ts";
 
 /** The standard streams of a command. */

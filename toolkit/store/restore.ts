@@ -6,11 +6,11 @@
  */
 
 import { createHash } from "node:crypto";
-import type { LiveStore } from "../../os/store/live_store.ts";
-import { notUniqueField } from "../../os/store/unique.ts";
+import type { LiveStore } from "../../os/store/driver.ts";
+import { notUniqueField } from "../../os/store/search.ts";
 import { utf8Length } from "../../runtime/base/util/bytes.ts";
-import { onInterruption } from "./interruption.ts";
-import { readRestoreRecord, type RestoreRecord } from "./restore_record.ts";
+import { onInterruption } from "./internal/interruption.ts";
+import { readRestoreRecord, type RestoreRecord } from "./internal/restore_record.ts";
 import {
   checkEmpty,
   deleteWhere,
@@ -20,7 +20,7 @@ import {
   type TransferSource,
 } from "./transfer.ts";
 import { addUniqueFields } from "./unique_fields.ts";
-import { type TargetStore, transferWithWorkflows } from "./workflows.ts";
+import { type TargetStore, transferWithWorkflows } from "./internal/workflows.ts";
 
 /**
  * The key prefix of job times, which are ignored when checking that the target is empty. A Worker records them from its

@@ -7,11 +7,11 @@
 
 import { join } from "node:path";
 import { byUtf8, type KvDumped } from "../../os/store/kv.ts";
-import type { LiveStore } from "../../os/store/live_store.ts";
+import type { LiveStore } from "../../os/store/driver.ts";
 import { messageOf } from "../../runtime/base/model/errors.ts";
 import { backupSource, writeBackup } from "./backup_file.ts";
 import { temporaryFolder } from "./pipes.ts";
-import type { TransferContext, TransferEntry } from "./transfer_types.ts";
+import type { TransferContext, TransferEntry } from "./internal/transfer_types.ts";
 
 /**
  * The most bytes of changes that are buffered in memory, and the overhead that is counted for each change in addition

@@ -12,7 +12,7 @@ import { MuonError } from "../../runtime/base/model/errors.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
-import { onInterruption } from "./interruption.ts";
+import { onInterruption } from "./internal/interruption.ts";
 import { bucketGroupOf } from "./selection.ts";
 import type {
   OpenStore,
@@ -20,7 +20,7 @@ import type {
   TransferEntry,
   TransferOptions,
   TransferSource,
-} from "./transfer_types.ts";
+} from "./internal/transfer_types.ts";
 import { checkUniqueFields, uniqueFieldsOf } from "./unique_fields.ts";
 import { quoteForShell } from "../shell.ts";
 

@@ -7,10 +7,14 @@
 import { createHash } from "node:crypto";
 import type { Db, DbField } from "../../os/store/db.ts";
 import { bucketOf, type Kv, type KvEntry } from "../../os/store/kv.ts";
-import { fieldValueOf } from "../../os/store/memory_search.ts";
-import { notUniqueError, notUniqueField } from "../../os/store/unique.ts";
+import { fieldValueOf, notUniqueError, notUniqueField } from "../../os/store/search.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import type { OpenStore, TransferContext, TransferOptions, TransferSource } from "./transfer_types.ts";
+import type {
+  OpenStore,
+  TransferContext,
+  TransferOptions,
+  TransferSource,
+} from "./internal/transfer_types.ts";
 import { shell } from "../shell.ts";
 
 /** Returns the unique fields of a store. */

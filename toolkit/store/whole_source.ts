@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../../runtime/base/system/clock.ts";
-import type { TransferEntry, TransferSource } from "./transfer_types.ts";
+import type { TransferEntry, TransferSource } from "./internal/transfer_types.ts";
 
 /** What tells one state of an entry from another. */
 type EntryState = Pick<TransferEntry, "revision" | "expires">;

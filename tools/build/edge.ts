@@ -35,9 +35,9 @@ export const EDGE_CHUNKS: readonly string[] = [
  */
 export const EDGE_STARTS: readonly (readonly string[])[] = [
   ["edge/mod.js"],
-  ["edge/core/system_client.js"],
-  ["edge/core/push.js", "edge/core/system_broker.js", "runtime/registry/muon/muon.js"],
-  ["edge/core/jobs.js"],
+  ["edge/core/internal/system_client.js"],
+  ["edge/core/internal/push.js", "edge/core/internal/system_broker.js", "runtime/registry/muon/muon.js"],
+  ["edge/core/internal/jobs.js"],
   ["runtime/tracing/recorder.js"],
   ["web/site/define.js"],
   ["interop/grpc/services/protobuf_services.js"],

@@ -68,7 +68,9 @@ async function foldersNear(sources: readonly string[], root: string): Promise<Re
     .filter((file) =>
       file.endsWith(".ts") && !file.endsWith("_test.ts") && importsAny(file, { sources, root })
     );
-  return new Set([...sources, ...importers].map((file) => posix.dirname(file)));
+  // The tests at the top of a folder also cover its `internal/`.
+  const folders = [...sources, ...importers].map((file) => posix.dirname(file));
+  return new Set([...folders, ...folders.map((folder) => folder.replace(/\/internal$/, ""))]);
 }
 
 function importsAny(

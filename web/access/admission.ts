@@ -9,7 +9,7 @@ import { ACCOUNT_ISSUER } from "../../runtime/base/model/authorization.ts";
 import type { Logger, Peer } from "../../mod.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Clock } from "../../plugin.ts";
-import type { Recheck } from "../../runtime/server/rechecks.ts";
+import type { Recheck } from "../../runtime/server/guard.ts";
 import type { BareRequest } from "../../runtime/base/http/host.ts";
 import {
   UNKNOWN_ADDRESS,
@@ -23,9 +23,9 @@ import type { Account, Authorize, Called } from "./authorize.ts";
 import { networkOf } from "../../runtime/base/system/private_network.ts";
 import { forwardedAddress, ipOf } from "./client_address.ts";
 import type { Passed } from "../routing/handler.ts";
-import { withPublicMethods } from "./public_methods.ts";
+import { withPublicMethods } from "./internal/public_methods.ts";
 import { parseRate } from "./rate_limit.ts";
-import { rememberHeaders } from "./sent_headers.ts";
+import { rememberHeaders } from "./internal/sent_headers.ts";
 import { checkProxiesForRate, PROXY_HEADERS, unknownAddressOf } from "./unknown_address.ts";
 
 /** The options that decide who may call a gateway, and how often. */

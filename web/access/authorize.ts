@@ -15,10 +15,10 @@ import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { isValue as isMetadataValue } from "../../runtime/base/model/metadata.ts";
 import { schemeOf, tokenIn } from "../../runtime/base/model/token_scheme.ts";
 import { endpointOf } from "../../runtime/base/model/definition.ts";
-import { OptionError } from "../../runtime/config/option_error.ts";
+import { OptionError } from "../../runtime/config/settings.ts";
 import type { Exposure } from "../routing/exposure.ts";
-import { type ApiKey, type FindKey, openApiKeyFile } from "./api_keys.ts";
-import { rememberHeaders } from "./sent_headers.ts";
+import { type ApiKey, type FindKey, openApiKeyFile } from "./internal/api_keys.ts";
+import { rememberHeaders } from "./internal/sent_headers.ts";
 import type { TokenOptions, TokenVerifier } from "./tokens.ts";
 import { type Account, ANONYMOUS, checkSameAccount } from "./accounts.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../../plugin.ts";
-import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
+import { type Recheck, repeatCheck } from "../../runtime/server/guard.ts";
 import { restErrorJson } from "../rest/errors.ts";
 import type { PingableSocket } from "../../runtime/base/http/pings.ts";
 import { closeWithError, POLICY_VIOLATION } from "./socket_errors.ts";

@@ -6,12 +6,7 @@
 
 import { type Mesh, MuonError } from "../../mod.ts";
 import { Metadata } from "../../plugin.ts";
-import {
-  encodeAccount,
-  eventCredentials,
-  isCredential,
-  VOUCHED,
-} from "../../runtime/events/event_credentials.ts";
+import { encodeAccount, eventCredentials, isCredential, VOUCHED } from "../../runtime/events/credentials.ts";
 import type { Account } from "./authorize.ts";
 import { enablePublisherVerification } from "./tokens.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { OptionError } from "../../runtime/config/option_error.ts";
+import { OptionError } from "../../runtime/config/settings.ts";
 import { type Rate, readRate } from "../../runtime/base/util/rate_limit.ts";
 
 /**

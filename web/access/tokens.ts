@@ -15,7 +15,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { type Logger, type Mesh, MuonError } from "../../mod.ts";
 import type { System } from "../../plugin.ts";
 import { schemeOf } from "../../runtime/base/model/token_scheme.ts";
-import { OptionError, withOptionErrors } from "../../runtime/config/option_error.ts";
+import { OptionError, withOptionErrors } from "../../runtime/config/settings.ts";
 
 /** Which tokens a server accepts. */
 export interface TokenOptions {

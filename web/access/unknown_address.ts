@@ -5,7 +5,7 @@
  * @module
  */
 
-import { OptionError } from "../../runtime/config/option_error.ts";
+import { OptionError } from "../../runtime/config/settings.ts";
 import type { Peer } from "../../runtime/base/http/host.ts";
 import type { UnknownAddress } from "../../runtime/base/http/peer_address.ts";
 import { forwardedAddress } from "./client_address.ts";

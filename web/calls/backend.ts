@@ -5,7 +5,7 @@
  */
 
 import type { CallSettings } from "../rest/rest_server.ts";
-import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
+import type { HttpCall } from "../../runtime/transport/http_calls.ts";
 import type { Unrouted } from "../routing/handler.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import type { SocketCall } from "./sockets.ts";

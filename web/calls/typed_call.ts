@@ -22,7 +22,7 @@ import { type AdmittedRequest, pathOf } from "../rest/entry_checks.ts";
 import { refuseRestRequest, type RestCallOptions } from "../rest/rest_server.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
 import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
-import { joinVary } from "../../runtime/transport/http/vary.ts";
+import { joinVary } from "../../runtime/transport/http_calls.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { adaptForCallByName, isTaggedCallByName } from "../routing/by_name.ts";
 import type { Backend } from "./backend.ts";

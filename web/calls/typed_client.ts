@@ -11,7 +11,7 @@ import { IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
 import type { Metadata } from "../../runtime/base/model/metadata.ts";
 import { isStreamInterruption } from "../rest/reconnect.ts";
 import { alwaysReconnects } from "../rest/route_events.ts";
-import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
+import { HANDLER_STARTED } from "../../runtime/server/server.ts";
 import type { RepeatHint } from "../client/route_protocol.ts";
 import { TIMEOUT_PATH } from "../client/silence.ts";
 import { refusal } from "../rest/errors.ts";

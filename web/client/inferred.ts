@@ -22,6 +22,6 @@ export type {
   QueryData,
   QueryKey,
   QueryOptions,
-} from "./query_types.ts";
-export type { CallError, CallErrorOptions } from "./response.ts";
-export type { CallOptions, ClientOptions, Remote, Result, Stream } from "./types.ts";
+} from "./internal/query_types.ts";
+export type { CallError, CallErrorOptions } from "./internal/response.ts";
+export type { CallOptions, ClientOptions, Remote, Result, Stream } from "./internal/types.ts";

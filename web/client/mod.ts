@@ -12,8 +12,8 @@ import {
   isIdempotencyKey,
 } from "../../runtime/base/model/idempotency.ts";
 import { encodeEventId, isEventId, LAST_EVENT_ID } from "../../runtime/base/model/resume.ts";
-import { checkOptions } from "./options.ts";
-import { type OpenedResponse, openWithReconnect } from "./reopen.ts";
+import { checkOptions } from "./internal/options.ts";
+import { type OpenedResponse, openWithReconnect } from "./internal/reopen.ts";
 import {
   abortError,
   buildOrRefuse,
@@ -22,25 +22,25 @@ import {
   isStream,
   silenceError,
   SITE_ERROR_HINTS,
-} from "./response.ts";
+} from "./internal/response.ts";
 import {
   type AttemptCall,
   createRouteCaller,
   openResponse,
   type RouteList,
   type SendRequest,
-} from "./route_calls.ts";
+} from "./internal/route_calls.ts";
 import { ENDLESS_HEADER, RESUMES_HEADER } from "./route_protocol.ts";
-import type { MethodName, RequestSpec, RouteCall } from "./route_request.ts";
+import type { MethodName, RequestSpec, RouteCall } from "./internal/route_request.ts";
 import { readMethodTimeout, TIMEOUT_PATH, withSilenceTimeout } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
-import { type CallToken, createTokenSource } from "./tokens.ts";
-import type { CallOptions, Client, ClientOptions, NamedContract, Stream } from "./types.ts";
+import { type CallToken, createTokenSource } from "./internal/tokens.ts";
+import type { CallOptions, Client, ClientOptions, NamedContract, Stream } from "./internal/types.ts";
 
 export { isDeclared, safe } from "../../runtime/base/model/declared_errors.ts";
 export type { Status } from "../../runtime/base/model/status.ts";
-export { CallError, type CallErrorOptions } from "./response.ts";
-export type { CallOptions, Client, ClientOptions, Stream } from "./types.ts";
+export { CallError, type CallErrorOptions } from "./internal/response.ts";
+export type { CallOptions, Client, ClientOptions, Stream } from "./internal/types.ts";
 
 /** The longest delay that a timer supports, in ms. */
 const MAX_TIMER_DELAY = 2 ** 31 - 1;

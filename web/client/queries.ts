@@ -7,11 +7,11 @@
 import { RESERVED_MEMBERS } from "../../runtime/base/model/call.ts";
 import { generatedKeyOf } from "../../runtime/base/model/idempotency.ts";
 import { type Entropy, uuid } from "../../runtime/base/system/entropy.ts";
-import type { MethodQueries, Queries, QueryKey } from "./query_types.ts";
+import type { MethodQueries, Queries, QueryKey } from "./internal/query_types.ts";
 import { tag } from "./tagged_json.ts";
-import type { CallOptions, Stream } from "./types.ts";
+import type { CallOptions, Stream } from "./internal/types.ts";
 
-export type { MethodQueries, Queries, QueryError } from "./query_types.ts";
+export type { MethodQueries, Queries, QueryError } from "./internal/query_types.ts";
 /**
  * Pass these functions as TanStack Query's options of the same names. They preserve dates, bigints and bytes when a
  * cache is sent as JSON.

@@ -7,12 +7,12 @@
 import { RESERVED_MEMBERS } from "../../runtime/base/model/call.ts";
 import type { Declared } from "../../runtime/base/model/declared_errors.ts";
 import type { Returned, Sendable } from "../../runtime/base/schema/input.ts";
-import { checkOptions } from "./options.ts";
-import type { CallError } from "./response.ts";
-import type { RouteList } from "./route_calls.ts";
-import { SocketCall } from "./socket_call.ts";
-import { createTokenSource } from "./tokens.ts";
-import type { CallOptions, ClientOptions, NamedContract, Stream } from "./types.ts";
+import { checkOptions } from "./internal/options.ts";
+import type { CallError } from "./internal/response.ts";
+import type { RouteList } from "./internal/route_calls.ts";
+import { SocketCall } from "./internal/socket_call.ts";
+import { createTokenSource } from "./internal/tokens.ts";
+import type { CallOptions, ClientOptions, NamedContract, Stream } from "./internal/types.ts";
 
 /** Options of {@link createSocketClient}. `credentials` and `fetch` apply only to the request for the routes. */
 export interface SocketClientOptions

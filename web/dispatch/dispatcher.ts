@@ -30,7 +30,7 @@ import type {
 } from "../../runtime/base/http/host.ts";
 import { selectSubprotocol, subprotocols } from "../../runtime/base/http/protocol_router.ts";
 import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
-import { CallHeaders } from "../../runtime/transport/http/headers.ts";
+import { CallHeaders } from "../../runtime/transport/http_calls.ts";
 import { andThen, isPromise } from "../../runtime/base/util/async.ts";
 import { callOfSite, NO_METHOD, SITE_NAME } from "../access/admission.ts";
 import type { Called } from "../access/authorize.ts";

@@ -5,7 +5,7 @@
  */
 
 import { TRACEPARENT } from "../../runtime/base/model/trace.ts";
-import { isRequestPeer } from "../../runtime/server/request_peer.ts";
+import { isRequestPeer } from "../../runtime/server/server.ts";
 import type { BareRequest, Peer } from "../../runtime/base/http/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import type { Arrival } from "../../runtime/service/web.ts";

@@ -9,7 +9,7 @@ import { responseToHead } from "../rest/empty_response.ts";
 import { type AdmittedRequest, methodNotAllowedResponse } from "../rest/entry_checks.ts";
 import { refuseRestRequest } from "../rest/rest_server.ts";
 import type { ProxyAnswer } from "../../runtime/base/http/host.ts";
-import { joinVary } from "../../runtime/transport/http/vary.ts";
+import { joinVary } from "../../runtime/transport/http_calls.ts";
 import { refuseMisroutedCall } from "../calls/typed_call.ts";
 import { methodsWithoutRoutes } from "../handlers/methods_by_name.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";

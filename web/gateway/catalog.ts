@@ -11,7 +11,7 @@ import type { Mesh } from "../../mod.ts";
 import type { Description, Node, ServiceRecord } from "../../plugin.ts";
 import { GUARDS } from "../../runtime/base/model/guard_description.ts";
 import { isDatabase } from "../../runtime/base/model/record/foreign_nodes.ts";
-import { MethodPoller } from "./method_poller.ts";
+import { MethodPoller } from "./internal/method_poller.ts";
 import { describeNodes } from "./describe_nodes.ts";
 
 /** The delay before the watch is opened again after it failed, in ms. */

@@ -14,7 +14,7 @@ import {
   NO_STREAM_RECONNECT,
 } from "../../runtime/base/model/endless.ts";
 import type { RunningStream, RunningStreams } from "../../runtime/server/running_streams.ts";
-import { repeatCheck } from "../../runtime/server/rechecks.ts";
+import { repeatCheck } from "../../runtime/server/guard.ts";
 import { LIMITS, type Limits } from "../../runtime/base/model/policy.ts";
 import { withNativeTypes } from "../../runtime/base/schema/json_input.ts";
 import { Shape } from "../../runtime/base/schema/json_shape.ts";
@@ -27,8 +27,8 @@ import { MappedStream } from "../../runtime/base/util/map_stream.ts";
 import { ALREADY_LOGGED_ERRORS, errorForOutside } from "./outside_error.ts";
 import { RETRY_AFTER_SECONDS } from "../routing/missing_services.ts";
 import { taggedJson, withRetryHints, withSocketRetryHints } from "../calls/typed_client.ts";
-import { jsonOfOutput, jsonOutputOptionFor } from "./json_outputs.ts";
-import type { Forward } from "./queued_calls.ts";
+import { jsonOfOutput, jsonOutputOptionFor } from "./internal/json_outputs.ts";
+import type { Forward } from "./internal/queued_calls.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";
 import type { SocketCall } from "../calls/sockets.ts";
 import { alwaysReconnects, isResumed } from "../rest/route_events.ts";

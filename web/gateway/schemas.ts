@@ -9,7 +9,7 @@ import type { Clock } from "../../plugin.ts";
 import type { Catalog } from "./catalog.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
-import { versionFor } from "./versions.ts";
+import { versionFor } from "./internal/versions.ts";
 
 /** The delay before a service that did not describe itself is queried again, in ms. */
 const REFETCH_DELAY = 1_000;

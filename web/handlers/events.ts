@@ -10,7 +10,7 @@ import { UNKNOWN_ADDRESS } from "../../runtime/base/http/peer_address.ts";
 import { type Mesh, MuonError } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
-import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/event_credentials.ts";
+import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/credentials.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 import { checkAuditTopic, encodeEventAccount } from "../access/publishing.ts";

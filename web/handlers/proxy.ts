@@ -15,7 +15,7 @@ import { importApart } from "../../runtime/base/system/async_context.ts";
 import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import type { Exposure } from "../routing/exposure.ts";
 import { isReady, preferReady } from "../../runtime/base/model/record/readiness.ts";
-import { repeatCheck } from "../../runtime/server/rechecks.ts";
+import { repeatCheck } from "../../runtime/server/guard.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { type GatewayHandler, type Passed, TUNNELING_HANDLERS, type Unrouted } from "../routing/handler.ts";
 import { goMicroServiceOf } from "./seed_paths.ts";

@@ -16,11 +16,11 @@ import { schemaOfValueRecord } from "../routing/value_schema.ts";
 import { SITE_NAME } from "../access/admission.ts";
 import { createGetHandler, type GatewayCatalog, type GatewayHandler } from "../routing/handler.ts";
 import type { ExposedMethod, Routes } from "../routing/routes.ts";
-import { describeRequest } from "./openapi_request.ts";
+import { describeRequest } from "./internal/openapi_request.ts";
 import { checkErrorStatuses, ERROR_BODY, errorResponses, type OpenApiErrors } from "./openapi_errors.ts";
-import { type RespondingMethod, successResponses } from "./openapi_responses.ts";
-import { OpenApiComponents } from "./openapi_schemas.ts";
-import { knownGuards, OpenApiSecurity } from "./openapi_security.ts";
+import { type RespondingMethod, successResponses } from "./internal/openapi_responses.ts";
+import { OpenApiComponents } from "./internal/openapi_schemas.ts";
+import { knownGuards, OpenApiSecurity } from "./internal/openapi_security.ts";
 
 /** Options of {@link openApiHandler}. */
 export interface OpenApiOptions {

@@ -6,7 +6,7 @@
 
 import { MuonError, type Status, valueText } from "../../runtime/base/model/errors.ts";
 import type { AnySchema } from "../../runtime/base/schema/schema.ts";
-import { httpStatusOf as httpStatus } from "../../runtime/transport/http/errors.ts";
+import { httpStatusOf as httpStatus } from "../../runtime/transport/http_calls.ts";
 import { DECLARED_ERROR_DETAIL } from "../../runtime/base/model/declared_detail.ts";
 import { DECLARABLE_STATUSES } from "../../runtime/base/model/declared_errors.ts";
 import type { EndpointDescription } from "../../plugin.ts";

@@ -11,7 +11,7 @@ import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { apiDoor, publicDoor } from "../../tests/support/doors.ts";
 import { defineWeb, openApiDocument, openApiHandler } from "../site/mod.ts";
-import { knownGuards, OpenApiSecurity } from "./openapi_security.ts";
+import { knownGuards, OpenApiSecurity } from "./internal/openapi_security.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
 const validator = new Validator();

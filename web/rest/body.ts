@@ -13,10 +13,10 @@ import { readSized } from "../../runtime/base/http/body.ts";
 import { EMPTY, looseText } from "../../runtime/base/util/bytes.ts";
 import { gunzip } from "../../runtime/base/util/compression.ts";
 import { refusal, REST_ERROR_ID, unsupportedMediaError } from "./errors.ts";
-import { objectFromFields } from "./field_tree.ts";
+import { objectFromFields } from "./internal/field_tree.ts";
 import { charsetOf, type FormField, readUrlEncodedFields } from "./fields.ts";
 import { jsonForInputs } from "./json.ts";
-import { readMultipart } from "./multipart.ts";
+import { readMultipart } from "./internal/multipart.ts";
 
 const JSON_TYPE = /^application\/(?:[\w.-]+\+)?json\s*(?:;|$)/i;
 const FORM_TYPE = /^application\/x-www-form-urlencoded\s*(?:;|$)/i;

@@ -7,7 +7,7 @@
  */
 
 import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
-import type { HeaderRecord } from "../../runtime/transport/http/responses.ts";
+import type { HeaderRecord } from "../../runtime/transport/http_calls.ts";
 import { bodilessResponse } from "./empty_response.ts";
 
 /** Matches one entity tag in a list. A quoted tag may contain commas, and some programs leave out the quotes. */

@@ -8,7 +8,7 @@ import { shortDetails } from "../../runtime/base/model/declared_without_data.ts"
 import { errorReason, MuonError, type Status } from "../../runtime/base/model/errors.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { redactForCaller } from "../../runtime/base/log/redact.ts";
-import { httpStatusOf } from "../../runtime/transport/http/errors.ts";
+import { httpStatusOf } from "../../runtime/transport/http_calls.ts";
 import { writeJson } from "../../runtime/base/util/json.ts";
 
 /** The `id` of the errors that the REST protocol itself creates. */

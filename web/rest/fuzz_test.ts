@@ -12,7 +12,7 @@ import { seeded } from "../../runtime/base/system/random.ts";
 import { lossyTextOf, readUrlEncodedFields } from "./fields.ts";
 import { restInputOf } from "./input.ts";
 import { JSON_CODEC } from "./json.ts";
-import { readMultipart } from "./multipart.ts";
+import { readMultipart } from "./internal/multipart.ts";
 import { RouteTable } from "./route_table.ts";
 
 const FORM = "application/x-www-form-urlencoded";

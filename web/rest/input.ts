@@ -11,7 +11,7 @@ import { type Schema, Shape, valuesOf } from "../../runtime/base/schema/json_sha
 import { sizeOf } from "../../runtime/base/schema/large_values.ts";
 import { decodeBody, isJsonContentType, type Reading, type RequestBody } from "./body.ts";
 import { fieldLimitError, invalidFieldError, refusal } from "./errors.ts";
-import { objectFromFields } from "./field_tree.ts";
+import { objectFromFields } from "./internal/field_tree.ts";
 import { acceptsAnyString, convertUpload } from "./field_value.ts";
 import { readUrlEncodedFields } from "./fields.ts";
 import { jsonForInputs } from "./json.ts";

@@ -7,7 +7,7 @@
 import { errorReason, MuonError, type Status, withReason } from "../../runtime/base/model/errors.ts";
 import { redactForCaller } from "../../runtime/base/log/redact.ts";
 import { refusal } from "./errors.ts";
-import { withoutAddresses } from "./without_addresses.ts";
+import { withoutAddresses } from "./internal/without_addresses.ts";
 
 /** Generic texts, by status. They replace error texts that may name nodes, files or queries. */
 const GENERIC_TEXTS: Partial<Record<Status, string>> = {

@@ -8,8 +8,7 @@
 import { TYPED_CALL_HEADER } from "../../runtime/base/model/call.ts";
 import { errorReason, MuonError } from "../../runtime/base/model/errors.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
-import type { StreamFormat } from "../../runtime/transport/http/stream_format.ts";
-import { SERVER_SENT_EVENTS } from "../../runtime/transport/http/text_stream.ts";
+import { SERVER_SENT_EVENTS, type StreamFormat } from "../../runtime/transport/http_calls.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import { andThen } from "../../runtime/base/util/async.ts";
 import { restErrorJson, restStatusOf } from "./errors.ts";

@@ -15,16 +15,20 @@ import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../runtime/base/http/host.ts";
 import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
-import { CallHeaders, timeoutOf } from "../../runtime/transport/http/headers.ts";
-import { HttpCall, type HttpCallOptions } from "../../runtime/transport/http/inbound.ts";
 import {
   type AnswerForm,
+  CallHeaders,
+  errorHeaders,
   formOf,
+  HttpCall,
+  type HttpCallOptions,
   type KnownType,
   knownType,
-} from "../../runtime/transport/http/response_form.ts";
-import { errorHeaders, responseHeaders } from "../../runtime/transport/http/responses.ts";
-import { LAST_EVENT, SERVER_SENT_EVENTS } from "../../runtime/transport/http/text_stream.ts";
+  LAST_EVENT,
+  responseHeaders,
+  SERVER_SENT_EVENTS,
+  timeoutOf,
+} from "../../runtime/transport/http_calls.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
 import { EMPTY, utf8 } from "../../runtime/base/util/bytes.ts";
 import {
@@ -34,7 +38,7 @@ import {
   type RequestBody,
   type SharedBodyRequest,
 } from "./body.ts";
-import { DownloadCall } from "./download.ts";
+import { DownloadCall } from "./internal/download.ts";
 import { errorForCaller, refusal, restErrorJson, restStatusOf } from "./errors.ts";
 import { fieldsOrJsonOf, type InputTarget } from "./input.ts";
 import { finalizeRouteResponse, type OutputTarget } from "./route_response.ts";
@@ -48,8 +52,8 @@ import {
   HTTP_CROSS_SITE,
   HTTP_EVENTS,
 } from "../../runtime/base/model/http_route.ts";
-import { withTypedItemMarks } from "./typed_mark.ts";
-import { type RequestUpload, uploadOfRequest } from "./upload.ts";
+import { withTypedItemMarks } from "./internal/typed_mark.ts";
+import { type RequestUpload, uploadOfRequest } from "./internal/upload.ts";
 import { type Upload, uploadOf } from "../../runtime/base/model/upload.ts";
 import { matchesTypedCallHeader } from "./written_request.ts";
 import { WORKFLOW } from "../../runtime/base/model/workflow.ts";

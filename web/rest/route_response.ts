@@ -13,12 +13,12 @@ import {
 import { exposeHeaders } from "../../runtime/base/http/cors.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
 import { isGetOrHead } from "./body.ts";
-import { decodeValue } from "../../runtime/transport/header_values.ts";
+import { decodeValue } from "../../runtime/transport/driver.ts";
 import { applyConditionalHeaders } from "./conditional.ts";
 import { bodilessResponse, responseToHead } from "./empty_response.ts";
 import type { Schema } from "./input.ts";
 import { applyRangeHeader } from "./ranges.ts";
-import { withTypedMark } from "./typed_mark.ts";
+import { withTypedMark } from "./internal/typed_mark.ts";
 
 /** Describes how the output of a method becomes an HTTP response. */
 export interface OutputTarget {

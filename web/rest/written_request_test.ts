@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tag } from "../client/tagged_json.ts";
-import { routeRequest } from "../client/route_request.ts";
+import { routeRequest } from "../client/internal/route_request.ts";
 import { seeded } from "../../runtime/base/system/random.ts";
 import { matchesTypedCallHeader } from "./written_request.ts";
 

@@ -6,7 +6,7 @@
 
 import type { Clock, Description, ServiceRecord } from "../../plugin.ts";
 import { isGetOrHead, type RequestBody } from "../rest/body.ts";
-import type { Recheck } from "../../runtime/server/rechecks.ts";
+import type { Recheck } from "../../runtime/server/guard.ts";
 import type { Limits } from "../../runtime/base/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
 import type { Absences } from "./missing_services.ts";

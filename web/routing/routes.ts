@@ -5,7 +5,7 @@
  */
 
 import type { EndpointRecord, Node, ServiceRecord, Weight } from "../../plugin.ts";
-import type { Recheck } from "../../runtime/server/rechecks.ts";
+import type { Recheck } from "../../runtime/server/guard.ts";
 import { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/base/model/http_route.ts";
 import type { Schema } from "../rest/input.ts";
 import { type RestTarget, routeOptions } from "../rest/rest_server.ts";

@@ -14,7 +14,7 @@ import {
   type SiteEntryPointOptions,
   type Web,
 } from "../../runtime/service/web.ts";
-import { asRequestPeer } from "../../runtime/server/request_peer.ts";
+import { asRequestPeer } from "../../runtime/server/server.ts";
 import type { Peer } from "../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import type { SiteNeeds } from "../../runtime/base/http/protocol_router.ts";
@@ -24,8 +24,8 @@ import { Admission } from "../access/admission.ts";
 import { PROXY_HEADERS, unknownAddressOf } from "../access/unknown_address.ts";
 import { refuseUpgrade, wantsSocket } from "../calls/sockets.ts";
 import { type Passed, TUNNELING_HANDLERS } from "../routing/handler.ts";
-import { addLastRoute } from "./last_route.ts";
-import { localBackend, localRecordOf } from "./local_backend.ts";
+import { addLastRoute } from "./internal/last_route.ts";
+import { localBackend, localRecordOf } from "./internal/local_backend.ts";
 import { checkWebOptions, WEB_TIMEOUT, type WebOptions } from "./options.ts";
 import { Site } from "./site.ts";
 

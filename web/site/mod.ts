@@ -19,11 +19,11 @@ export { openApiDocument, openApiHandler, type OpenApiOptions } from "../openapi
 export type { OpenApiErrors } from "../openapi/openapi_errors.ts";
 export { staticFiles, type StaticFilesOptions } from "../static/static_files.ts";
 export { typedCalls } from "../handlers/typed_calls.ts";
-export { type ConnInfo, getConnInfo } from "./conn_info.ts";
+export { type ConnInfo, getConnInfo } from "./internal/conn_info.ts";
 export { defineWeb } from "./define.ts";
 export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";
-export { openRoute, type OpenRouteOptions } from "./open_route.ts";
-export { contextOf } from "./route_context.ts";
+export { openRoute, type OpenRouteOptions } from "./internal/open_route.ts";
+export { contextOf } from "./internal/route_context.ts";
 
 // This empty export makes the compiler load the types that users' declaration files need for inferred types.
 export type {} from "../inferred.ts";

@@ -19,7 +19,7 @@ import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../runtime/b
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { withoutQuery } from "../../runtime/base/http/request_path.ts";
 import { responseOf } from "../../runtime/base/http/response.ts";
-import { joinVary } from "../../runtime/transport/http/vary.ts";
+import { joinVary } from "../../runtime/transport/http_calls.ts";
 import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { Dispatcher } from "../dispatch/dispatcher.ts";
@@ -33,13 +33,13 @@ import { type GatewayHandler, pathsOfHandler } from "../routing/handler.ts";
 import { belowPrefix, withPrefix } from "../routing/prefix.ts";
 import { withRequestRecording } from "../dispatch/recorded_requests.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
-import { withResponseCounting } from "./counted_responses.ts";
-import { createErrorFormatter } from "./error_response.ts";
-import type { SiteRequestContext } from "./last_handler.ts";
-import { checkLastRoute } from "./last_route.ts";
-import { MiddlewareRunner, type MiddlewareRunnerOptions, type SiteResponse } from "./middleware.ts";
+import { withResponseCounting } from "./internal/counted_responses.ts";
+import { createErrorFormatter } from "./internal/error_response.ts";
+import type { SiteRequestContext } from "./internal/last_handler.ts";
+import { checkLastRoute } from "./internal/last_route.ts";
+import { MiddlewareRunner, type MiddlewareRunnerOptions, type SiteResponse } from "./internal/middleware.ts";
 import { type HonoApp, WEB_TIMEOUT, type WebOptions } from "./options.ts";
-import { routeListWarnings } from "./route_list_warnings.ts";
+import { routeListWarnings } from "./internal/route_list_warnings.ts";
 import { type RouteProblem, routeProblems, servedRouteOf } from "./route_problems.ts";
 
 /** The options that a process adds to the settings of a site. */

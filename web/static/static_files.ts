@@ -11,9 +11,9 @@ import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import { withDefaultHeaders } from "../routing/default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
-import { assetsFolder, isUnderVite } from "./assets_folder.ts";
-import { checkFolder, diskFolder, fileStatsOf, isMissingUnderDev } from "./disk_folder.ts";
-import { type FileSource, FORBIDDEN_NAME } from "./folder.ts";
+import { assetsFolder, isUnderVite } from "./internal/assets_folder.ts";
+import { checkFolder, diskFolder, fileStatsOf, isMissingUnderDev } from "./internal/disk_folder.ts";
+import { type FileSource, FORBIDDEN_NAME } from "./internal/folder.ts";
 import { canonicalPathOf, redirectTo } from "./canonical_path.ts";
 
 /** Options of {@link staticFiles}. */

@@ -10,7 +10,7 @@ import type { EdgeCore } from "../../core/core.ts";
 import type { EdgeEnvironment } from "../../core/options.ts";
 import type { EdgeSettings } from "../../core/settings.ts";
 import type { WaitUntil } from "../../core/invocation.ts";
-import { normalizedServerName } from "../../../runtime/events/broker_name.ts";
+import { normalizedServerName } from "../../../runtime/events/operator.ts";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { splitUrl } from "../../../runtime/plugin/plugin.ts";
@@ -18,9 +18,9 @@ import { isNamespace } from "../../../runtime/base/system/namespace.ts";
 import { ADMIN_PATH, MAX_ADMIN_REQUEST, OTHER_STORE, type WorkerSettings } from "./protocol.ts";
 import { readBody } from "../../../runtime/base/http/body.ts";
 import { parseStoreUrls } from "../../../os/kv/urls.ts";
-import { durableObjectsOf, OBJECTS_BINDING } from "../bindings.ts";
-import { ADMIN_OPERATION_PREFIX, decodeCbor, encodeCbor } from "../object_client.ts";
-import { parseObjectAddress } from "../store.ts";
+import { durableObjectsOf, OBJECTS_BINDING } from "../internal/bindings.ts";
+import { ADMIN_OPERATION_PREFIX, decodeCbor, encodeCbor } from "../internal/object_client.ts";
+import { parseObjectAddress } from "../internal/store.ts";
 
 /** What the admin endpoints need from the current invocation of the Worker. */
 export interface AdminInvocation {

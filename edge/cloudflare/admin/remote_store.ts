@@ -4,7 +4,7 @@
  * @module
  */
 
-import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
+import { OrderedBatches } from "../../../runtime/broker/create_broker.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { WorkerConnection } from "../remote/connection.ts";
@@ -12,11 +12,10 @@ import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { DbField } from "../../../os/store/db.ts";
-import { SingleFlight } from "../../../os/store/drivers/rows.ts";
+import { type LiveStore, SingleFlight, type SnapshotPage } from "../../../os/store/driver.ts";
 import type { KvDumped, KvOptions, KvStep } from "../../../os/store/kv.ts";
-import type { LiveStore, SnapshotPage } from "../../../os/store/live_store.ts";
-import type { DurableObjectClient } from "../object_client.ts";
-import { MAX_KEY_BYTES, ObjectStore } from "../store.ts";
+import type { DurableObjectClient } from "../internal/object_client.ts";
+import { MAX_KEY_BYTES, ObjectStore } from "../internal/store.ts";
 import type { CommitOutcome, ObjectAdminClient } from "./operations.ts";
 import { withRetriedRequests } from "./retrying_client.ts";
 import type { ChangeLogPosition } from "./snapshot.ts";

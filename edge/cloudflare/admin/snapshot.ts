@@ -6,8 +6,8 @@
  */
 
 import { byUtf8, type KvDumped } from "../../../os/store/kv.ts";
-import type { SnapshotPage } from "../../../os/store/live_store.ts";
-import { MAX_PAGE_BYTES, type ObjectSql } from "../object_sql.ts";
+import type { SnapshotPage } from "../../../os/store/driver.ts";
+import { MAX_PAGE_BYTES, type ObjectSql } from "../internal/object_sql.ts";
 
 /** The maximum number of entries in a page, and of change log rows that one request reads. */
 export const ADMIN_PAGE_SIZE = 1_000;

@@ -17,11 +17,11 @@ import {
   adminKey,
   MAX_ADMIN_REQUEST,
 } from "./protocol.ts";
-import { provenBody } from "../../../runtime/base/system/admin_proof.ts";
+import { provenBody } from "./proof.ts";
 import { readBody } from "../../../runtime/base/http/body.ts";
-import { encodeCbor, failureFieldsOf } from "../object_client.ts";
-import { createDurableObjectClass } from "../object.ts";
-import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "../worker_types.ts";
+import { encodeCbor, failureFieldsOf } from "../internal/object_client.ts";
+import { createDurableObjectClass } from "../internal/object.ts";
+import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "../internal/worker_types.ts";
 import { respondToAdmin } from "./endpoints.ts";
 import { createAdminOperations } from "./operations.ts";
 

@@ -7,14 +7,14 @@ import { test } from "node:test";
 import * as z from "zod";
 import { connect, Method, Service, Subscribe, topic } from "../../../mod.ts";
 import { definePlugin } from "../../../plugin.ts";
-import { createMemoryRegistry } from "../../../runtime/registry/memory.ts";
-import { adminProofFor } from "../../../runtime/base/system/admin_proof.ts";
+import { createMemoryRegistry } from "../../../runtime/registry/memory/memory.ts";
+import { adminProofFor } from "./proof.ts";
 import { EdgeKey } from "../../../runtime/base/system/edge_key.ts";
 import { runMuon } from "../../../tests/support/command.ts";
 import { OPERATOR_TOKEN } from "../../../tests/support/fakes/played_cloudflare.ts";
 import { adminWorld, SECRET, WORKER } from "../../../tests/support/worlds/admin_world.ts";
 import { allow, event, kv, rewrite, table } from "../../../os/mod.ts";
-import { decodeCbor, encodeCbor } from "../object_client.ts";
+import { decodeCbor, encodeCbor } from "../internal/object_client.ts";
 import { withAdmin } from "../mod.ts";
 
 const users = table("users", z.object({ email: z.string() }), { unique: ["email"] });

@@ -6,18 +6,18 @@
 
 import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
 import type { Marshal } from "../../../runtime/codec/codec.ts";
-import { UsageError } from "../../../runtime/config/usage_error.ts";
+import { UsageError } from "../../../runtime/config/values.ts";
 import { MuonError, type Status } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { backoff } from "../../../runtime/base/model/policy.ts";
-import { adminProofFor } from "../../../runtime/base/system/admin_proof.ts";
+import { adminProofFor } from "../admin/proof.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { EdgeKey } from "../../../runtime/base/system/edge_key.ts";
 import { fetchOf, whyFetchFailed } from "../../../runtime/base/http/fetch.ts";
 import { isLoopback } from "../../../runtime/base/system/host_port.ts";
 import type { PeerTlsOptions, System } from "../../../runtime/base/system/platform.ts";
 import { ADMIN_PATH, ADMIN_PROOF, ADMIN_RESPONSE, adminKey, MAX_ADMIN_REQUEST } from "../admin/protocol.ts";
-import { unrepeatable } from "../../../runtime/transport/http/connection.ts";
+import { unrepeatable } from "../../../runtime/transport/http_calls.ts";
 import { readBody, type Reading } from "../../../runtime/base/http/body.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";
 

@@ -9,7 +9,7 @@ import type { MeshOptions } from "../../../runtime/config/options.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import { createFollowedRegistry, type FollowedBackend } from "../../../runtime/registry/followed.ts";
+import { createFollowedRegistry, type FollowedBackend } from "../../../runtime/registry/driver.ts";
 import type { WorkerSettings } from "../admin/protocol.ts";
 import { createHttpTransport } from "../../../runtime/transport/http/http.ts";
 import type { Transport } from "../../../runtime/transport/transport.ts";

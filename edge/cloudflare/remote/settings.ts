@@ -4,11 +4,10 @@
  * @module
  */
 
-import { type Settings, withSettings } from "../../../runtime/config/flags.ts";
+import { type Settings, withSettings } from "../../../runtime/config/settings.ts";
 import type { MeshOptions } from "../../../runtime/config/options.ts";
 import { loadPlugin } from "../../../runtime/config/plugin_catalog.ts";
-import type { ResourceSettings } from "../../../runtime/config/resource_settings.ts";
-import { UsageError } from "../../../runtime/config/usage_error.ts";
+import { type ResourceSettings, UsageError } from "../../../runtime/config/values.ts";
 import { WORKER_STORE } from "../../../runtime/base/model/resource.ts";
 import { splitUrl } from "../../../runtime/plugin/plugin.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";

@@ -24,10 +24,16 @@ import {
   nextRevision,
   throwIfAborted,
 } from "../../../os/store/kv.ts";
-import { LIST_PAGE_ENTRIES, PageSizeEstimator, takeUpToBytes } from "../../../os/store/ranges.ts";
-import { checkStoreSupportsQuery } from "../../../os/store/query_abilities.ts";
+import {
+  checkStoreSupportsQuery,
+  LIST_PAGE_ENTRIES,
+  matchesCondition,
+  PageSizeEstimator,
+  parseRow,
+  takeUpToBytes,
+  toDbValue,
+} from "../../../os/store/search.ts";
 import type { Db, DbAbilities, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { matchesCondition, parseRow, toDbValue } from "../../../os/store/memory_search.ts";
 import { CassandraClient, isOutdatedSchemaError, parseCassandraAddress, type Statement } from "./client.ts";
 import { indexAssignments, indexColumnsOf, type Restriction, searchesOf, selectStatement } from "./format.ts";
 import { CassandraSchema, hasIndex, SCHEMA_PROPAGATION_RETRY, type TableLayout } from "./schema.ts";
@@ -41,7 +47,7 @@ import {
   SingleFlight,
   tablePrefixOf,
   tablesForPrefix,
-} from "../../../os/store/drivers/rows.ts";
+} from "../../../os/store/driver.ts";
 
 /**
  * The number of rows in the first page of a scan, and the target size of a page in bytes. Pages are small and each page

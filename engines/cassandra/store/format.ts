@@ -9,7 +9,7 @@
  */
 
 import type { DbCondition, DbValue } from "../../../os/store/db.ts";
-import { parseRow, sortRankOf, toDbValue } from "../../../os/store/memory_search.ts";
+import { parseRow, sortRankOf, toDbValue } from "../../../os/store/search.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import type { Statement } from "./client.ts";

@@ -13,7 +13,7 @@ import {
   indexedFieldsIn,
   tableIdentityOf,
 } from "./format.ts";
-import { SingleFlight } from "../../../os/store/drivers/rows.ts";
+import { SingleFlight } from "../../../os/store/driver.ts";
 
 /** How long the layout of a table is cached, in ms. An outdated layout costs time, but never gives a wrong result. */
 const LAYOUT_CACHE_TTL = 5_000;

@@ -8,9 +8,7 @@
 
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import { sameRecord, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
-import type { RecordWriter } from "../../../runtime/registry/followed.ts";
-import { byNode, keyOf } from "../../../runtime/registry/registration.ts";
-import { hashOf } from "../../../runtime/registry/stored/format.ts";
+import { byNode, hashOf, keyOf, type RecordWriter } from "../../../runtime/registry/driver.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { ConsulClient } from "../client/consul.ts";
 import { type ConsulEntry, type ConsulFormat, type ConsulService, isServing } from "./format.ts";

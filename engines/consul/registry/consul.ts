@@ -11,11 +11,11 @@ import {
   createFollowedRegistry,
   type FollowedBackend,
   type Follower,
+  FOREIGN_OPTIONS,
   type RecordWriter,
-} from "../../../runtime/registry/followed.ts";
-import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
+  SkippedRecordLog,
+} from "../../../runtime/registry/driver.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
-import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";

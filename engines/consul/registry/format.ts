@@ -11,8 +11,7 @@
 
 import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
 import { isObject, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
-import { foreignRecord } from "../../../runtime/registry/foreign.ts";
-import { checkRegistration } from "../../../runtime/registry/registration.ts";
+import { checkRegistration, foreignRecord } from "../../../runtime/registry/driver.ts";
 import { fromHex, text, toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { compress, decompress } from "../../../runtime/base/util/compression.ts";
 

@@ -14,13 +14,13 @@ import type { KvOptions } from "../../../os/store/kv.ts";
 import {
   type Backend,
   escapeKey,
+  SharedChangeFeeds,
   type Swap,
   unescapeKey,
   type Versioned,
   VersionedKv,
-} from "../../../os/store/versioned.ts";
+} from "../../../os/store/driver.ts";
 import { nameIn } from "../../../runtime/base/system/namespace.ts";
-import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
 
 /** The query string that detects changes below a path: the index changes with each of them, and the body stays small. */
 const CHANGES_QUERY = "?keys&separator=/";

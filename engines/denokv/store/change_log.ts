@@ -7,7 +7,7 @@
  */
 
 import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
-import type { Versioned } from "../../../os/store/versioned.ts";
+import type { Versioned } from "../../../os/store/driver.ts";
 import type { DenoKvHead } from "./head.ts";
 
 /**

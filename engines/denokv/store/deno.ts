@@ -17,7 +17,7 @@ import {
   MAX_VALUE_HEADER_BYTES,
   type Versioned,
   VersionedKv,
-} from "../../../os/store/versioned.ts";
+} from "../../../os/store/driver.ts";
 import { EmptyReadCache } from "./empty_read_cache.ts";
 import { DenoKvConnection, Silence } from "./connection.ts";
 import { DenoKvDatabase } from "./database.ts";

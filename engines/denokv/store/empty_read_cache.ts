@@ -6,7 +6,7 @@
  */
 
 import type { KvListOptions } from "../../../os/store/kv.ts";
-import type { Versioned } from "../../../os/store/versioned.ts";
+import type { Versioned } from "../../../os/store/driver.ts";
 import { changedKeysFromHead } from "./head.ts";
 import type { HeadPoll } from "./head_poll.ts";
 

@@ -11,7 +11,7 @@ import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import { nextRevision } from "../../../os/store/kv.ts";
-import type { Swap, Versioned } from "../../../os/store/versioned.ts";
+import type { Swap, Versioned } from "../../../os/store/driver.ts";
 import { withChangeLogPage } from "./change_log.ts";
 import { denoKvUnavailableError } from "./connection.ts";
 import type { DenoKvDatabase, VersionSnapshot } from "./database.ts";

@@ -8,7 +8,7 @@
 
 import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { bucketOf } from "../../../os/store/kv.ts";
-import type { Versioned } from "../../../os/store/versioned.ts";
+import type { Versioned } from "../../../os/store/driver.ts";
 
 /**
  * The bytes that the head entry may use for changed keys and for changed buckets. They are limited because Deno Deploy

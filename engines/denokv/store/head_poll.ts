@@ -8,7 +8,7 @@
 import { type Clock, sleep, type Timer } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { LOCKS_BUCKET } from "../../../os/store/fence.ts";
-import { WatchSession } from "../../../os/store/watches.ts";
+import { WatchSession } from "../../../os/store/driver.ts";
 import { changedKeysFromLog } from "./change_log.ts";
 import type { DenoKvDatabase } from "./database.ts";
 import { changedKeysFromHead, type DenoKvHead } from "./head.ts";

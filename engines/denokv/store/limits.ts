@@ -6,7 +6,7 @@
  */
 
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
-import type { Swap } from "../../../os/store/versioned.ts";
+import type { Swap } from "../../../os/store/driver.ts";
 
 /** Size of the version at the start of each value, in bytes. */
 export const VERSION_BYTES = 8;

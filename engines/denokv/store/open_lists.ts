@@ -6,7 +6,7 @@
  */
 
 import { bucketOf, byUtf8 } from "../../../os/store/kv.ts";
-import type { Versioned } from "../../../os/store/versioned.ts";
+import type { Versioned } from "../../../os/store/driver.ts";
 
 /**
  * Tracks the part of a range that a running list has not read yet, and the original values of the keys that are written

@@ -10,7 +10,7 @@ import {
   TEXT_VALUE,
   WHOLE_NUMBER_VALUE,
 } from "../../../runtime/base/system/server_address.ts";
-import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
+import { FOREIGN_OPTIONS } from "../../../runtime/registry/driver.ts";
 
 const USAGE =
   "_muon._tcp.{service}.example for SRV records, or {service}.example:PORT for A and AAAA records";

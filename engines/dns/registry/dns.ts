@@ -15,10 +15,13 @@ import type { Platform, System } from "../../../runtime/base/system/platform.ts"
 import { StartError } from "../../../runtime/base/system/start_error.ts";
 import { looseText } from "../../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
-import { createFollowedRegistry, type FollowedBackend } from "../../../runtime/registry/followed.ts";
-import { foreignRecord } from "../../../runtime/registry/foreign.ts";
+import {
+  createFollowedRegistry,
+  type FollowedBackend,
+  foreignRecord,
+  SkippedRecordLog,
+} from "../../../runtime/registry/driver.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
-import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
 import { type DnsAddress, parseDnsAddress } from "./address.ts";
 import { HostFinder } from "./hosts.ts";
 import { type DnsSearchConfig, parseResolvConf } from "./search.ts";

@@ -7,7 +7,7 @@
 import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
 import type { Dns, SrvRecord } from "../../../runtime/base/system/dns.ts";
-import type { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
+import type { SkippedRecordLog } from "../../../runtime/registry/driver.ts";
 import type { DnsAddress } from "./address.ts";
 import { candidateNamesOf, type DnsSearchConfig } from "./search.ts";
 

@@ -7,7 +7,7 @@
 import type { KvEntry, KvOptions } from "../../../os/store/kv.ts";
 import type { DocumentVersion, ElasticClient } from "./client.ts";
 import { aliasOf, type Document, revisionOf, valueOf } from "./format.ts";
-import { type RowLocation, tablePrefixOf } from "../../../os/store/drivers/rows.ts";
+import { type RowLocation, tablePrefixOf } from "../../../os/store/driver.ts";
 
 /** The path of the search API, with the option that makes a search fail if a shard does not respond. */
 export const SEARCH_ACTION = "_search?allow_partial_search_results=false";

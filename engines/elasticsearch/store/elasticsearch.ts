@@ -19,12 +19,11 @@ import {
   type KvStep,
   markExpiring,
 } from "../../../os/store/kv.ts";
-import { cursorPositionOf } from "../../../os/store/query.ts";
-import { PageSizeEstimator, valueBytesOf } from "../../../os/store/ranges.ts";
+import { cursorPositionOf, PageSizeEstimator, valueBytesOf } from "../../../os/store/search.ts";
 import type { Db, DbAbilities, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { type DocumentVersion, ElasticClient, parseElasticAddress } from "./client.ts";
 import { aliasOf, documentOf, searchOf, versionOf } from "./format.ts";
-import { onlyStep, rowLocationOf, tablePrefixOf, tablesForPrefix } from "../../../os/store/drivers/rows.ts";
+import { onlyStep, rowLocationOf, tablePrefixOf, tablesForPrefix } from "../../../os/store/driver.ts";
 import { type DocumentHit, Documents, type DocumentWrite, SEARCH_ACTION } from "./documents.ts";
 import { Indexes, type IndexesOptions } from "./indexes.ts";
 import { Sweeper } from "./sweeper.ts";

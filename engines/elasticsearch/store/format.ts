@@ -13,7 +13,7 @@ import { fromBase64, hasAt, toBase64, utf8 } from "../../../runtime/base/util/by
 import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import { isFieldName } from "../../../os/store/names.ts";
 import type { DbCondition, DbQuery, DbValue } from "../../../os/store/db.ts";
-import { parseRow, toDbValue } from "../../../os/store/memory_search.ts";
+import { parseRow, toDbValue } from "../../../os/store/search.ts";
 import type { DocumentVersion } from "./client.ts";
 
 /**

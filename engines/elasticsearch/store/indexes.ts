@@ -7,12 +7,11 @@
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
-import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
-import { checkStoreSupportsQuery } from "../../../os/store/query_abilities.ts";
+import { checkStoreSupportsQuery, LIST_PAGE_ENTRIES } from "../../../os/store/search.ts";
 import type { Db, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import type { ElasticClient } from "./client.ts";
 import { aliasOf, documentOf, fieldMapping, mappingOf, unindexedDocumentsQuery } from "./format.ts";
-import { DeclaredIndexFields, SingleFlight } from "../../../os/store/drivers/rows.ts";
+import { DeclaredIndexFields, SingleFlight } from "../../../os/store/driver.ts";
 import type { DocumentHit, Documents } from "./documents.ts";
 
 /**

@@ -7,7 +7,7 @@
 import type { Timer } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
-import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
+import { LIST_PAGE_ENTRIES } from "../../../os/store/search.ts";
 import type { ElasticClient } from "./client.ts";
 import { expiredDocumentsQuery } from "./format.ts";
 import type { Documents } from "./documents.ts";

@@ -19,7 +19,7 @@ import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import { looseText, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { ETCD_FLAGS, EtcdClient, type EtcdOptions, type EtcdPair } from "../client/etcd.ts";
-import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
+import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/driver.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 
 /** The number of keys or ranges that one request reads. By default, etcd allows 128 operations in a transaction. */

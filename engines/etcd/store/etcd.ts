@@ -33,15 +33,16 @@ import {
   type KvStep,
   markExpiring,
 } from "../../../os/store/kv.ts";
-import { WatchRunner, type WatchSession } from "../../../os/store/watches.ts";
-import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
-import { endOfRange, PageSizeEstimator } from "../../../os/store/ranges.ts";
 import {
   momentOfPosition,
   type RecentWrites,
   type RecentWritesQuery,
+  SharedChangeFeeds,
+  WatchRunner,
+  type WatchSession,
   writePositionOf,
-} from "../../../os/store/written_since.ts";
+} from "../../../os/store/driver.ts";
+import { endOfRange, PageSizeEstimator } from "../../../os/store/search.ts";
 
 /**
  * How long a watch may go without a change before it checks whether it has missed any, in ms. To limit the load, the

@@ -6,13 +6,13 @@
  */
 
 import type { DeadLetter, Message } from "../../../runtime/broker/broker.ts";
-import { occurrenceOf } from "../../../runtime/broker/event_identity.ts";
-import { type EnvelopeRule, readNative, writeNative } from "../../../runtime/broker/native.ts";
 import {
   LetterNotRemoved,
   type LetterStore,
+  occurrenceOf,
   type StoredLetter,
-} from "../../../runtime/broker/stored_letters.ts";
+} from "../../../runtime/broker/rules.ts";
+import { type EnvelopeRule, readNative, writeNative } from "../../../runtime/broker/native.ts";
 import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { looseText, plainBytes, utf8 } from "../../../runtime/base/util/bytes.ts";

@@ -4,12 +4,11 @@
  * @module
  */
 
-import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import type { Broker, DeadLetters, RetryPolicy } from "../../../runtime/broker/broker.ts";
-import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import { checkLease, createBroker, LEASE_FLAG } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
-import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
+import { createPipelinedPublishers } from "../../../runtime/broker/native.ts";
 import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";

@@ -4,7 +4,7 @@ import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { seeded } from "../../../runtime/base/system/random.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { parsePubSubAddress, PubSubNames } from "./address.ts";
-import { RetryShare } from "../../../runtime/broker/retry_share.ts";
+import { RetryShare } from "../../../runtime/broker/internal/retry_share.ts";
 import { HeldMessages } from "./held_messages.ts";
 import { toPubSubMessage } from "./publisher.ts";
 

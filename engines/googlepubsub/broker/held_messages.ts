@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { RetryShare } from "../../../runtime/broker/retry_share.ts";
+import type { RetryShare } from "../../../runtime/broker/create_broker.ts";
 import type { PulledMessage } from "./api.ts";
 
 /** A consumer stops pulling while it holds this many messages, or this many bytes of message bodies. */

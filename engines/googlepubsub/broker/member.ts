@@ -7,9 +7,12 @@
  * @module
  */
 
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
-import { RetryShare } from "../../../runtime/broker/retry_share.ts";
+import {
+  ChangeNotifier,
+  type InternalMember,
+  type Reserved,
+  RetryShare,
+} from "../../../runtime/broker/create_broker.ts";
 import type { EnvelopeRule } from "../../../runtime/broker/native.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";

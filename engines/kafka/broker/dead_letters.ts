@@ -7,11 +7,7 @@
 
 import type { DeadLetter, Message } from "../../../runtime/broker/broker.ts";
 import { readNative, writeNative } from "../../../runtime/broker/native.ts";
-import {
-  LetterNotRemoved,
-  type LetterStore,
-  type StoredLetter,
-} from "../../../runtime/broker/stored_letters.ts";
+import { LetterNotRemoved, type LetterStore, type StoredLetter } from "../../../runtime/broker/rules.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { EMPTY } from "../../../runtime/base/util/bytes.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/create_broker.ts";
 import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
 import { isError } from "../../../runtime/base/model/errors.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";

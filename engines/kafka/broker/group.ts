@@ -8,7 +8,7 @@
  * @module
  */
 
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/create_broker.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { AssignedPartition } from "./assign.ts";
 import { KAFKA_RETRY_TIMEOUT, type KafkaCluster, type KafkaTopic, retryDelayAfter } from "./cluster.ts";

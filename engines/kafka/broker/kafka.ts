@@ -4,19 +4,22 @@
  * @module
  */
 
-import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import {
   type Broker,
   type DeadLetters,
   type RetryPolicy,
   TOMBSTONE_HEADER,
 } from "../../../runtime/broker/broker.ts";
-import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import {
+  checkLease,
+  checkRetention,
+  createBroker,
+  LEASE_FLAG,
+  RETENTION_FLAG,
+} from "../../../runtime/broker/create_broker.ts";
 import type { InternalJoinOptions, QueueDriver } from "../../../runtime/broker/driver.ts";
-import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { writeNative } from "../../../runtime/broker/native.ts";
-import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
-import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
+import { createPipelinedPublishers, writeNative } from "../../../runtime/broker/native.ts";
 import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";

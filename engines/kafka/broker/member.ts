@@ -6,9 +6,12 @@
  */
 
 import { type DeadLetter, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
-import { RetryShare } from "../../../runtime/broker/retry_share.ts";
+import {
+  ChangeNotifier,
+  type InternalMember,
+  type Reserved,
+  RetryShare,
+} from "../../../runtime/broker/create_broker.ts";
 import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";

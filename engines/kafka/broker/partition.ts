@@ -4,7 +4,7 @@
  * @module
  */
 
-import { DeliveryQueue } from "../../../runtime/broker/retry_share.ts";
+import { DeliveryQueue } from "../../../runtime/broker/create_broker.ts";
 import { type EventDeliveryState, type OffsetRange, UNDELIVERED_STATE, writeProgress } from "./progress.ts";
 import {
   type FetchCursor,

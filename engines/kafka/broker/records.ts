@@ -6,7 +6,7 @@
 
 import type { RecordsBatch } from "@platformatic/kafka";
 import type { Message } from "../../../runtime/broker/broker.ts";
-import { occurrenceOf } from "../../../runtime/broker/event_identity.ts";
+import { occurrenceOf } from "../../../runtime/broker/rules.ts";
 import { type EnvelopeRule, readNative } from "../../../runtime/broker/native.ts";
 import { isError, messageOf } from "../../../runtime/base/model/errors.ts";
 import { textOfBytes } from "../../../runtime/base/util/binary_text.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { hashOf } from "../../../runtime/registry/stored/format.ts";
+import { hashOf } from "../../../runtime/registry/driver.ts";
 import type { KubernetesObject, ObjectSelection } from "../client/kubernetes.ts";
 
 /** A pod. */

@@ -7,8 +7,7 @@
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { mergeRecords } from "../../../runtime/base/model/record/record_set.ts";
-import type { RecordWriter } from "../../../runtime/registry/followed.ts";
-import { byNode, keyOf, parseStored } from "../../../runtime/registry/registration.ts";
+import { byNode, keyOf, parseStored, type RecordWriter } from "../../../runtime/registry/driver.ts";
 import { isLoopback } from "../../../runtime/base/system/host_port.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";

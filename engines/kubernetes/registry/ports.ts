@@ -4,7 +4,7 @@
  * @module
  */
 
-import { FOREIGN_PROTOCOLS, protocolFromHints } from "../../../runtime/registry/foreign.ts";
+import { FOREIGN_PROTOCOLS, protocolFromHints } from "../../../runtime/registry/driver.ts";
 
 /** Matches the usual names of ports that do not serve calls, such as a port for metrics. */
 const AUXILIARY_PORT_NAME =

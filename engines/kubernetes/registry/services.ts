@@ -7,7 +7,7 @@
 import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
 import { hasProtocol } from "../../../runtime/base/model/record/foreign_nodes.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
-import { foreignRecord } from "../../../runtime/registry/foreign.ts";
+import { foreignRecord } from "../../../runtime/registry/driver.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { KubernetesObject, ObjectSelection } from "../client/kubernetes.ts";
 import { choosePort, type Port, protocolHintsOf } from "./ports.ts";

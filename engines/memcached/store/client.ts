@@ -7,7 +7,7 @@
 import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
 import { timeToSend } from "../../../runtime/base/system/silence.ts";
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
-import { deadlineIn } from "../../../runtime/mesh/phases.ts";
+import { deadlineIn } from "../../../runtime/base/system/phases.ts";
 import type { Timer } from "../../../runtime/base/system/clock.ts";
 import type { ByteSocket } from "../../../runtime/base/http/host.ts";
 import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";

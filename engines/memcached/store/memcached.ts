@@ -22,7 +22,7 @@ import {
   parseAddress,
 } from "../../../runtime/base/system/server_address.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import { ownerOf } from "../../../runtime/selector/rendezvous.ts";
+import { ownerOf } from "../../../runtime/selector/strategies/rendezvous.ts";
 import { nameIn } from "../../../runtime/base/system/namespace.ts";
 import { toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { MemcachedClient } from "./client.ts";

@@ -10,7 +10,7 @@ import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { connect, createService, type MeshOptions, system } from "../../../mod.ts";
-import { ownerOf } from "../../../runtime/selector/rendezvous.ts";
+import { ownerOf } from "../../../runtime/selector/strategies/rendezvous.ts";
 import { testKv } from "../../../testing/conformance/kv.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";

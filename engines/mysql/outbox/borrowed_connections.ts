@@ -6,8 +6,7 @@
 
 import { BINLOG_ADVICE, needsRowLogging } from "../client/errors.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
-import type { BorrowedConnection } from "../../../os/outbox/sql/borrowed_pool.ts";
+import type { BorrowedConnection, MysqlPool } from "../../../os/outbox/driver.ts";
 import { type MysqlConnection, wrapMysqlClient } from "./query.ts";
 
 /**

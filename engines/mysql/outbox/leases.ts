@@ -8,7 +8,7 @@ import { MYSQL_NOW_MICROS } from "../client/literal.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/base/util/fnv.ts";
 import { MAX_LEASE_DURATION } from "../../../os/outbox/outbox_store.ts";
-import { type LaneLease, SHARED_LEASE_OWNER } from "../../../os/outbox/sql/sql_outbox.ts";
+import { type LaneLease, SHARED_LEASE_OWNER } from "../../../os/outbox/driver.ts";
 import type { MysqlConnection } from "./query.ts";
 
 /**

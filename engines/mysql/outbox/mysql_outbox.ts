@@ -12,36 +12,38 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import { checkFormat, formatMarkerIn } from "../../../runtime/base/model/stored_format.ts";
 import { type Clock, rejectAfter } from "../../../runtime/base/system/clock.ts";
-import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
-import { underlyingClientOf } from "../../../os/outbox/orm/layers.ts";
-import type { EventName } from "../../../os/outbox/outbox_entries.ts";
-import { type BatchOutcome, OUTBOX_BATCH_SIZE } from "../../../os/outbox/outbox_store.ts";
-import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
-import { BROKER_ID_ROW_TIME } from "../../../os/outbox/sql/broker_ids.ts";
-import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
 import {
+  BorrowedPool,
+  BROKER_ID_ROW_TIME,
+  CommitPolls,
   dueTimeOfMark,
-  MARK_HEADER,
-  refusalStatementOf,
-  type Row,
-  type Statement,
-  waitingMarkOf,
-} from "../../../os/outbox/sql/rows.ts";
-import {
   type DueTimerMarks,
   type LaneLease,
+  MARK_HEADER,
+  type MysqlPool,
+  type NewEvent,
+  notWritableError,
+  type OutboxWriter,
+  refusalStatementOf,
+  type Row,
+  ROWS_PER_STATEMENT,
+  type RowUpdate,
+  type SqlExpressions,
   SqlOutbox,
   type SqlOutboxOptions,
-} from "../../../os/outbox/sql/sql_outbox.ts";
-import { ROWS_PER_STATEMENT, type RowUpdate, type SqlExpressions } from "../../../os/outbox/sql/sql_table.ts";
+  type Statement,
+  underlyingClientOf,
+  waitingMarkOf,
+  WriteCheck,
+} from "../../../os/outbox/driver.ts";
+import type { EventName } from "../../../os/outbox/outbox_entries.ts";
+import { type BatchOutcome, OUTBOX_BATCH_SIZE } from "../../../os/outbox/outbox_store.ts";
 import {
   cannotCreateTablesError,
   createOutboxTablesSql,
   IS_SCHEDULED,
   tableNames,
 } from "../../../os/outbox/sql/tables.ts";
-import { notWritableError, WriteCheck } from "../../../os/outbox/sql/write_check.ts";
-import type { NewEvent, OutboxWriter } from "../../../os/outbox/sql/writer.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { borrowFrom, NO_CHAIN_NO_RELEASE, withAutocommit } from "./borrowed_connections.ts";
 import {

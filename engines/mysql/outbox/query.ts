@@ -7,9 +7,13 @@
 
 import { literal } from "../client/literal.ts";
 import { isBytes, looseText } from "../../../runtime/base/util/bytes.ts";
-import type { MysqlQueries } from "../../../os/outbox/orm/layer_types.ts";
-import { hasMethods, layerOfTransaction } from "../../../os/outbox/orm/layers.ts";
-import type { Row, Statement } from "../../../os/outbox/sql/rows.ts";
+import {
+  hasMethods,
+  layerOfTransaction,
+  type MysqlQueries,
+  type Row,
+  type Statement,
+} from "../../../os/outbox/driver.ts";
 
 /**
  * The table `muon_outbox` with a hint to use its primary key. Without the hint, the server may scan a small table in

@@ -16,17 +16,18 @@ import { MYSQL_NOW_MICROS } from "../client/literal.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
 import {
   type Claim,
+  columnsOf,
   type HandledRow,
   type HandledRows,
-  recordClaim,
-} from "../../../os/outbox/sql/handled.ts";
-import { columnsOf, isTimerInNamespaceSql, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
-import {
+  isTimerInNamespaceSql,
   keysToLock,
   type NewEvent,
   noOpenTransactionError,
   type OutboxWriter,
-} from "../../../os/outbox/sql/writer.ts";
+  recordClaim,
+  type Row,
+  type Statement,
+} from "../../../os/outbox/driver.ts";
 import {
   type ChangeResult,
   errorNumberOf,

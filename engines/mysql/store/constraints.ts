@@ -6,9 +6,8 @@
  */
 
 import type { DbField, DbFilter } from "../../../os/store/db.ts";
-import { checkedField } from "../../../os/store/query.ts";
-import { keyInTableSql } from "../../../os/store/sql_search.ts";
-import type { UniqueConstraint, UniqueConstraints } from "../../../os/store/sql_unique.ts";
+import { checkedField } from "../../../os/store/search.ts";
+import { keyInTableSql, type UniqueConstraint, type UniqueConstraints } from "../../../os/store/sql.ts";
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import { codeOf } from "../client/errors.ts";
 import { literal, MYSQL_NOW_MICROS } from "../client/literal.ts";

@@ -5,7 +5,15 @@
  */
 
 import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
-import { SingleFlight } from "../../../os/store/drivers/rows.ts";
+import {
+  countAmongCandidates,
+  findAmongCandidates,
+  type RecentWrites,
+  type RecentWritesQuery,
+  SingleFlight,
+  WatchRunner,
+  type WithOrigin,
+} from "../../../os/store/driver.ts";
 import { loadMysql, MysqlClient } from "../client/mysql.ts";
 import { type MysqlAddress, readMysqlAddress } from "../client/address.ts";
 import { Connector, type MysqlDriver, type Query } from "../client/connection.ts";
@@ -26,11 +34,8 @@ import {
   type KvStep,
   markExpiring,
 } from "../../../os/store/kv.ts";
-import { countAmongCandidates, findAmongCandidates } from "../../../os/store/list_scan.ts";
 import { listFieldOf } from "../../../os/store/names.ts";
-import type { WithOrigin } from "../../../os/store/origin.ts";
-import { SqlUniqueFields } from "../../../os/store/sql_unique.ts";
-import { WatchRunner } from "../../../os/store/watches.ts";
+import { SqlUniqueFields } from "../../../os/store/sql.ts";
 import { Alterations } from "./alterations.ts";
 import { MysqlConstraints } from "./constraints.ts";
 import { type ExpiringEntry, readEntries, readPage, type SelectRows } from "./pages.ts";
@@ -48,8 +53,7 @@ import {
 } from "./table.ts";
 import { MysqlWatches } from "./watch.ts";
 import { acquireWriterNumber, MysqlWriter } from "./writer.ts";
-import { endOfRange } from "../../../os/store/ranges.ts";
-import type { RecentWrites, RecentWritesQuery } from "../../../os/store/written_since.ts";
+import { endOfRange } from "../../../os/store/search.ts";
 import { writtenSince } from "./written_since.ts";
 
 /**

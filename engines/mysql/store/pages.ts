@@ -5,7 +5,7 @@
  */
 
 import type { KvEntry, KvListOptions } from "../../../os/store/kv.ts";
-import { PAGE_BYTES, readInPages, valueBytesOf } from "../../../os/store/ranges.ts";
+import { PAGE_BYTES, readInPages, valueBytesOf } from "../../../os/store/search.ts";
 import { literal } from "../client/literal.ts";
 import { entryOf, IS_ALIVE_SQL, KEY_COLUMN, REMAINING_TTL_SQL, type Row, ROW_COLUMNS } from "./table.ts";
 

@@ -19,19 +19,19 @@ import {
   type IndexPlan,
   indexPlansFor,
   type IndexRange,
-} from "../../../os/store/compound_index.ts";
+} from "../../../os/store/search.ts";
 import type { DbCondition, DbFilter, DbQuery, DbValue } from "../../../os/store/db.ts";
 import {
   headStartRowsOf,
   isMultiValueCondition,
   keyInTableSql,
   searchSql,
+  sortableText,
   type SqlSearchDialect,
-} from "../../../os/store/sql_search.ts";
+} from "../../../os/store/sql.ts";
 import type { KvOptions } from "../../../os/store/kv.ts";
-import { jsonSubstringsOf } from "../../../os/store/list_scan.ts";
+import { jsonSubstringsOf } from "../../../os/store/driver.ts";
 import { isFieldName } from "../../../os/store/names.ts";
-import { sortableText } from "../../../os/store/sortable.ts";
 import type { Alterations } from "./alterations.ts";
 import { IS_ALIVE_SQL, KEY_COLUMN } from "./table.ts";
 

@@ -8,11 +8,10 @@
  * @module
  */
 
-import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
+import { SharedChangeFeeds, WatchSession } from "../../../os/store/driver.ts";
 import { LOCKS_BUCKET } from "../../../os/store/fence.ts";
 import { type KvChange, type KvEntry, MAX_CODE_POINT } from "../../../os/store/kv.ts";
-import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
-import { WatchSession } from "../../../os/store/watches.ts";
+import { LIST_PAGE_ENTRIES } from "../../../os/store/search.ts";
 import { literal } from "../client/literal.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";

@@ -5,8 +5,8 @@
  */
 
 import { byUtf8, type KvOptions, type KvStep } from "../../../os/store/kv.ts";
-import { valueBytesOf } from "../../../os/store/ranges.ts";
-import { isTransientKey } from "../../../os/store/transient_keys.ts";
+import { valueBytesOf } from "../../../os/store/search.ts";
+import { isTransientKey } from "../../../os/store/driver.ts";
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import { codeOf } from "../client/errors.ts";
 import { literal, MYSQL_NOW_MICROS } from "../client/literal.ts";

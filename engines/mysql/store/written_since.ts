@@ -11,7 +11,7 @@ import {
   type RecentWrites,
   type RecentWritesQuery,
   writePositionOf,
-} from "../../../os/store/written_since.ts";
+} from "../../../os/store/driver.ts";
 import { literal } from "../client/literal.ts";
 import type { Query } from "../client/connection.ts";
 import { entryOf, IS_ALIVE_SQL, KEY_COLUMN, readOrigin, readWriterRevisions, type Row } from "./table.ts";

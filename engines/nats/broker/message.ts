@@ -11,9 +11,11 @@ import {
   decodeMessage,
   encodeMessage,
   MESSAGE_KEY_HEADER,
-} from "../../../runtime/broker/envelope.ts";
+  readNative,
+  type ReceivedNativeMessage,
+  writeNative,
+} from "../../../runtime/broker/native.ts";
 import { NEW } from "../../../runtime/broker/inbox.ts";
-import { readNative, type ReceivedNativeMessage, writeNative } from "../../../runtime/broker/native.ts";
 import { textOfBytes } from "../../../runtime/base/util/binary_text.ts";
 import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { Nats } from "../client/nats.ts";

@@ -5,13 +5,16 @@
  */
 
 import type { Msg } from "@nats-io/transport-node";
-import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import {
+  BROKER_ABILITIES,
+  type DeliveryPolicy,
+  occurrenceOf,
+  withOccurrence,
+} from "../../../runtime/broker/rules.ts";
 import type { Broker } from "../../../runtime/broker/broker.ts";
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
-import type { MemoryDeadLetters } from "../../../runtime/broker/dead_letters.ts";
-import type { DeliveryPolicy } from "../../../runtime/broker/delivery_policy.ts";
+import type { MemoryDeadLetters } from "../../../runtime/broker/inbox.ts";
 import type { ListenDriver } from "../../../runtime/broker/driver.ts";
-import { occurrenceOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
 import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { waitAtMost } from "../../../runtime/base/system/clock.ts";

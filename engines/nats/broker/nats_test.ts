@@ -11,7 +11,7 @@ import { sleep } from "../../../runtime/base/system/clock.ts";
 import { SILENT } from "../../../runtime/base/log/log.ts";
 import { connectNats } from "../client/nats.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";
-import { uniqueIdOf } from "../../../runtime/broker/event_identity.ts";
+import { uniqueIdOf } from "../../../runtime/broker/internal/event_identity.ts";
 import { createNatsBroker } from "./nats.ts";
 
 const system = await machine();

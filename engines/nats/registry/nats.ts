@@ -13,9 +13,8 @@ import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
-import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
+import { byNode, createPolledRegistry, keyOf, type PolledBackend } from "../../../runtime/registry/driver.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
-import { byNode, keyOf } from "../../../runtime/registry/registration.ts";
 import {
   decodeRegistryMessage,
   encodeRegistryMessage,

@@ -9,7 +9,7 @@ import { sameRecord, type ServiceRecord } from "../../../runtime/base/model/reco
 import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
 import type { Nats } from "../client/nats.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
-import { byNode, keyOf } from "../../../runtime/registry/registration.ts";
+import { byNode, keyOf } from "../../../runtime/registry/driver.ts";
 import { decodeRegistryMessage, encodeRegistryMessage, type RegistrySubjects } from "./messages.ts";
 
 interface RegisteredNode {

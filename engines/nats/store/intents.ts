@@ -17,7 +17,7 @@
  */
 
 import { isUnavailable, type KvAbilities, type KvOptions } from "../../../os/store/kv.ts";
-import { type Backend, type Swap, type Versioned, withRevision } from "../../../os/store/versioned.ts";
+import { type Backend, type Swap, type Versioned, withRevision } from "../../../os/store/driver.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { uuid } from "../../../runtime/base/system/entropy.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { system } from "../../../mod.ts";
-import { VersionedKv } from "../../../os/store/versioned.ts";
+import { VersionedKv } from "../../../os/store/internal/versioned.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { seeded } from "../../../runtime/base/system/random.ts";
 import { text, utf8 } from "../../../runtime/base/util/bytes.ts";

@@ -10,7 +10,7 @@
 
 import { LAYOUT_MARKER } from "../../../os/store/formats.ts";
 import type { KvAbilities, KvMigrateOptions, KvMigration, KvOptions } from "../../../os/store/kv.ts";
-import { type Backend, type Swap, type Versioned, withRevision } from "../../../os/store/versioned.ts";
+import { type Backend, type Swap, type Versioned, withRevision } from "../../../os/store/driver.ts";
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import { looseText, text, utf8 } from "../../../runtime/base/util/bytes.ts";

@@ -21,12 +21,12 @@ import {
   type Backend,
   escapeKey,
   MAX_VALUE_HEADER_BYTES,
+  SharedChangeFeeds,
   type Swap,
   unescapeKey,
   type Versioned,
   VersionedKv,
-} from "../../../os/store/versioned.ts";
-import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
+} from "../../../os/store/driver.ts";
 import { IntentBackend } from "./intents.ts";
 import { Journal, type JournalState } from "./journal.ts";
 import { openBucket } from "./bucket.ts";

@@ -5,8 +5,7 @@
  */
 
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
-import { writeNative } from "../../../runtime/broker/native.ts";
-import { ImpossibleLetter } from "../../../runtime/broker/refusals.ts";
+import { ImpossibleLetter, writeNative } from "../../../runtime/broker/native.ts";
 import { EngineError, failureOf } from "../../../runtime/base/system/server_errors.ts";
 import type { NsqConnectOptions } from "./connection.ts";
 import type { NsqWriter } from "./writer.ts";

@@ -5,8 +5,7 @@
  */
 
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import type { Member, Reserved } from "../../../runtime/broker/member.ts";
+import { ChangeNotifier, type Member, type Reserved } from "../../../runtime/broker/create_broker.ts";
 import { type EnvelopeRule, readNative } from "../../../runtime/broker/native.ts";
 import { plainBytes } from "../../../runtime/base/util/bytes.ts";
 import type { NsqConnection, NsqConnectOptions, NsqMessage } from "./connection.ts";

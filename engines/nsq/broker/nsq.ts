@@ -4,18 +4,21 @@
  * @module
  */
 
-import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import {
   type Broker,
   type Message,
   RefusedMessage,
   type RetryPolicy,
 } from "../../../runtime/broker/broker.ts";
-import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import { checkLease, createBroker, LEASE_FLAG } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
-import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { ENVELOPE_RULE_PATTERN, envelopeRuleOf, writeNative } from "../../../runtime/broker/native.ts";
-import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
+import {
+  createPipelinedPublishers,
+  ENVELOPE_RULE_PATTERN,
+  envelopeRuleOf,
+  writeNative,
+} from "../../../runtime/broker/native.ts";
 import {
   type Address,
   type AddressFormat,

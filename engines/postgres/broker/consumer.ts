@@ -5,10 +5,13 @@
  */
 
 import type { JoinOptions } from "../../../runtime/broker/driver.ts";
-import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
-import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
+import {
+  type InternalMember,
+  OrderedBatches,
+  type Reserved,
+  RetryShare,
+} from "../../../runtime/broker/create_broker.ts";
 import { FIRST_PAUSABLE_CONSUMER_ID } from "../../../runtime/broker/queue_control.ts";
-import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import {
   savesStatements,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
+import type { LetterStore, StoredLetter } from "../../../runtime/broker/rules.ts";
 import { type BrokerDatabase, messageOf, type MessageRow } from "./server.ts";
 import { BATCH_BYTES, epochMsSql } from "./tables.ts";
 

@@ -5,9 +5,8 @@
  */
 
 import type { ScheduledState } from "../../../runtime/broker/broker.ts";
-import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
-import { countToReachBytes } from "../../../runtime/broker/pages.ts";
-import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
+import { OrderedBatches, type ScheduleStore } from "../../../runtime/broker/create_broker.ts";
+import { countToReachBytes } from "../../../runtime/broker/rules.ts";
 import { idlePollInterval, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";

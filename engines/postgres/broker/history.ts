@@ -5,8 +5,11 @@
  */
 
 import type { ReadFrom, ReadOptions, StoredMessage } from "../../../runtime/broker/broker.ts";
-import { checkSequencePosition } from "../../../runtime/broker/position.ts";
-import { DISK_RETENTION, eventsDeletedError } from "../../../runtime/broker/retention.ts";
+import {
+  checkSequencePosition,
+  DISK_RETENTION,
+  eventsDeletedError,
+} from "../../../runtime/broker/create_broker.ts";
 import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import { type BrokerDatabase, messageOf, type MessageRow } from "./server.ts";
 import { BATCH_BYTES, epochMsSql } from "./tables.ts";

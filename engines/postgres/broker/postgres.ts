@@ -15,12 +15,17 @@ import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
-import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import type { Broker, DeadLetters, QueueState, RetryPolicy } from "../../../runtime/broker/broker.ts";
-import { createBroker } from "../../../runtime/broker/create_broker.ts";
-import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { checkRetention, deletedQueueRowOf, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
-import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
+import {
+  checkLease,
+  checkRetention,
+  createBroker,
+  deletedQueueRowOf,
+  LEASE_FLAG,
+  OrderedBatches,
+  RETENTION_FLAG,
+} from "../../../runtime/broker/create_broker.ts";
 import { readTopic } from "./history.ts";
 import { postgresSchedule } from "./delayed_events.ts";
 import { PostgresDeadLetters } from "./dead_letters.ts";

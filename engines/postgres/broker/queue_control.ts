@@ -4,8 +4,8 @@
  * @module
  */
 
-import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
-import { checkSequencePosition } from "../../../runtime/broker/position.ts";
+import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
+import { checkSequencePosition } from "../../../runtime/broker/create_broker.ts";
 import {
   FIRST_PAUSABLE_CONSUMER_ID,
   type QueueControl,

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
+import { UNBLOCKED_OFFSET } from "../../../runtime/broker/create_broker.ts";
 import { BATCH_ROWS, epochMsSql, functionSettingsSql, msFromNowSql, NOTIFY_CHANNEL } from "./tables.ts";
 
 /**

@@ -5,8 +5,7 @@
  */
 
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
+import { ChangeNotifier, parseStoredHeader } from "../../../runtime/broker/create_broker.ts";
 import { idlePollInterval, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";

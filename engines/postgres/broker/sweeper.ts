@@ -4,7 +4,7 @@
  * @module
  */
 
-import { DISK_RETENTION, nextRetention, type TopicRole } from "../../../runtime/broker/retention.ts";
+import { DISK_RETENTION, nextRetention, type TopicRole } from "../../../runtime/broker/create_broker.ts";
 import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";

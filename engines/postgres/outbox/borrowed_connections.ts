@@ -5,9 +5,13 @@
  * @module
  */
 
-import type { PostgresLayer, PostgresQueries } from "../../../os/outbox/orm/layer_types.ts";
-import { hasMethods, layerOfPool } from "../../../os/outbox/orm/layers.ts";
-import type { BorrowedConnection } from "../../../os/outbox/sql/borrowed_pool.ts";
+import {
+  type BorrowedConnection,
+  hasMethods,
+  layerOfPool,
+  type PostgresLayer,
+  type PostgresQueries,
+} from "../../../os/outbox/driver.ts";
 
 /** Runs one statement, and returns its rows. */
 export type RunSql = (sql: string, values: string[]) => PromiseLike<Iterable<object>>;

@@ -9,8 +9,7 @@
  */
 
 import { MAX_LEASE_DURATION } from "../../../os/outbox/outbox_store.ts";
-import { LEASE_MARK, MARK_HEADER } from "../../../os/outbox/sql/rows.ts";
-import { type LaneLease, SHARED_LEASE_OWNER } from "../../../os/outbox/sql/sql_outbox.ts";
+import { type LaneLease, LEASE_MARK, MARK_HEADER, SHARED_LEASE_OWNER } from "../../../os/outbox/driver.ts";
 import type { PostgresConnection } from "./query.ts";
 
 const leasePositionOf = (name: string): string => `-1 - abs(hashtext(${name})::bigint)`;

@@ -7,8 +7,35 @@
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { fromBase64, toBase64 } from "../../../runtime/base/util/bytes.ts";
-import type { PostgresLayer, PostgresPool } from "../../../os/outbox/orm/layer_types.ts";
-import { hasMethods, layerOfTransaction, underlyingClientOf } from "../../../os/outbox/orm/layers.ts";
+import {
+  BorrowedPool,
+  BROKER_ID_ROW_TIME,
+  brokerIdStatementsOf,
+  CommitPolls,
+  type DueTimerMarks,
+  hasMethods,
+  type LaneLease,
+  layerOfTransaction,
+  MARK_HEADER,
+  type NewEvent,
+  notWritableError,
+  type OutboxWriter,
+  pageUpdateOf,
+  type PostgresLayer,
+  type PostgresPool,
+  refusalStatementOf,
+  type Row,
+  ROWS_PER_STATEMENT,
+  type RowUpdate,
+  type SqlExpressions,
+  SqlOutbox,
+  type SqlOutboxOptions,
+  type Statement,
+  timerHandlerNameOf,
+  underlyingClientOf,
+  waitingMarkOf,
+  WriteCheck,
+} from "../../../os/outbox/driver.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
 import {
   type Backlog,
@@ -16,32 +43,7 @@ import {
   OUTBOX_BATCH_SIZE,
   type OutboxPollResult,
 } from "../../../os/outbox/outbox_store.ts";
-import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
-import { BROKER_ID_ROW_TIME, brokerIdStatementsOf } from "../../../os/outbox/sql/broker_ids.ts";
-import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
-import { timerHandlerNameOf } from "../../../os/outbox/sql/handled.ts";
-import {
-  MARK_HEADER,
-  refusalStatementOf,
-  type Row,
-  type Statement,
-  waitingMarkOf,
-} from "../../../os/outbox/sql/rows.ts";
-import {
-  type DueTimerMarks,
-  type LaneLease,
-  SqlOutbox,
-  type SqlOutboxOptions,
-} from "../../../os/outbox/sql/sql_outbox.ts";
-import {
-  pageUpdateOf,
-  ROWS_PER_STATEMENT,
-  type RowUpdate,
-  type SqlExpressions,
-} from "../../../os/outbox/sql/sql_table.ts";
 import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
-import { notWritableError, WriteCheck } from "../../../os/outbox/sql/write_check.ts";
-import type { NewEvent, OutboxWriter } from "../../../os/outbox/sql/writer.ts";
 import { CallOrder } from "./call_order.ts";
 import { retryOnSerializationFailure } from "./conflicts.ts";
 import { freeLease, takeLease } from "./leases.ts";

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { type Row, type Statement, unexpectedRowsError } from "../../../os/outbox/sql/rows.ts";
+import { type Row, type Statement, unexpectedRowsError } from "../../../os/outbox/driver.ts";
 import type { RunSql } from "./borrowed_connections.ts";
 
 /**

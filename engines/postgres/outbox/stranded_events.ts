@@ -6,7 +6,7 @@
  */
 
 import type { EventsInOtherSchema } from "../../../runtime/base/model/event.ts";
-import { waitingMarkOf } from "../../../os/outbox/sql/rows.ts";
+import { waitingMarkOf } from "../../../os/outbox/driver.ts";
 import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
 import type { PostgresConnection, TableSchemas } from "./query.ts";
 

@@ -7,7 +7,7 @@
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { checkFormat, formatMarkerIn } from "../../../runtime/base/model/stored_format.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
-import { unexpectedRowsError } from "../../../os/outbox/sql/rows.ts";
+import { unexpectedRowsError } from "../../../os/outbox/driver.ts";
 import {
   cannotCreateTablesError,
   createOutboxTablesSql,

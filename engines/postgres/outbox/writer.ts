@@ -11,14 +11,18 @@
 import { MuonError, withReason } from "../../../runtime/base/model/errors.ts";
 import { toBase64 } from "../../../runtime/base/util/bytes.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
-import { type Claim, recordClaim, timerHandlerNameOf } from "../../../os/outbox/sql/handled.ts";
-import { columnsOf, isTimerInNamespaceSql, type Statement } from "../../../os/outbox/sql/rows.ts";
 import {
+  type Claim,
+  columnsOf,
+  isTimerInNamespaceSql,
   keysToLock,
   type NewEvent,
   noOpenTransactionError,
   type OutboxWriter,
-} from "../../../os/outbox/sql/writer.ts";
+  recordClaim,
+  type Statement,
+  timerHandlerNameOf,
+} from "../../../os/outbox/driver.ts";
 import type { CallOrder } from "./call_order.ts";
 import { ADVISORY_LOCK_KEYS, hasSqlState, type PostgresConnection, qualifiedTableName } from "./query.ts";
 import { type OutboxTables, sequenceBehindError } from "./tables.ts";

@@ -8,13 +8,11 @@
  * @module
  */
 
-import type { IndexPlan } from "../../../os/store/compound_index.ts";
+import { fieldValueOf, type IndexPlan } from "../../../os/store/search.ts";
 import type { DbFilter, DbQuery, DbValue } from "../../../os/store/db.ts";
 import type { KvEntry } from "../../../os/store/kv.ts";
-import { MAX_INDEXED_BYTES } from "../../../os/store/long_texts.ts";
-import { fieldValueOf } from "../../../os/store/memory_search.ts";
+import { MAX_INDEXED_BYTES, sortableText } from "../../../os/store/sql.ts";
 import { isName } from "../../../os/store/names.ts";
-import { sortableText } from "../../../os/store/sortable.ts";
 import { toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { sha256 } from "../../../runtime/base/util/sha256.ts";
 import type { RowSource } from "./index_walk.ts";

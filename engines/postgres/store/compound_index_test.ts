@@ -4,7 +4,7 @@ import { after, describe, test } from "node:test";
 import postgres from "postgres";
 import { createService, SILENT, system } from "../../../mod.ts";
 import { kv } from "../../../os/mod.ts";
-import { compileQuery } from "../../../os/store/query.ts";
+import { compileQuery } from "../../../os/store/internal/query.ts";
 import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { anyValueSchema } from "../../../testing/conformance/store_user.ts";
 import { until } from "../../../testing/conformance/real_time.ts";

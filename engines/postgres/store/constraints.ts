@@ -5,8 +5,13 @@
  */
 
 import type { DbField, DbFilter } from "../../../os/store/db.ts";
-import { fieldExpressionsOf, keyInTableSql, searchSql } from "../../../os/store/sql_search.ts";
-import type { UniqueConstraint, UniqueConstraints } from "../../../os/store/sql_unique.ts";
+import {
+  fieldExpressionsOf,
+  keyInTableSql,
+  searchSql,
+  type UniqueConstraint,
+  type UniqueConstraints,
+} from "../../../os/store/sql.ts";
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import {
   buildIndex,

@@ -5,7 +5,7 @@
  */
 
 import type { KvDumped, KvOptions } from "../../../os/store/kv.ts";
-import { PAGE_BYTES, readInPages } from "../../../os/store/ranges.ts";
+import { PAGE_BYTES, readInPages } from "../../../os/store/search.ts";
 import type { PostgresStoreClient } from "./schema.ts";
 import { IS_ALIVE_SQL, withinBytes } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";

@@ -6,13 +6,13 @@
  */
 
 import type { DbCondition, DbQuery, DbValue } from "../../../os/store/db.ts";
-import { compareDbValues, sortRankOf } from "../../../os/store/memory_search.ts";
+import { compareDbValues, sortRankOf } from "../../../os/store/search.ts";
 import {
   fieldExpressionsOf,
   keyInTableSql,
   searchSql,
   type SqlSearchDialect,
-} from "../../../os/store/sql_search.ts";
+} from "../../../os/store/sql.ts";
 import { DIALECT, IS_ALIVE_SQL } from "./sql.ts";
 
 /**

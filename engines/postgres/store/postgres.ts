@@ -5,7 +5,18 @@
  */
 
 import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
-import { SingleFlight } from "../../../os/store/drivers/rows.ts";
+import {
+  countAmongCandidates,
+  findAmongCandidates,
+  type FindCandidates,
+  type RecentWrites,
+  type RecentWritesQuery,
+  rowsReadFor,
+  SingleFlight,
+  WatchRunner,
+  type WithOrigin,
+  withRowsRead,
+} from "../../../os/store/driver.ts";
 import {
   loadPostgres,
   type Postgres,
@@ -24,18 +35,15 @@ import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import {
   compoundFieldsOf,
+  endOfRange,
   type IndexPlan,
   indexPlansFor,
   isExactPlan,
-} from "../../../os/store/compound_index.ts";
+  PAGE_BYTES,
+  readInPages,
+} from "../../../os/store/search.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import {
-  countAmongCandidates,
-  findAmongCandidates,
-  type FindCandidates,
-} from "../../../os/store/list_scan.ts";
-import { rowsReadFor, withRowsRead } from "../../../os/store/rows_read.ts";
-import { SqlUniqueFields } from "../../../os/store/sql_unique.ts";
+import { SqlUniqueFields } from "../../../os/store/sql.ts";
 import {
   type KvChange,
   type KvDumped,
@@ -48,8 +56,6 @@ import {
   type KvWatchOptions,
   markExpiring,
 } from "../../../os/store/kv.ts";
-import type { WithOrigin } from "../../../os/store/origin.ts";
-import { WatchRunner } from "../../../os/store/watches.ts";
 import { isFullyIndexed, isInOrder, readPage } from "./compound_index.ts";
 import { PostgresConstraints } from "./constraints.ts";
 import { dumpEntries } from "./dump.ts";
@@ -69,8 +75,6 @@ import { SharedGets } from "./shared_gets.ts";
 import { CANDIDATES_DIALECT, IS_ALIVE_SQL, STORE_FORMAT_VERSION, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { type CommitOptions, PostgresWriter } from "./writer.ts";
-import { endOfRange, PAGE_BYTES, readInPages } from "../../../os/store/ranges.ts";
-import type { RecentWrites, RecentWritesQuery } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
 
 const SELECT_ALIVE_SQL = `SELECT key, value, revision FROM muon_kv WHERE ${IS_ALIVE_SQL}`;

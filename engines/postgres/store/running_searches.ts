@@ -9,7 +9,7 @@
  */
 
 import type { KvOptions } from "../../../os/store/kv.ts";
-import { deadlineIn } from "../../../runtime/mesh/phases.ts";
+import { deadlineIn } from "../../../runtime/base/system/phases.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";

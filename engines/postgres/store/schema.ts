@@ -17,10 +17,15 @@ import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
-import { compoundFieldsOf } from "../../../os/store/compound_index.ts";
-import { longTextsError, MAX_INDEXED_BYTES, MAX_REPORTED_KEYS } from "../../../os/store/long_texts.ts";
+import { compoundFieldsOf } from "../../../os/store/search.ts";
+import {
+  fieldExpressionsOf,
+  keyInTableSql,
+  longTextsError,
+  MAX_INDEXED_BYTES,
+  MAX_REPORTED_KEYS,
+} from "../../../os/store/sql.ts";
 import { listFieldOf } from "../../../os/store/names.ts";
-import { fieldExpressionsOf, keyInTableSql } from "../../../os/store/sql_search.ts";
 import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv.ts";
 import { SECOND_SET_CODE } from "../client/default_schema.ts";
 import { compoundIndexDefinition, sortableFunctionSql } from "./compound_index.ts";

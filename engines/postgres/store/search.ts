@@ -9,10 +9,14 @@
  * @module
  */
 
-import { conditionsNotEnforcedBy, type IndexPlan, isExactPlan } from "../../../os/store/compound_index.ts";
+import {
+  conditionsNotEnforcedBy,
+  type IndexPlan,
+  isExactPlan,
+  sortRankOf,
+} from "../../../os/store/search.ts";
 import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { sortRankOf } from "../../../os/store/memory_search.ts";
-import { SLOW_QUERY_ROWS, withRowsRead } from "../../../os/store/rows_read.ts";
+import { SLOW_QUERY_ROWS, withRowsRead } from "../../../os/store/driver.ts";
 import {
   fieldExpressionsOf,
   headStartRowsOf,
@@ -20,7 +24,7 @@ import {
   keyInTableSql,
   searchSql,
   type SqlSearchDialect,
-} from "../../../os/store/sql_search.ts";
+} from "../../../os/store/sql.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { sourceOf } from "./compound_index.ts";
 import { indexScanSourceOf, limitOf, type RowSource } from "./index_walk.ts";

@@ -7,9 +7,9 @@
  * @module
  */
 
-import { jsonSubstringsOf } from "../../../os/store/list_scan.ts";
-import { sortRankOf } from "../../../os/store/memory_search.ts";
-import type { SqlSearchDialect } from "../../../os/store/sql_search.ts";
+import { jsonSubstringsOf } from "../../../os/store/driver.ts";
+import { sortRankOf } from "../../../os/store/search.ts";
+import type { SqlSearchDialect } from "../../../os/store/sql.ts";
 import { toHex, utf8 } from "../../../runtime/base/util/bytes.ts";
 
 /** The newest version of the format of the tables and functions. */

@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { compileQuery } from "../../../os/store/query.ts";
+import { compileQuery } from "../../../os/store/internal/query.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";

@@ -4,10 +4,9 @@
  * @module
  */
 
-import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
+import { type BucketFeed, type KeyChange, SharedWatches } from "../../../os/store/driver.ts";
 import type { Kv, KvEntry } from "../../../os/store/kv.ts";
-import { LIST_PAGE_ENTRIES, readInPages } from "../../../os/store/ranges.ts";
-import { SharedWatches } from "../../../os/store/shared_watches.ts";
+import { LIST_PAGE_ENTRIES, readInPages } from "../../../os/store/search.ts";
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import {
   idlePollInterval,

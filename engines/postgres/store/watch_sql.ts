@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { BucketFeed } from "../../../os/store/bucket_feed.ts";
+import type { BucketFeed } from "../../../os/store/driver.ts";
 import { MAX_CODE_POINT } from "../../../os/store/kv.ts";
-import { PAGE_BYTES } from "../../../os/store/ranges.ts";
+import { PAGE_BYTES } from "../../../os/store/search.ts";
 import type { Condition } from "../client/polls.ts";
 import { BYTES_BEFORE_SQL, IS_ALIVE_SQL, IS_CHANGED_SQL, POSITION_SQL, withinBytes } from "./sql.ts";
 

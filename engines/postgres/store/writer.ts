@@ -6,8 +6,8 @@
 
 import { LOCKS_BUCKET } from "../../../os/store/fence.ts";
 import { bucketOf, isAborted, isUnavailable, type KvOptions, type KvStep } from "../../../os/store/kv.ts";
-import { valueBytesOf } from "../../../os/store/ranges.ts";
-import { isTransientKey } from "../../../os/store/transient_keys.ts";
+import { valueBytesOf } from "../../../os/store/search.ts";
+import { isTransientKey } from "../../../os/store/driver.ts";
 import { type Clock, type Timer, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { toBase64 } from "../../../runtime/base/util/bytes.ts";

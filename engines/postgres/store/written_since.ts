@@ -10,7 +10,7 @@ import {
   type RecentWrites,
   type RecentWritesQuery,
   writePositionOf,
-} from "../../../os/store/written_since.ts";
+} from "../../../os/store/driver.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { IS_ALIVE_SQL, IS_CHANGED_SQL, POSITION_SQL, STORE_FORMAT_VERSION } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";

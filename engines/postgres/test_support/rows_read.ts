@@ -7,8 +7,8 @@
 import assert from "node:assert/strict";
 import postgres from "postgres";
 import type { Db } from "../../../os/store/db.ts";
-import { searchEntries } from "../../../os/store/memory_search.ts";
-import { compileQuery } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/internal/memory_search.ts";
+import { compileQuery } from "../../../os/store/internal/query.ts";
 import { openStore } from "../../../tests/support/engines.ts";
 import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
 import { psql } from "../../../tools/servers/postgres.ts";

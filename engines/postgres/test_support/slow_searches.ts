@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SILENT, system } from "../../../mod.ts";
-import { compileQuery } from "../../../os/store/query.ts";
+import { compileQuery } from "../../../os/store/internal/query.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";

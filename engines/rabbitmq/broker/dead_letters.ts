@@ -6,13 +6,8 @@
 
 import type { Message as AmqpMessage } from "amqplib";
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
-import type { EnvelopeRule } from "../../../runtime/broker/native.ts";
-import { isOutage } from "../../../runtime/broker/refusals.ts";
-import {
-  LetterNotRemoved,
-  type LetterStore,
-  type StoredLetter,
-} from "../../../runtime/broker/stored_letters.ts";
+import { type EnvelopeRule, isOutage } from "../../../runtime/broker/native.ts";
+import { LetterNotRemoved, type LetterStore, type StoredLetter } from "../../../runtime/broker/rules.ts";
 import { uuid } from "../../../runtime/base/system/entropy.ts";
 import type { BrowseCursor, QueueBrowser } from "./browser.ts";
 import {

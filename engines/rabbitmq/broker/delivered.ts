@@ -7,8 +7,8 @@
 
 import type { Message as AmqpMessage } from "amqplib";
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { uniqueIdOf } from "../../../runtime/broker/event_identity.ts";
-import type { InternalReserved } from "../../../runtime/broker/member.ts";
+import { uniqueIdOf } from "../../../runtime/broker/rules.ts";
+import type { InternalReserved } from "../../../runtime/broker/create_broker.ts";
 import type { Timer } from "../../../runtime/base/system/clock.ts";
 import { compressionOf, decompressMessage } from "./content_encoding.ts";
 import type { ChannelConsumer } from "./feed.ts";

@@ -5,8 +5,8 @@
  */
 
 import type { Channel, Message as AmqpMessage } from "amqplib";
-import { IN_TRANSIT_WAIT } from "../../../runtime/broker/member.ts";
-import { MAX_REFUSED } from "../../../runtime/broker/refusals.ts";
+import { IN_TRANSIT_WAIT } from "../../../runtime/broker/create_broker.ts";
+import { MAX_REFUSED } from "../../../runtime/broker/native.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { uuid } from "../../../runtime/base/system/entropy.ts";
 import { closeChannel } from "../client/rabbitmq.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isOutage } from "../../../runtime/broker/refusals.ts";
+import { isOutage } from "../../../runtime/broker/native.ts";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
 import { sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import type { QueueDirectory, QueueEntry } from "./directory.ts";

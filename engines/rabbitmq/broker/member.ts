@@ -5,9 +5,8 @@
  */
 
 import type { Message as AmqpMessage } from "amqplib";
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier, type Member, type Reserved } from "../../../runtime/broker/create_broker.ts";
 import type { InternalJoinOptions } from "../../../runtime/broker/driver.ts";
-import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { isPattern } from "../../../runtime/base/model/definition.ts";
 import { uuid } from "../../../runtime/base/system/entropy.ts";
 import { type DeliveryChannel, RabbitDelivery } from "./delivered.ts";

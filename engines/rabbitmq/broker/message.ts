@@ -6,8 +6,7 @@
 
 import type { Message as AmqpMessage, Options, XDeath } from "amqplib";
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { occurrenceOf } from "../../../runtime/broker/event_identity.ts";
-import { contentTypeOf, withoutCopiedHeaders } from "../../../runtime/broker/headers.ts";
+import { contentTypeOf, occurrenceOf, withoutCopiedHeaders } from "../../../runtime/broker/rules.ts";
 import {
   type EnvelopeRule,
   type MessageFormat,

@@ -4,18 +4,17 @@
  * @module
  */
 
-import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import type { Broker, DeadLetters, RetryPolicy } from "../../../runtime/broker/broker.ts";
-import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import { checkLease, createBroker, LEASE_FLAG } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
-import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import {
+  createPipelinedPublishers,
   ENVELOPE_RULE_PATTERN,
   envelopeRuleOf,
   MESSAGE_FORMAT_PATTERN,
   type MessageFormat,
 } from "../../../runtime/broker/native.ts";
-import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
 import { type ExternalMarker, externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { TEXT_VALUE } from "../../../runtime/base/system/server_address.ts";
 import { LIMITS } from "../../../runtime/base/model/policy.ts";

@@ -8,9 +8,12 @@ import { messageOf } from "../../../runtime/base/model/errors.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { Platform, System } from "../../../runtime/base/system/platform.ts";
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import type { InternalMember, Reserved } from "../../../runtime/broker/member.ts";
-import { RetryShare } from "../../../runtime/broker/retry_share.ts";
+import {
+  ChangeNotifier,
+  type InternalMember,
+  type Reserved,
+  RetryShare,
+} from "../../../runtime/broker/create_broker.ts";
 import { Batches } from "../client/batches.ts";
 import type { Notifications } from "./notifications.ts";
 import type { EvictionPolicy } from "./server.ts";

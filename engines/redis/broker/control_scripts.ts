@@ -5,7 +5,7 @@
  * @module
  */
 
-import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { FINISH_COMMANDS, LUA_PRELUDE, QUEUE_KEY_COUNT, SIZE_OF_LUA } from "./queue_scripts.ts";
 import { requirePermissions } from "./rights.ts";

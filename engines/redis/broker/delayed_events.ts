@@ -4,9 +4,8 @@
  * @module
  */
 
-import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "../../../runtime/broker/scheduled.ts";
-import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
-import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
+import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "../../../runtime/broker/rules.ts";
+import { parseStoredHeader, type ScheduleStore } from "../../../runtime/broker/create_broker.ts";
 import { plainBytes, text } from "../../../runtime/base/util/bytes.ts";
 import { commandArgumentOf, type RedisScript } from "../client/redis.ts";
 import { type Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";

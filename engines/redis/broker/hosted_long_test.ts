@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
 import { Redis } from "ioredis";
 import { system as machine } from "../../../mod.ts";
-import { listDelayedEvents } from "../../../runtime/events/delayed_events.ts";
+import { listDelayedEvents } from "../../../runtime/events/internal/delayed_events.ts";
 import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { bytesOfText } from "../../../runtime/base/util/binary_text.ts";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";

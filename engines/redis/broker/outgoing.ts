@@ -6,7 +6,7 @@
 
 import type { Platform } from "../../../runtime/base/system/platform.ts";
 import type { Message } from "../../../runtime/broker/broker.ts";
-import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
+import { OrderedBatches } from "../../../runtime/broker/create_broker.ts";
 import { Batches, MAX_BATCH_ITEMS } from "../client/batches.ts";
 
 /**

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import {
   type QueueControl,
   type WaitingMessage,

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
-import { UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
+import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
+import { UNBLOCKED_OFFSET } from "../../../runtime/broker/create_broker.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { type CheckableCommand, requirePermissions } from "./rights.ts";
 

@@ -6,13 +6,18 @@
 
 import type { Redis as Client } from "ioredis";
 import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
-import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import type { Broker, DeadLetters, ReadFrom, RetryPolicy } from "../../../runtime/broker/broker.ts";
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import {
+  ChangeNotifier,
+  checkLease,
+  checkRetention,
+  createBroker,
+  eventsDeletedError,
+  LEASE_FLAG,
+  RETENTION_FLAG,
+} from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
-import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { checkRetention, eventsDeletedError, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { importApart } from "../../../runtime/base/system/async_context.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Redis } from "ioredis";
-import { RetryShare } from "../../../runtime/broker/retry_share.ts";
+import { RetryShare } from "../../../runtime/broker/internal/retry_share.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";

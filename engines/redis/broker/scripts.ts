@@ -30,7 +30,7 @@
  * @module
  */
 
-import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { CONTROL_SCRIPTS } from "./control_scripts.ts";
 import { DELAYED_EVENT_SCRIPTS } from "./delayed_events.ts";

@@ -6,9 +6,8 @@
 
 import type { DeadLetter, Message, StoredMessage } from "../../../runtime/broker/broker.ts";
 import type { TopicMessage } from "../../../runtime/broker/driver.ts";
-import type { RetryShare } from "../../../runtime/broker/retry_share.ts";
-import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
-import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
+import { parseStoredHeader, type RetryShare } from "../../../runtime/broker/create_broker.ts";
+import type { LetterStore, StoredLetter } from "../../../runtime/broker/rules.ts";
 import { textOfBytes } from "../../../runtime/base/util/binary_text.ts";
 import { EMPTY, looseText, plainBytes, text, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { commandArgumentOf } from "../client/redis.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { nextRetention, type TopicRole, UNSET_RETENTION } from "../../../runtime/broker/retention.ts";
+import { nextRetention, type TopicRole, UNSET_RETENTION } from "../../../runtime/broker/create_broker.ts";
 import type { Timer } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";

@@ -25,17 +25,18 @@ import {
 } from "../../../os/store/kv.ts";
 import { Commits } from "./commits.ts";
 import { type ClientWithScripts, type KeyLayout, layoutOf } from "./scripts.ts";
-import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
-import { SharedWatches } from "../../../os/store/shared_watches.ts";
-import { WatchRunner } from "../../../os/store/watches.ts";
-import { nameIn } from "../../../runtime/base/system/namespace.ts";
-import { endOfRange, PageSizeEstimator, valueBytesOf } from "../../../os/store/ranges.ts";
 import {
+  type BucketFeed,
+  type KeyChange,
   momentOfPosition,
   type RecentWrites,
   type RecentWritesQuery,
+  SharedWatches,
+  WatchRunner,
   writePositionOf,
-} from "../../../os/store/written_since.ts";
+} from "../../../os/store/driver.ts";
+import { nameIn } from "../../../runtime/base/system/namespace.ts";
+import { endOfRange, PageSizeEstimator, valueBytesOf } from "../../../os/store/search.ts";
 
 /** How often a watch polls for changes when none is announced, in ms. */
 const FALLBACK_POLL_INTERVAL = 5_000;

@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../../../runtime/base/system/clock.ts";
-import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
+import type { LetterStore, StoredLetter } from "../../../runtime/broker/rules.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 
 /**

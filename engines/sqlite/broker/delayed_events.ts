@@ -6,8 +6,8 @@
 
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { ScheduledState } from "../../../runtime/broker/broker.ts";
-import { countToReachBytes } from "../../../runtime/broker/pages.ts";
-import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
+import { countToReachBytes } from "../../../runtime/broker/rules.ts";
+import type { ScheduleStore } from "../../../runtime/broker/create_broker.ts";
 import type { EventsFile } from "./file.ts";
 import { COUNT_PAGE_SIZE, messageOf, STEP_LIMITS } from "./schema.ts";
 

@@ -10,8 +10,12 @@ import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
 import { type SqlDatabase, sqlFailure } from "../../../runtime/base/system/database.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
-import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
-import { DISK_RETENTION, nextRetention, type TopicRole } from "../../../runtime/broker/retention.ts";
+import {
+  ChangeNotifier,
+  DISK_RETENTION,
+  nextRetention,
+  type TopicRole,
+} from "../../../runtime/broker/create_broker.ts";
 import { EventHistory } from "./history.ts";
 import { Repairs } from "./repairs.ts";
 import { prepareTables, type StatementCache, statementsOf } from "./schema.ts";

@@ -6,8 +6,12 @@
 
 import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ReadFrom, StoredMessage } from "../../../runtime/broker/broker.ts";
-import { countToReachBytes } from "../../../runtime/broker/pages.ts";
-import { DISK_RETENTION, eventsDeletedError, UNSET_RETENTION } from "../../../runtime/broker/retention.ts";
+import { countToReachBytes } from "../../../runtime/broker/rules.ts";
+import {
+  DISK_RETENTION,
+  eventsDeletedError,
+  UNSET_RETENTION,
+} from "../../../runtime/broker/create_broker.ts";
 import { messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
 
 /**

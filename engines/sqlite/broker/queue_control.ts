@@ -5,8 +5,8 @@
  */
 
 import type { Clock } from "../../../runtime/base/system/clock.ts";
-import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/pages.ts";
-import { checkSequencePosition } from "../../../runtime/broker/position.ts";
+import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/rules.ts";
+import { checkSequencePosition } from "../../../runtime/broker/create_broker.ts";
 import {
   FIRST_PAUSABLE_CONSUMER_ID,
   type QueueControl,

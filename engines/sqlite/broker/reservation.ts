@@ -6,7 +6,7 @@
 
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { Message } from "../../../runtime/broker/broker.ts";
-import type { Reserved } from "../../../runtime/broker/member.ts";
+import type { Reserved } from "../../../runtime/broker/create_broker.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 import type { Claim, EventStore, SqliteConsumerRef } from "./store.ts";
 

@@ -12,7 +12,7 @@ import {
   writeAtomically,
 } from "../../../runtime/base/system/database.ts";
 import type { Message } from "../../../runtime/broker/broker.ts";
-import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
+import { parseStoredHeader } from "../../../runtime/broker/create_broker.ts";
 
 /**
  * Maximum number of rows, and maximum total size of bodies, that one step of a long task processes before it yields to

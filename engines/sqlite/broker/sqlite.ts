@@ -12,12 +12,16 @@ import { fileInNamespace } from "../../../runtime/base/system/namespace.ts";
 import type { Platform, System } from "../../../runtime/base/system/platform.ts";
 import { registryDirectory } from "../../../runtime/base/system/registry_directory.ts";
 import { unsharedFilesOf } from "../../../runtime/base/system/unshared_files.ts";
-import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import type { Broker, DeadLetters, RetryPolicy } from "../../../runtime/broker/broker.ts";
-import { createBroker } from "../../../runtime/broker/create_broker.ts";
-import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { checkSequencePosition } from "../../../runtime/broker/position.ts";
-import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
+import {
+  checkLease,
+  checkRetention,
+  checkSequencePosition,
+  createBroker,
+  LEASE_FLAG,
+  RETENTION_FLAG,
+} from "../../../runtime/broker/create_broker.ts";
 import { queuesOf } from "./backlog.ts";
 import { EventsFile } from "./file.ts";
 import { sqliteSchedule } from "./delayed_events.ts";

@@ -7,9 +7,13 @@
 
 import type { SqlValue } from "../../../runtime/base/system/database.ts";
 import type { DeadLetter, Message } from "../../../runtime/broker/broker.ts";
-import { countToReachBytes } from "../../../runtime/broker/pages.ts";
-import { deletedQueueRowOf, UNSET_RETENTION } from "../../../runtime/broker/retention.ts";
-import { type RetryShare, UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
+import { countToReachBytes } from "../../../runtime/broker/rules.ts";
+import {
+  deletedQueueRowOf,
+  type RetryShare,
+  UNBLOCKED_OFFSET,
+  UNSET_RETENTION,
+} from "../../../runtime/broker/create_broker.ts";
 import { COUNT_PAGE_SIZE, messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
 
 /** How long a subscription counts as active without a renewal, in ms. If the lease is longer, the lease applies instead. */

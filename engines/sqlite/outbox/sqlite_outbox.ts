@@ -11,9 +11,38 @@ import { bindable, sqlFailure } from "../../../runtime/base/system/database.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import { isPromise } from "../../../runtime/base/util/async.ts";
-import { type Claim, recordClaimSync, timerHandlerNameOf } from "../../../os/outbox/sql/handled.ts";
-import type { SqliteDatabase } from "../../../os/outbox/orm/layer_types.ts";
-import { hasMethods, layerOfTransaction, underlyingClientOf } from "../../../os/outbox/orm/layers.ts";
+import {
+  BROKER_ID_ROW_TIME,
+  brokerIdStatementsOf,
+  type Claim,
+  columnsOf,
+  type DueTimerMarks,
+  hasMethods,
+  isLeftForServiceSql,
+  isTimerInNamespaceSql,
+  type LaneLease,
+  layerOfTransaction,
+  MARK_HEADER,
+  type NewEvent,
+  notWritableError,
+  type OutboxWriter,
+  type PageQuery,
+  pageUpdateOf,
+  recordClaimSync,
+  refusalStatementOf,
+  type Row,
+  ROWS_PER_STATEMENT,
+  type RowUpdate,
+  SHARED_LEASE_OWNER,
+  type SqlExpressions,
+  type SqliteDatabase,
+  SqlOutbox,
+  type SqlOutboxOptions,
+  type Statement,
+  timerHandlerNameOf,
+  underlyingClientOf,
+  waitingMarkOf,
+} from "../../../os/outbox/driver.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
 import {
   type BatchOutcome,
@@ -21,34 +50,7 @@ import {
   OUTBOX_BATCH_SIZE,
   type OutboxEntry,
 } from "../../../os/outbox/outbox_store.ts";
-import {
-  type DueTimerMarks,
-  type LaneLease,
-  SHARED_LEASE_OWNER,
-  SqlOutbox,
-  type SqlOutboxOptions,
-} from "../../../os/outbox/sql/sql_outbox.ts";
-import { BROKER_ID_ROW_TIME, brokerIdStatementsOf } from "../../../os/outbox/sql/broker_ids.ts";
-import type { PageQuery } from "../../../os/outbox/sql/pages.ts";
-import {
-  columnsOf,
-  isLeftForServiceSql,
-  isTimerInNamespaceSql,
-  MARK_HEADER,
-  refusalStatementOf,
-  type Row,
-  type Statement,
-  waitingMarkOf,
-} from "../../../os/outbox/sql/rows.ts";
-import {
-  pageUpdateOf,
-  ROWS_PER_STATEMENT,
-  type RowUpdate,
-  type SqlExpressions,
-} from "../../../os/outbox/sql/sql_table.ts";
 import { createOutboxTablesSql, tableNames } from "../../../os/outbox/sql/tables.ts";
-import { notWritableError } from "../../../os/outbox/sql/write_check.ts";
-import type { NewEvent, OutboxWriter } from "../../../os/outbox/sql/writer.ts";
 
 /** The methods that `node:sqlite`, `bun:sqlite` and `better-sqlite3` have in common. */
 type SqliteClient = Omit<SqliteDatabase, "isTransaction">;

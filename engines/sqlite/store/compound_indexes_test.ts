@@ -16,9 +16,9 @@ import {
   fillOrders,
 } from "../../../tests/support/suites/compound_indexes.ts";
 import { SqliteKv } from "./sqlite.ts";
-import { searchEntries } from "../../../os/store/memory_search.ts";
-import { compileQuery } from "../../../os/store/query.ts";
-import { rowsReadFor } from "../../../os/store/rows_read.ts";
+import { searchEntries } from "../../../os/store/internal/memory_search.ts";
+import { compileQuery } from "../../../os/store/internal/query.ts";
+import { rowsReadFor } from "../../../os/store/internal/rows_read.ts";
 import { SqliteSearch } from "./search.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-compound-"));

@@ -9,8 +9,12 @@
 import { messageOf } from "../../../runtime/base/model/errors.ts";
 import type { SqlRunner } from "../../../runtime/base/system/database.ts";
 import type { DbField, DbFilter } from "../../../os/store/db.ts";
-import { keyInTableSql, searchSql } from "../../../os/store/sql_search.ts";
-import type { UniqueConstraint, UniqueConstraints } from "../../../os/store/sql_unique.ts";
+import {
+  keyInTableSql,
+  searchSql,
+  type UniqueConstraint,
+  type UniqueConstraints,
+} from "../../../os/store/sql.ts";
 import { findIndex, indexNameOf, rowFieldSql, SQLITE_DIALECT } from "./indexes.ts";
 
 /** The start of the error message that a trigger raises for a duplicate. */

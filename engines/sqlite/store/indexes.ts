@@ -10,9 +10,9 @@
  */
 
 import type { SqlRunner } from "../../../runtime/base/system/database.ts";
-import { compoundFieldsOf } from "../../../os/store/compound_index.ts";
+import { compoundFieldsOf } from "../../../os/store/search.ts";
 import { listFieldOf } from "../../../os/store/names.ts";
-import { fieldExpressionsOf, keyInTableSql, type SqlSearchDialect } from "../../../os/store/sql_search.ts";
+import { fieldExpressionsOf, keyInTableSql, type SqlSearchDialect } from "../../../os/store/sql.ts";
 
 /** If a file has more than this many entries, a new index is built as a separate table. */
 const LARGE_FILE_ENTRIES = 5_000;

@@ -6,7 +6,7 @@
  */
 
 import type { KvEntry } from "../../../os/store/kv.ts";
-import { LIST_PAGE_ENTRIES, PAGE_BYTES, valueBytesOf } from "../../../os/store/ranges.ts";
+import { LIST_PAGE_ENTRIES, PAGE_BYTES, valueBytesOf } from "../../../os/store/search.ts";
 
 /**
  * An SQL expression that yields a small value itself, or the size of a large value. SQLite knows the size without

@@ -4,10 +4,9 @@
  * @module
  */
 
-import type { IndexRange } from "../../../os/store/compound_index.ts";
+import { compareDbValues, type IndexRange } from "../../../os/store/search.ts";
 import type { DbCondition, DbItem, DbValue } from "../../../os/store/db.ts";
-import { compareDbValues } from "../../../os/store/memory_search.ts";
-import { keyInTableSql } from "../../../os/store/sql_search.ts";
+import { keyInTableSql } from "../../../os/store/sql.ts";
 import { amongSql, leadingColumnNames, type SqliteIndex } from "./indexes.ts";
 
 /** A field's value in SQL, where `null` is minus infinity. */

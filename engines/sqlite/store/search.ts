@@ -11,24 +11,25 @@
 
 import type { SqlRunner, SqlStatement, SqlValue } from "../../../runtime/base/system/database.ts";
 import {
+  compareDbValues,
   conditionsNotEnforcedBy,
   type IndexPlan,
   indexPlansFor,
   isExactPlan,
-} from "../../../os/store/compound_index.ts";
+  takeUpToBytes,
+  valueBytesOf,
+} from "../../../os/store/search.ts";
 import { readPage, type SelectPage } from "./pages.ts";
 import { NOT_EXPIRED_SQL } from "./table.ts";
 import { byUtf8, type KvEntry } from "../../../os/store/kv.ts";
 import type { DbCondition, DbFilter, DbItem, DbQuery } from "../../../os/store/db.ts";
-import { compareDbValues } from "../../../os/store/memory_search.ts";
-import { takeUpToBytes, valueBytesOf } from "../../../os/store/ranges.ts";
-import { withRowsRead } from "../../../os/store/rows_read.ts";
+import { withRowsRead } from "../../../os/store/driver.ts";
 import {
   fieldExpressionsOf,
   headStartRowsOf,
   isMultiValueCondition,
   searchSql,
-} from "../../../os/store/sql_search.ts";
+} from "../../../os/store/sql.ts";
 import { SQLITE_DIALECT, type SqliteIndex, TableIndexes } from "./indexes.ts";
 import {
   indexRangesOf,

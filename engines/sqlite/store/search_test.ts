@@ -12,8 +12,8 @@ import { manualWall } from "../../../tests/support/stores.ts";
 import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
 import type { Db } from "../../../os/store/db.ts";
 import { SqliteKv } from "./sqlite.ts";
-import { searchEntries } from "../../../os/store/memory_search.ts";
-import { compileQuery, cursorPositionOf } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/internal/memory_search.ts";
+import { compileQuery, cursorPositionOf } from "../../../os/store/internal/query.ts";
 import { SqliteSearch } from "./search.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-search-"));

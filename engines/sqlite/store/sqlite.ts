@@ -18,7 +18,7 @@ import {
 } from "../../../runtime/base/system/database.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { SqlUniqueFields } from "../../../os/store/sql_unique.ts";
+import { SqlUniqueFields } from "../../../os/store/sql.ts";
 import { buildIndex, findIndex } from "./indexes.ts";
 import { SqliteSearch } from "./search.ts";
 import {
@@ -34,21 +34,21 @@ import {
 } from "../../../os/store/kv.ts";
 import { isUniqueViolation, SqliteConstraints } from "./constraints.ts";
 import { CREATE_TABLES_SQL, NOT_EXPIRED_SQL, prepareTables, SqliteKvTable } from "./table.ts";
-import type { WithOrigin } from "../../../os/store/origin.ts";
-import type { BucketFeed } from "../../../os/store/bucket_feed.ts";
-import { SharedWatches } from "../../../os/store/shared_watches.ts";
-import { WatchRunner } from "../../../os/store/watches.ts";
-import { fileInNamespace } from "../../../runtime/base/system/namespace.ts";
-import { readInPages } from "../../../os/store/ranges.ts";
-import { readPage } from "./pages.ts";
-import { TimeBudget } from "./time_budget.ts";
-import { folderToCreate } from "../../../runtime/base/system/file_path.ts";
 import {
+  type BucketFeed,
   momentOfPosition,
   type RecentWrites,
   type RecentWritesQuery,
+  SharedWatches,
+  WatchRunner,
+  type WithOrigin,
   writePositionOf,
-} from "../../../os/store/written_since.ts";
+} from "../../../os/store/driver.ts";
+import { fileInNamespace } from "../../../runtime/base/system/namespace.ts";
+import { readInPages } from "../../../os/store/search.ts";
+import { readPage } from "./pages.ts";
+import { TimeBudget } from "./time_budget.ts";
+import { folderToCreate } from "../../../runtime/base/system/file_path.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPEN_TIMEOUT = 5_000;

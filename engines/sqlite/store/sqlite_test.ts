@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import { openSqlite } from "../../../adapters/machine/sqlite.ts";
 import { VirtualClock } from "../../../testing.ts";
 import { manualWall } from "../../../tests/support/stores.ts";
-import { compileQuery } from "../../../os/store/query.ts";
+import { compileQuery } from "../../../os/store/internal/query.ts";
 import sqlite, { SqliteKv } from "./sqlite.ts";
 import { NEEDS_POSIX } from "../../../tests/support/systems.ts";
 

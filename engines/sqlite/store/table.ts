@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { KeyChange } from "../../../os/store/bucket_feed.ts";
+import type { KeyChange } from "../../../os/store/driver.ts";
 import {
   createTables,
   missingTables,
@@ -23,7 +23,7 @@ import {
   nextRevision,
 } from "../../../os/store/kv.ts";
 import { dropIndexTables } from "./indexes.ts";
-import { endOfRange } from "../../../os/store/ranges.ts";
+import { endOfRange } from "../../../os/store/search.ts";
 import { readPage } from "./pages.ts";
 
 /** Version of the tables, stored in the file's `user_version`. */

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { system } from "../../../mod.ts";
-import { compileQuery } from "../../../os/store/query.ts";
+import { compileQuery } from "../../../os/store/internal/query.ts";
 import { SqliteKv } from "./sqlite.ts";
 import { TimeBudget } from "./time_budget.ts";
 

@@ -6,8 +6,13 @@
 
 import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
-import type { RecordWriter } from "../../../runtime/registry/followed.ts";
-import { byNode, keyOf, parseStored, SHARED_ID } from "../../../runtime/registry/registration.ts";
+import {
+  byNode,
+  keyOf,
+  parseStored,
+  type RecordWriter,
+  SHARED_ID,
+} from "../../../runtime/registry/driver.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";

@@ -8,8 +8,7 @@
 
 import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
 import { isObject, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
-import { foreignRecord } from "../../../runtime/registry/foreign.ts";
-import { hashOf } from "../../../runtime/registry/stored/format.ts";
+import { foreignRecord, hashOf } from "../../../runtime/registry/driver.ts";
 
 /**
  * Returns the path of a service below a root. Different services may get the same path, because special characters are

@@ -27,12 +27,12 @@ import {
   createFollowedRegistry,
   type FollowedBackend,
   type Follower,
+  FOREIGN_OPTIONS,
+  parseStored,
   type RecordWriter,
-} from "../../../runtime/registry/followed.ts";
-import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
-import { parseStored } from "../../../runtime/registry/registration.ts";
+  SkippedRecordLog,
+} from "../../../runtime/registry/driver.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
-import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
 import { EphemeralNodeWriter } from "./ephemerals.ts";
 import { parseCurator, pathOfService } from "./format.ts";
 

@@ -13,8 +13,12 @@ import { below } from "../../../runtime/base/system/random.ts";
 import { mergeRecords } from "../../../runtime/base/model/record/record_set.ts";
 import { sameRecord, type ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
-import { RecordHub } from "../../../runtime/registry/hub.ts";
-import { checkDeregistration, checkRegistration, SHARED_ID } from "../../../runtime/registry/registration.ts";
+import {
+  checkDeregistration,
+  checkRegistration,
+  RecordHub,
+  SHARED_ID,
+} from "../../../runtime/registry/driver.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "../../../runtime/registry/registry.ts";
 import { formatSocketAddress } from "./address.ts";
 import type { DnsMessage } from "../../../runtime/base/util/dns_message.ts";

@@ -8,7 +8,7 @@ import type { System } from "../../../runtime/base/system/platform.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { seeded } from "../../../runtime/base/system/random.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
-import { applyEvent } from "../../../runtime/registry/hub.ts";
+import { applyEvent } from "../../../runtime/registry/internal/hub.ts";
 import type { Registry, RegistryEvent } from "../../../runtime/registry/registry.ts";
 import { type DnsMessage, type DnsRecord, encodeDns, TYPE } from "../../../runtime/base/util/dns_message.ts";
 import { isServiceName, LIST, query } from "./form.ts";

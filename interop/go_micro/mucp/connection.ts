@@ -10,7 +10,7 @@ import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import { rejected } from "../../../runtime/base/util/lazy_promise.ts";
 import type { TimerWheel } from "../../../runtime/base/util/timer_wheel.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
-import type { RequestRoom } from "../../../runtime/transport/request_room.ts";
+import type { RequestRoom } from "../../../runtime/transport/driver.ts";
 import type {
   CallHandle,
   ClientStream,

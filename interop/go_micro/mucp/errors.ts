@@ -14,7 +14,7 @@ import {
   statusOf,
 } from "../../../runtime/base/model/errors.ts";
 import { readJson, writeJson } from "../../../runtime/base/util/json.ts";
-import { detailsFromJson, detailsToJson } from "../../../runtime/transport/error_fields.ts";
+import { detailsFromJson, detailsToJson } from "../../../runtime/transport/driver.ts";
 import { LIMITS } from "../../../runtime/base/model/policy.ts";
 import { isObject } from "../../../runtime/base/model/record/record.ts";
 

@@ -8,7 +8,7 @@
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import { documentText, EMPTY, looseText, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { readRawJson } from "../../../runtime/base/util/json.ts";
-import { MAX_DETAILS } from "../../../runtime/transport/http/errors.ts";
+import { MAX_DETAILS } from "../../../runtime/transport/http_calls.ts";
 import { LONGEST, writeError } from "./errors.ts";
 
 /** Maximum number of requests in a batch. The requests of a batch run concurrently. */

@@ -15,9 +15,8 @@ import type { Node } from "../../../runtime/base/model/record/record.ts";
 import { TimerWheel } from "../../../runtime/base/util/timer_wheel.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
 import type { Transport } from "../../../runtime/transport/transport.ts";
-import { tlsFor } from "../../../runtime/transport/node_tls.ts";
-import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../../../runtime/transport/request_room.ts";
-import { LazyProtocol } from "../../../runtime/transport/lazy_protocol.ts";
+import { extraRoom, RequestRoom, SHARED_REQUESTS, tlsFor } from "../../../runtime/transport/driver.ts";
+import { LazyProtocol } from "./lazy_protocol.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { isPlainJsonPost, isServedByMucp } from "./request_match.ts";
 

@@ -16,7 +16,7 @@ import {
 } from "../../../runtime/base/model/errors.ts";
 import { neverConnected } from "../../../runtime/base/http/fetch.ts";
 import { WheelTimer } from "../../../runtime/base/util/timer_wheel.ts";
-import { headersRefusal, headTooLong } from "../../../runtime/transport/metadata_limit.ts";
+import { headersRefusal, headTooLong } from "../../../runtime/transport/driver.ts";
 import type { CallHandle, ReplySink, RequestHeader } from "../../../runtime/transport/transport.ts";
 import { BSON_RPC } from "./bson_rpc.ts";
 import { BSON_RPC_TYPE, BYTES_TYPE, JSON_TYPE, PROTOBUF_TYPE } from "./content_types.ts";

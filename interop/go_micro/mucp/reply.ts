@@ -7,7 +7,7 @@
 import { errorReason, type MuonError } from "../../../runtime/base/model/errors.ts";
 import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import { EMPTY, utf8 } from "../../../runtime/base/util/bytes.ts";
-import { headersRefusal } from "../../../runtime/transport/metadata_limit.ts";
+import { headersRefusal } from "../../../runtime/transport/driver.ts";
 import { JSON_TYPE } from "./content_types.ts";
 import type { Envelope, EnvelopedCall } from "./envelope.ts";
 import { writeError } from "./errors.ts";

@@ -3,7 +3,7 @@
  *
  * muon has its own codec for two reasons. Reflection, health checks and services with schemas then work without an
  * extra package. And for small messages, this codec needs a fraction of the CPU time of protobuf-es.
- * `interop/protobuf/binary_test.ts` compares the two.
+ * `interop/protobuf/internal/binary_test.ts` compares the two.
  *
  * @module
  */

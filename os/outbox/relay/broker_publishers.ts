@@ -12,7 +12,7 @@
 
 import type { Broker } from "../../../runtime/broker/broker.ts";
 import type { Routes } from "../../../runtime/broker/routes.ts";
-import { normalizedServerName } from "../../../runtime/events/broker_name.ts";
+import { normalizedServerName } from "../../../runtime/events/operator.ts";
 import type { BatchOutcome, OutboxEntry, OverdueEntries, SkippedBrokers } from "../outbox_store.ts";
 import { FAILURE_GRACE_PERIOD, RELAY_RETRY_PAUSE } from "./failing_topics.ts";
 import { PagePublisher, type PagePublisherDependencies, type PageResult } from "./page_publisher.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { HANDLED_RETENTION } from "../../../runtime/broker/old_letters.ts";
+import { HANDLED_RETENTION } from "../../../runtime/broker/rules.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { RelaySource } from "../outbox_store.ts";

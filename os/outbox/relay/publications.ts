@@ -8,19 +8,19 @@
  */
 
 import { type InSequence, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { OCCURRENCE_HEADER } from "../../../runtime/broker/event_identity.ts";
+import { OCCURRENCE_HEADER } from "../../../runtime/broker/rules.ts";
 import { externalBrokerOf } from "../../../runtime/broker/routes.ts";
 import { PROTOBUF } from "../../../runtime/codec/codec.ts";
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { timeToSend } from "../../../runtime/base/system/silence.ts";
-import { decodeEvent, metadataOf } from "../../../runtime/events/event_codec.ts";
-import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../../runtime/events/event_credentials.ts";
+import { decodeEvent, metadataOf } from "../../../runtime/events/preparation.ts";
+import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../../runtime/events/credentials.ts";
 import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
 import { MuonError, type Status } from "../../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/base/model/stored_format.ts";
 import type { Timer } from "../../../runtime/base/system/clock.ts";
-import { splitRecordFormat } from "../record_format.ts";
+import { splitRecordFormat } from "../internal/record_format.ts";
 import { INTERCEPTED_HEADER, type WaitingEvent } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. For large events, the time to transmit them is added. */

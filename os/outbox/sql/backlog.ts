@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/scheduled.ts";
+import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/rules.ts";
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { EventName } from "../outbox_entries.ts";
 import { type Backlog, BacklogCounter } from "../outbox_store.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { OutboxEntry, PageOptions } from "../outbox_store.ts";
 import {

@@ -5,12 +5,17 @@
  * @module
  */
 
-import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/scheduled.ts";
+import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/rules.ts";
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";
-import { ALIAS_OVERDUE_AFTER, BrokerAliases, type BrokerIdStore, type OwnBroker } from "../broker_aliases.ts";
+import {
+  ALIAS_OVERDUE_AFTER,
+  BrokerAliases,
+  type BrokerIdStore,
+  type OwnBroker,
+} from "../internal/broker_aliases.ts";
 import type { EventName } from "../outbox_entries.ts";
 import {
   type Backlog,

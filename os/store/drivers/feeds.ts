@@ -10,7 +10,7 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import { bucketOf } from "../kv.ts";
-import { WatchSession } from "../watches.ts";
+import { WatchSession } from "../internal/watches.ts";
 
 /**
  * Once a store has `bucket` feeds, each new feed covers a whole bucket. Once it has `store` feeds, a new feed covers

@@ -21,8 +21,8 @@ import {
 import { isNamespace } from "../../../runtime/base/system/namespace.ts";
 import { seeded } from "../../../runtime/base/system/random.ts";
 import { text, utf8 } from "../../../runtime/base/util/bytes.ts";
-import { matchesCondition, toDbValue } from "../memory_search.ts";
-import { compileQuery } from "../query.ts";
+import { matchesCondition, toDbValue } from "../internal/memory_search.ts";
+import { compileQuery } from "../internal/query.ts";
 import { rowLocationOf } from "./rows.ts";
 
 function generator(seed) {

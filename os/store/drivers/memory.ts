@@ -13,8 +13,8 @@ import { plainBytes } from "../../../runtime/base/util/bytes.ts";
 import { PushIterator } from "../../../runtime/base/util/push_iterator.ts";
 import { sharedBy } from "../../../runtime/base/util/shared.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../db.ts";
-import { searchEntries } from "../memory_search.ts";
-import { MemoryUniqueIndex } from "../memory_unique.ts";
+import { searchEntries } from "../internal/memory_search.ts";
+import { MemoryUniqueIndex } from "../internal/memory_unique.ts";
 import {
   byUtf8,
   type KvChange,
@@ -27,8 +27,8 @@ import {
   nextRevision,
 } from "../kv.ts";
 import { nameIn } from "../../../runtime/base/system/namespace.ts";
-import { endOfRange } from "../ranges.ts";
-import { SortedKeys } from "../sorted_keys.ts";
+import { endOfRange } from "../internal/ranges.ts";
+import { SortedKeys } from "../internal/sorted_keys.ts";
 
 interface StoredEntry {
   readonly entry: KvEntry;

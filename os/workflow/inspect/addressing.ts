@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import { readStarterAccount } from "../accounts.ts";
+import { readStarterAccount } from "../internal/accounts.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import { isAccountScopedId, publicId, storedId } from "../store/run_id.ts";

@@ -8,9 +8,9 @@
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { isUnavailable } from "../../store/kv.ts";
-import type { Engine } from "../engine.ts";
-import { WorkflowOperations } from "../operations.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { Engine } from "../internal/engine.ts";
+import { WorkflowOperations } from "../internal/operations.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { deleteRun } from "../store/deletion.ts";
 import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";

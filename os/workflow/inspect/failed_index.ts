@@ -6,7 +6,7 @@
  */
 
 import type { KvStep } from "../../store/kv.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import { runIndexValueOf, type StoredRunRecord } from "../store/run_record.ts";
 import { idOfKey } from "../store/keys.ts";
 import type { RunIndex } from "../store/run_index.ts";

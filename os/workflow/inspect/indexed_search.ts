@@ -5,7 +5,7 @@
  */
 
 import { byUtf8 } from "../../store/kv.ts";
-import type { Engine } from "../engine.ts";
+import type { Engine } from "../internal/engine.ts";
 import { decode } from "../replay/journal_entries.ts";
 import { decodeRunRecord, groupOfState, type StoredRunRecord } from "../store/run_record.ts";
 import {

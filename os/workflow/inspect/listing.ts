@@ -7,8 +7,8 @@
 import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import type { WorkflowBacklog } from "../../../runtime/base/model/workflow.ts";
 import type { KvEntry } from "../../store/kv.ts";
-import type { Engine } from "../engine.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { Engine } from "../internal/engine.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import {
   isMarkedAsEnded,
   isQueued,

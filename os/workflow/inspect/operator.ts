@@ -12,8 +12,8 @@ import {
   REREAD,
   type WorkflowInspector,
 } from "../../../runtime/base/model/workflow.ts";
-import { readStarterAccount } from "../accounts.ts";
-import type { Engine } from "../engine.ts";
+import { readStarterAccount } from "../internal/accounts.ts";
+import type { Engine } from "../internal/engine.ts";
 import { exportJournal } from "../replay/exported.ts";
 import { type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { stepAwaitingOperator } from "../retry/new_key.ts";

@@ -13,7 +13,7 @@ import { callAsOwner } from "../../shared/owner_call.ts";
 import { recordsOf, registeredNodesOf } from "../../shared/registered_nodes.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
-import { RUN_ID } from "../schemas.ts";
+import { RUN_ID } from "../internal/schemas.ts";
 import type { OperatorRequest, PauseAction } from "./messages.ts";
 import { sendPauseRequest } from "./pause_call.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import { DUE_INDEX_PREFIX, idOfKey, timeOfDueKey, WorkflowKeys, workflowOfDueKey } from "../store/keys.ts";
 import { RunStore } from "../store/run_store.ts";
 import { liveDueKeys } from "./live_keys.ts";

@@ -22,7 +22,7 @@ import {
 import { isKey } from "../../store/names.ts";
 import { LISTED_STATES } from "../flow.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
-import { RUN_ID } from "../schemas.ts";
+import { RUN_ID } from "../internal/schemas.ts";
 import {
   BULK_ACTIONS,
   MAX_CHANGED_RUNS,

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { STORED_RETRY } from "../../../runtime/broker/delivery_policy.ts";
-import { EVENT_TIMEOUT } from "../../../runtime/events/event_carrier.ts";
+import { STORED_RETRY } from "../../../runtime/broker/rules.ts";
+import { EVENT_TIMEOUT } from "../../../runtime/events/events.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { timeoutProblem } from "../../../runtime/base/model/definition.ts";
 import { valueText } from "../../../runtime/base/model/errors.ts";
 import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/base/model/policy.ts";
 import { MAX_DELAY } from "../../../runtime/base/system/clock.ts";
 import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
-import { RUN_ID } from "../schemas.ts";
+import { RUN_ID } from "../internal/schemas.ts";
 import { encodeValue, type SentKeys } from "./journal_entries.ts";
 
 /** A step, or the undo of a step. */

@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ChildRun } from "../flow.ts";
-import type { SiblingEngine } from "../dependencies.ts";
+import type { SiblingEngine } from "../internal/dependencies.ts";
 import { reasonFieldsOf } from "../replay/explanation.ts";
 import {
   decode,

@@ -5,7 +5,7 @@
  */
 
 import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import type { JournalEntry, JournalTaskEntry } from "../replay/journal_entries.ts";
 import { Replay } from "../replay/replay.ts";
 import { createMethodTickRunner } from "../run/method_ticks.ts";

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { retryDelay } from "../../../runtime/broker/delivery_policy.ts";
-import type { CallRepeater } from "../../../runtime/client/client_core.ts";
-import { ACCOUNT, CARRIED_ACCOUNT, decodeAccount } from "../../../runtime/events/event_credentials.ts";
+import { retryDelay } from "../../../runtime/broker/rules.ts";
+import type { CallRepeater } from "../../../runtime/client/client.ts";
+import { ACCOUNT, CARRIED_ACCOUNT, decodeAccount } from "../../../runtime/events/credentials.ts";
 import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
 import { isOfCall, MuonError, type Status, valueText } from "../../../runtime/base/model/errors.ts";
@@ -16,7 +16,7 @@ import { hasUnknownOutcome } from "../../../runtime/base/model/own_errors.ts";
 import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import type { SpanEnd } from "../../../runtime/base/model/span.ts";
 import { isSampled, TRACEPARENT } from "../../../runtime/base/model/trace.ts";
-import { joinSpan } from "../../../runtime/server/call_span.ts";
+import { joinSpan } from "../../../runtime/server/server.ts";
 import { unwrapAbort } from "../../../runtime/base/log/causes.ts";
 import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
@@ -24,7 +24,7 @@ import { digest } from "../../responses/digest.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { MAX_TTL } from "../../store/kv.ts";
 import { type HasStepKey, STEP_KEY_PROPERTY } from "../client.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import type { ReportsProgress } from "../progress.ts";
 import {
   decode,

@@ -8,9 +8,9 @@
 import { MuonError, valueText } from "../../../runtime/base/model/errors.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
-import { accountOfStartEntry } from "../accounts.ts";
+import { accountOfStartEntry } from "../internal/accounts.ts";
 import type { ChildRun } from "../flow.ts";
-import { type EngineDependencies, onFaultOf } from "../dependencies.ts";
+import { type EngineDependencies, onFaultOf } from "../internal/dependencies.ts";
 import {
   decode,
   encodeError,
@@ -21,8 +21,8 @@ import {
   WORKFLOW_ERROR_ID,
 } from "../replay/journal_entries.ts";
 import { type ChildCall, taskLabelOf } from "../replay/tasks.ts";
-import { canceledError, readRunEnd } from "../result.ts";
-import { type CheckedInput, checkRunInput, prepareNewRun } from "../new_run.ts";
+import { canceledError, readRunEnd } from "../internal/result.ts";
+import { type CheckedInput, checkRunInput, prepareNewRun } from "../internal/new_run.ts";
 import { deleteRun } from "../store/deletion.ts";
 import type { ChildNotification, ParentRunRef, RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import { withNotice } from "../store/notices.ts";

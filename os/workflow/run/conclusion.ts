@@ -9,7 +9,7 @@ import type { ServiceDefinition } from "../../../runtime/base/model/definition.t
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { validate } from "../../../runtime/base/schema/schema.ts";
-import { asReply } from "../../../runtime/server/reply_error.ts";
+import { asReply } from "../../../runtime/server/server.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { explainError } from "../replay/explanation.ts";
 import { encodeError, encodeValue, reasonTextOf } from "../replay/journal_entries.ts";

@@ -9,7 +9,7 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { captureContext } from "../../../runtime/base/system/async_context.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import { onFaultOf, requiresDeliberateErrors } from "../dependencies.ts";
+import { onFaultOf, requiresDeliberateErrors } from "../internal/dependencies.ts";
 import {
   decode,
   type JournalEntry,

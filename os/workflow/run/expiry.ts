@@ -8,7 +8,7 @@
 import { captureContext, type RunInContext } from "../../../runtime/base/system/async_context.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import { deleteRun, prepareDeletionCommit } from "../store/deletion.ts";
 import { isMarkedAsEnded, toDueTime, versionOfIndexValue } from "../store/run_record.ts";
 import { idOfKey, timeOfDueKey } from "../store/keys.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { Logger } from "../../../runtime/base/log/log.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import type { ReplayOptions } from "../replay/replay.ts";
 
 /**

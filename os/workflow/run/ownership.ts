@@ -10,7 +10,7 @@ import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { hasAt } from "../../../runtime/base/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { isRetryable } from "../../store/retries.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import { encode, type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { leaseDurationOf, type RunRecord, type StoredRunRecord } from "../store/run_record.ts";
 import { parentNotificationSteps } from "../store/notices.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { CallLog } from "../../../runtime/server/call_log.ts";
+import { CallLog } from "../../../runtime/server/server.ts";
 import { attachUnloggedError } from "../../../runtime/base/log/error_reports.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { toLoggableError } from "../replay/journal_entries.ts";

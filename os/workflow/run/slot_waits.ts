@@ -5,7 +5,7 @@
  */
 
 import type { Timer } from "../../../runtime/base/system/clock.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import { DueRunScanner } from "./due_runs.ts";
 import type { RunSlots } from "./slots.ts";
 

@@ -6,7 +6,7 @@
 
 import { captureContext, type RunInContext } from "../../../runtime/base/system/async_context.ts";
 import { sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
-import { wakeParent } from "../dependencies.ts";
+import { wakeParent } from "../internal/dependencies.ts";
 import {
   leaseDurationOf,
   MAX_TAKEOVERS,

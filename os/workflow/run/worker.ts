@@ -14,7 +14,7 @@ import {
 } from "../../../runtime/base/system/poll_tick.ts";
 import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
 import { bucketOf } from "../../store/kv.ts";
-import type { EngineDependencies } from "../dependencies.ts";
+import type { EngineDependencies } from "../internal/dependencies.ts";
 import { RunIndex } from "../store/run_index.ts";
 import { DueRunScanner } from "./due_runs.ts";
 import { SlotWaitMonitor } from "./slot_waits.ts";

@@ -13,7 +13,7 @@ import { savesStatements, timeUntilPollTick } from "../../../runtime/base/system
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { byUtf8, isUnavailable, type KvEntry, type KvStep } from "../../store/kv.ts";
-import type { RecentWrites } from "../../store/written_since.ts";
+import type { RecentWrites } from "../../store/driver.ts";
 import { decode, encode } from "../replay/journal_entries.ts";
 import { decodeRunRecord, groupOfState, runIndexValueOf, type StoredRunRecord } from "./run_record.ts";
 import { idOfKey, indexRankOf, RUN_INDEX_GROUPS, type RunIndexGroup } from "./keys.ts";

@@ -8,7 +8,7 @@
 import { textOf } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 import { lineOf, type LogArguments, mergeFields, namedError } from "./log_fields.ts";
-import type { LogLine } from "./log_guard.ts";
+import type { LogLine } from "./internal/log_guard.ts";
 import { asOwnLogger, LOG_LEVELS, type LogFields, type Logger, marked, writes } from "./logger.ts";
 import { redactFields } from "./redact.ts";
 

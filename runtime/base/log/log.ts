@@ -8,7 +8,7 @@ import { isError, messageOf, textOf } from "../model/errors.ts";
 import { isoTime } from "../util/iso_time.ts";
 import { checkOptionNames } from "../util/unknown_options.ts";
 import { lineOf, type LogArguments, mergeFields } from "./log_fields.ts";
-import { guardLogger, type LogLine } from "./log_guard.ts";
+import { guardLogger, type LogLine } from "./internal/log_guard.ts";
 import {
   LOG_LEVELS,
   type LogFields,
@@ -32,7 +32,7 @@ import {
 } from "./redact.ts";
 import { StartError } from "../system/start_error.ts";
 
-export { guardLogger, type LogLine } from "./log_guard.ts";
+export { guardLogger, type LogLine } from "./internal/log_guard.ts";
 export {
   LOG_FORMATS,
   LOG_LEVELS,

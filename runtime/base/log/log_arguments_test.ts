@@ -4,7 +4,7 @@ import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { edgeLogger } from "../../../edge/core/log.ts";
 import { ErrorReports } from "./error_reports.ts";
 import { jsonLine, jsonLogger, lineLogger, loggerFor, machineLogger, redactFields, SILENT } from "./log.ts";
-import { logTapeLogger } from "./log_tape.ts";
+import { logTapeLogger } from "./internal/log_tape.ts";
 
 const system = createVirtualSystem();
 

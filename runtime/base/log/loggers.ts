@@ -23,4 +23,4 @@ export {
   redactFields,
   SILENT,
 } from "./log.ts";
-export { type LogTapeLogger, logTapeLogger } from "./log_tape.ts";
+export { type LogTapeLogger, logTapeLogger } from "./internal/log_tape.ts";

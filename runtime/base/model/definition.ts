@@ -115,7 +115,7 @@ export function isDebug(endpoint: string): boolean {
   return endpoint.startsWith(`${RESERVED_HANDLER}.`);
 }
 
-export { endpointOf, handlerOf, pascalCase } from "./names.ts";
+export { endpointOf, handlerOf, pascalCase } from "./internal/names.ts";
 
 const SERVICE_NAME = /^[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?$/;
 const HANDLER_NAME = /^[A-Za-z_][A-Za-z0-9_]*$/;

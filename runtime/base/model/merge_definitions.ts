@@ -7,7 +7,7 @@
 
 import type { ServiceDefinition } from "./definition.ts";
 import { findWorkflow, storedNameOf } from "./job.ts";
-import { qualifiedMember } from "./names.ts";
+import { qualifiedMember } from "./internal/names.ts";
 
 /**
  * Checks that a process can serve a definition in addition to the definitions that it already serves.

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeValue } from "../../transport/header_values.ts";
+import { decodeValue } from "../../transport/internal/header_values.ts";
 import { Metadata } from "./metadata.ts";
 import { encodeEventId, lastEventIdOf } from "./resume.ts";
 

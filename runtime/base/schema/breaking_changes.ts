@@ -14,7 +14,7 @@ import {
   SchemaComparison,
   type SchemaDifference,
   withPathPrefix,
-} from "./schema_comparison.ts";
+} from "./internal/schema_comparison.ts";
 
 /** Description of a service, such as a response of `Debug.Describe`. */
 export interface DescribedService {

@@ -9,13 +9,13 @@
 import type { WorkflowDescription } from "../model/workflow.ts";
 import { isDescribed } from "./breaking_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
-import { rewriteWarningsOf } from "./rewrite_warnings.ts";
+import { rewriteWarningsOf } from "./internal/rewrite_warnings.ts";
 import {
   type JsonSchemaObject,
   SchemaComparison,
   type SchemaDifference,
   withPathPrefix,
-} from "./schema_comparison.ts";
+} from "./internal/schema_comparison.ts";
 
 /** The parts of a response of `Debug.Describe` that are about stored data. */
 export interface DescribedData {

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { describeService } from "../../server/describe_service.ts";
+import { describeService } from "../../server/internal/describe_service.ts";
 import { dataChanges, type DescribedData } from "./data_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
 import type { AnySchema } from "./schema.ts";
-import { storedSchema } from "./stored_schema.ts";
+import { storedSchema } from "../../server/internal/stored_schema.ts";
 
 const Old = z.object({ account: z.string() });
 const Stricter = Old.extend({ currency: z.string() });

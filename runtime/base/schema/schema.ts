@@ -7,10 +7,10 @@
 import { messageOf, MuonError, textOf } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 import { isPromise } from "../util/async.ts";
-import { messageWithoutSecret } from "./issue_messages.ts";
+import { messageWithoutSecret } from "./internal/issue_messages.ts";
 import { MAX_ISSUES, runBounded } from "./large_values.ts";
 import { runSchema } from "./rejections.ts";
-import { markingChecks } from "./text_checks.ts";
+import { markingChecks } from "./internal/text_checks.ts";
 
 /**
  * The interface of {@link https://standardschema.dev | Standard Schema} v1, copied as the standard suggests. zod,

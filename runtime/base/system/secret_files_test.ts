@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { savedForms } from "../../../tests/support/saved_forms.ts";
-import { readPem } from "../../config/config_file.ts";
+import { readPem } from "../../config/internal/config_file.ts";
 import { readNamedFile } from "./secret_files.ts";
 
 const PEM = "Café\n-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";

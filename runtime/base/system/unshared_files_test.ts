@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, system } from "../../../mod.ts";
 import { kv, lock, table } from "../../../os/mod.ts";
-import { createMemoryRegistry } from "../../registry/memory.ts";
+import { createMemoryRegistry } from "../../registry/memory/memory.ts";
 import { hasUnsharedFiles } from "./unshared_files.ts";
 
 const POD = { KUBERNETES_SERVICE_HOST: "127.0.0.1" };

@@ -20,13 +20,13 @@ import type {
   SubscribeOptions,
   Subscription,
 } from "../broker.ts";
-import { MemoryDeadLetters } from "../dead_letters.ts";
+import { MemoryDeadLetters } from "../internal/dead_letters.ts";
 import {
   checkSubscribe,
   type DeliveryPolicy,
   deliveryPolicyOf,
   INBOX_ABILITIES,
-} from "../delivery_policy.ts";
+} from "../internal/delivery_policy.ts";
 import { Inbox } from "../inbox.ts";
 import { Lease } from "./lease.ts";
 import { HttpPublisher, type HttpPublisherOptions } from "./publisher.ts";

@@ -14,7 +14,7 @@ import type { Logger } from "../../base/log/log.ts";
 import type { System } from "../../base/system/platform.ts";
 import { pathOfUrl } from "../../base/http/request_path.ts";
 import type { Inbox } from "../inbox.ts";
-import { decodeMessage } from "../envelope.ts";
+import { decodeMessage } from "../internal/envelope.ts";
 import { deliveryLimit, idOf } from "./wire.ts";
 
 /** Status 204, which has no body. Reading even the empty body of a 200 would slow down publishers on Deno. */

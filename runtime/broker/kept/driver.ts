@@ -7,12 +7,12 @@
 
 import { MuonError } from "../../base/model/errors.ts";
 import { type Clock, sleep } from "../../base/system/clock.ts";
-import { BROKER_ABILITIES } from "../abilities.ts";
+import { BROKER_ABILITIES } from "../internal/abilities.ts";
 import type { Message } from "../broker.ts";
-import type { MemoryDeadLetters } from "../dead_letters.ts";
+import type { MemoryDeadLetters } from "../internal/dead_letters.ts";
 import type { JoinOptions, QueueDriver } from "../driver.ts";
-import type { InternalMember, Reserved } from "../member.ts";
-import { RetryShare } from "../retry_share.ts";
+import type { InternalMember, Reserved } from "../internal/member.ts";
+import { RetryShare } from "../internal/retry_share.ts";
 import { KeptEvents } from "./events.ts";
 import { type MemoryQueueEntry, StoredMemoryQueue } from "./queue.ts";
 

@@ -7,8 +7,8 @@
 import { MuonError } from "../../base/model/errors.ts";
 import type { Clock } from "../../base/system/clock.ts";
 import type { Message, QueueState, ReadFrom, StoredMessage } from "../broker.ts";
-import { ChangeNotifier } from "../changes.ts";
-import { checkSequencePosition } from "../position.ts";
+import { ChangeNotifier } from "../internal/changes.ts";
+import { checkSequencePosition } from "../internal/position.ts";
 import { MAX_CHANGE_WAIT, type StoredMemoryQueue } from "./queue.ts";
 
 /** Maximum size of a topic's history, in bytes. The limit does not apply to the messages in the topic's queues. */

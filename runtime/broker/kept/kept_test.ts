@@ -6,7 +6,7 @@ import { type BrokerSuite, messageOf, testBroker } from "../../../testing/confor
 import { seeded, VirtualClock } from "../../../testing.ts";
 import { testRetryShare } from "../../../tests/support/retry_share.ts";
 import type { Broker, Delivery, ReadFrom } from "../broker.ts";
-import { createMemoryBroker, type MemoryBroker, MemoryBus } from "../memory.ts";
+import { createMemoryBroker, type MemoryBroker, MemoryBus } from "../memory/memory.ts";
 import { eventKeeping } from "./driver.ts";
 
 function brokerOf(clock: VirtualClock, bus = new MemoryBus()): MemoryBroker {

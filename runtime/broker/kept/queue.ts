@@ -7,10 +7,10 @@
 import type { Clock } from "../../base/system/clock.ts";
 import { type HeapTimer, TimerHeap } from "../../base/util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
-import { ChangeNotifier } from "../changes.ts";
-import { countToReachBytes, PAGE_BYTES } from "../pages.ts";
+import { ChangeNotifier } from "../internal/changes.ts";
+import { countToReachBytes, PAGE_BYTES } from "../internal/pages.ts";
 import { type WaitingMessage, waitingStateOf } from "../queue_control.ts";
-import type { RetryShare } from "../retry_share.ts";
+import type { RetryShare } from "../internal/retry_share.ts";
 
 /**
  * The longest delay that a timer accepts, in ms. It serves as the maximum wait, because in memory no change

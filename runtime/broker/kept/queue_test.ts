@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../../testing.ts";
-import { RetryShare } from "../retry_share.ts";
+import { RetryShare } from "../internal/retry_share.ts";
 import { StoredMemoryQueue } from "./queue.ts";
 
 function queueWith(ids, clock) {

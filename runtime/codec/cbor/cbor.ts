@@ -16,7 +16,7 @@ import { decodePlain, NOT_PLAIN } from "./plain_reader.ts";
 import { encodePlain } from "./plain_writer.ts";
 import { readCbor } from "./reader.ts";
 import type { Codec, Marshal } from "../codec.ts";
-import { checkMaxDepth } from "../limits.ts";
+import { checkMaxDepth } from "../internal/limits.ts";
 
 /** Options of {@link cbor}. */
 export interface CborOptions {

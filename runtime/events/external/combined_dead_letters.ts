@@ -4,7 +4,7 @@
  * @module
  */
 
-import { normalizedServerName } from "../broker_name.ts";
+import { normalizedServerName } from "../internal/broker_name.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import type { Broker, DeadLetter, DeadLetters, QueueState } from "../../broker/broker.ts";
 import { ExternalBroker } from "./external_broker.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isCredential } from "../event_credentials.ts";
+import { isCredential } from "../credentials.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import type { Clock } from "../../base/system/clock.ts";
 import { untilAborted } from "../../base/util/async.ts";
@@ -21,7 +21,7 @@ import type {
   SubscribeOptions,
   Subscription,
 } from "../../broker/broker.ts";
-import { isTrustedHeader, TIME_HEADER, withoutHeaders } from "../../broker/headers.ts";
+import { isTrustedHeader, TIME_HEADER, withoutHeaders } from "../../broker/rules.ts";
 import type { QueueControl } from "../../broker/queue_control.ts";
 import type { ExternalQueueState } from "../../broker/routes.ts";
 import type { Destination } from "./table.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { normalizedServerName } from "../broker_name.ts";
+import { normalizedServerName } from "../internal/broker_name.ts";
 import type { Broker, QueueState } from "../../broker/broker.ts";
 import type { LeftoverEvents } from "../../broker/routes.ts";
 import type { Logger } from "../../base/log/log.ts";

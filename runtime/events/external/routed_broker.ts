@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../../base/system/clock.ts";
-import { BROKER_ABILITIES } from "../../broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../broker/rules.ts";
 import type { Broker } from "../../broker/broker.ts";
 import { ROUTES, type Routes } from "../../broker/routes.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";

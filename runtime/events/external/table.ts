@@ -6,7 +6,7 @@
 
 import { checkTopicName, isPattern } from "../../base/model/definition.ts";
 import { splitUrl } from "../../plugin/plugin.ts";
-import { patternCovers, patternsOverlap } from "../../broker/patterns.ts";
+import { patternCovers, patternsOverlap } from "../../broker/rules.ts";
 
 /** The kinds of broker that can carry external topics. */
 const SUPPORTED_BROKERS: readonly string[] = ["kafka", "rabbitmq", "jetstream", "nats"];

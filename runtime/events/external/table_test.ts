@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { given, parseValue } from "../../config/flag_values.ts";
+import { given, parseValue } from "../../config/internal/flag_values.ts";
 import { seeded } from "../../base/system/random.ts";
 import { TopicTable } from "./table.ts";
 

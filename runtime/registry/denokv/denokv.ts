@@ -9,7 +9,7 @@ import { concat } from "../../base/util/bytes.ts";
 import { SILENT } from "../../base/log/log.ts";
 import type { DenoKvEntry, DenoKvKey } from "../../base/system/kv_store.ts";
 import { checkOptionNames } from "../../base/util/unknown_options.ts";
-import { createPolledRegistry } from "../polled.ts";
+import { createPolledRegistry } from "../internal/polled.ts";
 import type { Registry } from "../registry.ts";
 import { groupOfName } from "../stored/format.ts";
 import type { RecordStore, StoredValue } from "../stored/record_store.ts";

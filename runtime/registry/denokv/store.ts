@@ -8,7 +8,7 @@ import type { DenoKvEntry, DenoKvStore } from "../../base/system/kv_store.ts";
 import { type Logger, SILENT } from "../../base/log/log.ts";
 import { redactCredentials } from "../../base/log/redact.ts";
 import type { Inodes, System } from "../../base/system/platform.ts";
-import { PrivateDirectory } from "../private_directory.ts";
+import { PrivateDirectory } from "../internal/private_directory.ts";
 import type { StoredValue } from "../stored/record_store.ts";
 import { KvAccess, type KvAccessOptions } from "./access.ts";
 

@@ -9,7 +9,11 @@ import type { Clock } from "../../base/system/clock.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import type { Logger } from "../../base/log/log.ts";
 import type { FileInfo } from "../../base/system/platform.ts";
-import { MOVE_REGISTRY, PrivateDirectory, type PrivateDirectoryOptions } from "../private_directory.ts";
+import {
+  MOVE_REGISTRY,
+  PrivateDirectory,
+  type PrivateDirectoryOptions,
+} from "../internal/private_directory.ts";
 import { groupOfName, MAX_RECORD } from "../stored/format.ts";
 import type { RecordStore, StoredValue } from "../stored/record_store.ts";
 import { Sweeper } from "./sweeper.ts";

@@ -8,7 +8,7 @@ import { MuonError } from "../../base/model/errors.ts";
 import { type Logger, SILENT } from "../../base/log/log.ts";
 import type { System } from "../../base/system/platform.ts";
 import { checkOptionNames } from "../../base/util/unknown_options.ts";
-import { createPolledRegistry } from "../polled.ts";
+import { createPolledRegistry } from "../internal/polled.ts";
 import type { Registry } from "../registry.ts";
 import { StoredRecords } from "../stored/stored.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";

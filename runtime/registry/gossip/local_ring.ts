@@ -10,7 +10,7 @@ import type { Logger } from "../../base/log/log.ts";
 import type { PeerAddress } from "../../base/system/peers.ts";
 import type { Files, System } from "../../base/system/platform.ts";
 import { EMPTY } from "../../base/util/bytes.ts";
-import { PrivateDirectory } from "../private_directory.ts";
+import { PrivateDirectory } from "../internal/private_directory.ts";
 import { nameIn } from "../../base/system/namespace.ts";
 import type { SeedSource } from "./seeds.ts";
 

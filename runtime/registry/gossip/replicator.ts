@@ -14,7 +14,7 @@ import type { ServiceRecord } from "../../base/model/record/record.ts";
 import type { Clock } from "../../base/system/clock.ts";
 import type { PeerAddress } from "../../base/system/peers.ts";
 import type { Random } from "../../base/system/random.ts";
-import { keyOf } from "../registration.ts";
+import { keyOf } from "../internal/registration.ts";
 import { type Catalogue, RECORD_LIMITS } from "./catalogue.ts";
 import {
   decodeRecordMessage,

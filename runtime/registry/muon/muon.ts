@@ -11,7 +11,7 @@ import { MuonError } from "../../base/model/errors.ts";
 import type { ServiceRecord } from "../../base/model/record/record.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { checkOptionNames } from "../../base/util/unknown_options.ts";
-import { createPolledRegistry, type PolledBackend } from "../polled.ts";
+import { createPolledRegistry, type PolledBackend } from "../internal/polled.ts";
 import type { Registry } from "../registry.ts";
 import { CHANNEL } from "./channel.ts";
 import { DiscoveryServers, type ServerOptions } from "./servers.ts";

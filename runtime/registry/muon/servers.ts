@@ -15,7 +15,7 @@ import { TokenSource } from "../../base/system/token_source.ts";
 import { untilAborted } from "../../base/util/async.ts";
 import { readBody } from "../../base/http/body.ts";
 import { text, toBase64, utf8 } from "../../base/util/bytes.ts";
-import { Ending } from "../../base/util/ending.ts";
+import { Ending } from "../internal/ending.ts";
 import type { Channel } from "./channel.ts";
 import { DISCOVERY_SERVICE } from "./snapshot.ts";
 

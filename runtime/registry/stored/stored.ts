@@ -15,8 +15,8 @@ import {
   sameRecord,
   type ServiceRecord,
 } from "../../base/model/record/record.ts";
-import type { PolledBackend } from "../polled.ts";
-import { SHARED_ID } from "../registration.ts";
+import type { PolledBackend } from "../internal/polled.ts";
+import { SHARED_ID } from "../internal/registration.ts";
 import type { ExpiredRecords } from "../registry.ts";
 import {
   decodeEndpoints,

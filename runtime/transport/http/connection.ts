@@ -10,11 +10,11 @@ import { errorReason, MuonError, type Where, withReason } from "../../base/model
 import { neverConnected, whyFetchFailed } from "../../base/http/fetch.ts";
 import type { Peer } from "../../base/http/host.ts";
 import type { Limits } from "../../base/model/policy.ts";
-import { headersRefusal } from "../metadata_limit.ts";
+import { headersRefusal } from "../internal/metadata_limit.ts";
 import { LazyPromise } from "../../base/util/lazy_promise.ts";
-import type { RequestRoom } from "../request_room.ts";
+import type { RequestRoom } from "../internal/request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
-import { SilentTimeouts } from "../silent_timeouts.ts";
+import { SilentTimeouts } from "../internal/silent_timeouts.ts";
 import { untilAborted } from "../../base/util/async.ts";
 import { ERROR_BODY, errorOfBody, unprocessed } from "./errors.ts";
 import { NAMESPACES, writeMetadata } from "./headers.ts";

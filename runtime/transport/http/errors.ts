@@ -29,8 +29,8 @@ import {
   withReceivedReason,
 } from "../../base/model/errors.ts";
 import { readJson, readRawJson } from "../../base/util/json.ts";
-import { detailJson, MAX_ID, MUON_ERROR, readErrorFields, statusOfHttp } from "../error_fields.ts";
-import { asMessage, asPartialMessage } from "../protobuf_details.ts";
+import { detailJson, MAX_ID, MUON_ERROR, readErrorFields, statusOfHttp } from "../internal/error_fields.ts";
+import { asMessage, asPartialMessage } from "../internal/protobuf_details.ts";
 
 /** Limits for reading the body of an error. */
 export const ERROR_BODY: Reading = { limit: 1_048_576, what: "output", id: "muon.http" };

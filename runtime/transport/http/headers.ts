@@ -4,7 +4,7 @@
  * @module
  */
 
-import { decodeValue, encodeValue } from "../header_values.ts";
+import { decodeValue, encodeValue } from "../internal/header_values.ts";
 import { MuonError, type ResponseMetadata, withReason } from "../../base/model/errors.ts";
 import type { BareHeaders } from "../../base/http/host.ts";
 import {
@@ -15,7 +15,7 @@ import {
   SET_COOKIE,
 } from "../../base/model/metadata.ts";
 import { isTrace, TRACEPARENT } from "../../base/model/trace.ts";
-import { countedBytes } from "../metadata_limit.ts";
+import { countedBytes } from "../internal/metadata_limit.ts";
 import { unprocessed } from "./errors.ts";
 
 /**

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { codecName, contentTypeOfCodec } from "../header_values.ts";
+import { codecName, contentTypeOfCodec } from "../internal/header_values.ts";
 import { CONNECT_STREAM, GRPC_WEB, type StreamProtocol } from "./stream_protocol.ts";
 
 /** A parsed `Content-Type` header. */

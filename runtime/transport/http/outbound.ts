@@ -10,7 +10,7 @@ import { MuonError, type Where, withMetadata } from "../../base/model/errors.ts"
 import type { Limits } from "../../base/model/policy.ts";
 import type { RequestHeader } from "../transport.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
-import { headTooLong } from "../metadata_limit.ts";
+import { headTooLong } from "../internal/metadata_limit.ts";
 import { answerMetadata, isGzip } from "./headers.ts";
 import { mediaType } from "./media_type.ts";
 import type { HttpRequest, KnownServer } from "./request.ts";

@@ -7,7 +7,7 @@
 
 import { fromBase64Url, toBase64Url, utf8 } from "../../base/util/bytes.ts";
 import { MuonError, withReason } from "../../base/model/errors.ts";
-import { codecName, contentTypeOfCodec } from "../header_values.ts";
+import { codecName, contentTypeOfCodec } from "../internal/header_values.ts";
 import { isGzip } from "./headers.ts";
 
 /** The input of a GET request. */

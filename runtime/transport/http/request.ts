@@ -5,7 +5,7 @@
  */
 
 import { gzip } from "../../base/util/compression.ts";
-import { formatTimeout } from "../grpc_wire.ts";
+import { formatTimeout } from "../internal/grpc_wire.ts";
 import type { RequestHeader } from "../transport.ts";
 import { COMPRESSED, envelope } from "./envelope.ts";
 import { writeMetadata } from "./headers.ts";

@@ -9,8 +9,8 @@ import { Metadata, NEXT_COOKIE, SET_COOKIE } from "../../base/model/metadata.ts"
 import { exposeHeaders } from "../../base/http/cors.ts";
 import type { BareAnswer } from "../../base/http/host.ts";
 import { headerList } from "../../base/http/response.ts";
-import { MUON_ERROR, writeErrorFields } from "../error_fields.ts";
-import { encodeValue } from "../header_values.ts";
+import { MUON_ERROR, writeErrorFields } from "../internal/error_fields.ts";
+import { encodeValue } from "../internal/header_values.ts";
 import { errorJson, httpStatusOf, PLAIN_TEXT_ERRORS } from "./errors.ts";
 import { writeTrailer } from "./headers.ts";
 import type { AnswerForm } from "./response_form.ts";

@@ -17,7 +17,7 @@ import { TRACEPARENT } from "../../base/model/trace.ts";
 import { pathOfUrl } from "../../base/http/request_path.ts";
 import { STOPPED } from "../muon_v1/errors.ts";
 import type { CallHandler, RequestHeader, ServedProtocol } from "../transport.ts";
-import { parseTimeout } from "../grpc_wire.ts";
+import { parseTimeout } from "../internal/grpc_wire.ts";
 import { unprocessed } from "./errors.ts";
 import { CallHeaders, isGzip, timeoutOf } from "./headers.ts";
 import { envelopedType, plainType } from "./media_type.ts";

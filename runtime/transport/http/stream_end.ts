@@ -8,9 +8,9 @@ import { MuonError, type Where } from "../../base/model/errors.ts";
 import { isKey, isValue, Metadata } from "../../base/model/metadata.ts";
 import { looseText, text } from "../../base/util/bytes.ts";
 import { readJson } from "../../base/util/json.ts";
-import { MUON_ERROR } from "../error_fields.ts";
-import { type HeaderFields, readMetadata, readStatus } from "../grpc_wire.ts";
-import { decodeValue } from "../header_values.ts";
+import { MUON_ERROR } from "../internal/error_fields.ts";
+import { type HeaderFields, readMetadata, readStatus } from "../internal/grpc_wire.ts";
+import { decodeValue } from "../internal/header_values.ts";
 import { errorFieldsOf, errorOf } from "./errors.ts";
 import { GRPC_WEB, type StreamEnd, type StreamProtocol } from "./stream_protocol.ts";
 

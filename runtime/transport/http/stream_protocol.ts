@@ -9,9 +9,9 @@
 import type { MuonError } from "../../base/model/errors.ts";
 import type { Metadata } from "../../base/model/metadata.ts";
 import { utf8 } from "../../base/util/bytes.ts";
-import { MUON_ERROR, writeErrorFields } from "../error_fields.ts";
-import { metadataFields, reservedKeyError, statusFields } from "../grpc_wire.ts";
-import { encodeValue } from "../header_values.ts";
+import { MUON_ERROR, writeErrorFields } from "../internal/error_fields.ts";
+import { metadataFields, reservedKeyError, statusFields } from "../internal/grpc_wire.ts";
+import { encodeValue } from "../internal/header_values.ts";
 import { errorJson, MAX_DETAILS } from "./errors.ts";
 
 /** How a response ended. */

@@ -8,7 +8,7 @@ import { CONNECT_STREAM, GRPC_WEB, trailerRecord } from "./stream_protocol.ts";
 import { envelope, EnvelopeReader, EnvelopeWriter, NOTHING } from "./envelope.ts";
 import { ERROR_BODY, errorBody, errorOfBody, httpStatus, httpStatusOf } from "./errors.ts";
 import { accepts, answerMetadata, CallHeaders, timeoutOf, writeMetadata, writeTrailer } from "./headers.ts";
-import { decodeValue, encodeValue } from "../header_values.ts";
+import { decodeValue, encodeValue } from "../internal/header_values.ts";
 import { mediaType } from "./media_type.ts";
 import { errorResponse, webResponse } from "./responses.ts";
 import { pathOf, routeOf } from "./paths.ts";

@@ -15,7 +15,7 @@ import {
   type Where,
 } from "../../base/model/errors.ts";
 import { readJson, writeJson } from "../../base/util/json.ts";
-import { detailsFromJson, detailsToJson } from "../error_fields.ts";
+import { detailsFromJson, detailsToJson } from "../internal/error_fields.ts";
 import { LIMITS } from "../../base/model/policy.ts";
 import { FLOOR, type WireOptions } from "./limits.ts";
 import { ProtocolError, Reader } from "./reader.ts";

@@ -9,7 +9,7 @@ import { EMPTY, hasAt } from "../../base/util/bytes.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import { isKey, isValue, Metadata } from "../../base/model/metadata.ts";
 import type { RequestHeader } from "../transport.ts";
-import { tooManyEntries, tooMuchMetadata } from "../metadata_limit.ts";
+import { tooManyEntries, tooMuchMetadata } from "../internal/metadata_limit.ts";
 import { MAX_ENTRIES, MAX_NAME, type WireOptions } from "./limits.ts";
 import { ProtocolError, type Reader } from "./reader.ts";
 import { isTokenCommand, TokensIn, TokensOut } from "./token_table.ts";

@@ -7,7 +7,7 @@
 import { MuonError, withReceivedReason } from "../../base/model/errors.ts";
 import { Metadata } from "../../base/model/metadata.ts";
 import { readTrace, TRACE_BYTES, TRACEPARENT } from "../../base/model/trace.ts";
-import { tooMuchMetadata } from "../metadata_limit.ts";
+import { tooMuchMetadata } from "../internal/metadata_limit.ts";
 import type { Outgoing } from "./client_calls.ts";
 import type { Outbound } from "./client_stream.ts";
 import { tooLarge, tooMany, unrun } from "./errors.ts";

@@ -10,7 +10,7 @@ import type { Node } from "../../base/model/record/record.ts";
 import type { Clock } from "../../base/system/clock.ts";
 import { neverConnected } from "../../base/http/fetch.ts";
 import type { Peer } from "../../base/http/host.ts";
-import { headersRefusal } from "../metadata_limit.ts";
+import { headersRefusal } from "../internal/metadata_limit.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { untilAborted } from "../../base/util/async.ts";
 import { OutboundCall, type OutboundHost } from "./outbound.ts";

@@ -16,7 +16,7 @@ import {
 import { Metadata, type MetadataInit } from "../../base/model/metadata.ts";
 import { LIMITS } from "../../base/model/policy.ts";
 import { readJson, writeJson } from "../../base/util/json.ts";
-import { detailsFromJson, detailsToJson } from "../error_fields.ts";
+import { detailsFromJson, detailsToJson } from "../internal/error_fields.ts";
 
 /** Maximum length of an error's message that is sent, in characters. */
 const MAX_MESSAGE_LENGTH = 65_536;

@@ -12,7 +12,7 @@ import type { Peer } from "../../base/http/host.ts";
 import { iterateUntil, single } from "../../base/util/async.ts";
 import { tooLarge } from "../../base/http/body.ts";
 import { isBytes, plainBytes } from "../../base/util/bytes.ts";
-import { headersRefusal } from "../metadata_limit.ts";
+import { headersRefusal } from "../internal/metadata_limit.ts";
 import { rejected } from "../../base/util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
 import { MessageQueue } from "./messages.ts";

@@ -6,7 +6,7 @@
 
 import { type Limits, limitsOf } from "../../base/model/policy.ts";
 import type { System } from "../../base/system/platform.ts";
-import { speaksOf } from "../speaks.ts";
+import { speaksOf } from "../internal/speaks.ts";
 import type { Transport } from "../transport.ts";
 import { RequestConnection } from "./connection.ts";
 import type { RequestTransport } from "./request_transport.ts";

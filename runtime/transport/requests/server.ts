@@ -11,7 +11,7 @@ import type { Clock } from "../../base/system/clock.ts";
 import type { Peer } from "../../base/http/host.ts";
 import { tooLarge } from "../../base/http/body.ts";
 import { isBytes } from "../../base/util/bytes.ts";
-import { headersRefusal } from "../metadata_limit.ts";
+import { headersRefusal } from "../internal/metadata_limit.ts";
 import type { CallHandler, Listener } from "../transport.ts";
 import { InboundCall } from "./inbound.ts";
 import type { RequestListener, TransportRequest, TransportResponse } from "./request_transport.ts";

@@ -9,7 +9,7 @@ import { limitsOf } from "../../base/model/policy.ts";
 import { ConnectionFactory, ServerConnections } from "../muon_v1/connections.ts";
 import { SLACK, WIRE } from "../muon_v1/limits.ts";
 import type { TransportContext } from "../requests/requests.ts";
-import { speaksOf } from "../speaks.ts";
+import { speaksOf } from "../internal/speaks.ts";
 import type { Transport } from "../transport.ts";
 import { SocketAdapter } from "./adapter.ts";
 import type { SocketTransport } from "./socket_transport.ts";

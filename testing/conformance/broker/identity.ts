@@ -7,7 +7,7 @@
 
 import assert from "node:assert/strict";
 import type { DeliveryResult, Message } from "../../../runtime/broker/broker.ts";
-import { occurrenceOf, uniqueIdOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
+import { occurrenceOf, uniqueIdOf, withOccurrence } from "../../../runtime/broker/rules.ts";
 import { notApplicable } from "../not_applicable.ts";
 import { collectDeliveries, messageOf, type Run, TOPIC, until } from "./harness.ts";
 

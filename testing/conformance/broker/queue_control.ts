@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import type { Broker, Delivery, QueueState } from "../../../runtime/broker/broker.ts";
-import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import { QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import { notApplicable } from "../not_applicable.ts";
 import { type BrokerHarness, messageIdsOf, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";

@@ -9,7 +9,7 @@ import { z } from "zod";
 import type { Mesh, MeshOptions } from "../../../mod.ts";
 import { changedKeysFromLog } from "../../../engines/denokv/store/change_log.ts";
 import { decodeHead } from "../../../engines/denokv/store/head.ts";
-import type { Versioned } from "../../../os/store/versioned.ts";
+import type { Versioned } from "../../../os/store/internal/versioned.ts";
 import type { DenoKvStore } from "../../../runtime/base/system/kv_store.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { failingBroker } from "./outbox_parts.ts";

@@ -41,7 +41,7 @@ export type Release =
   & Pick<typeof import("../../../os/db/databases.ts"), "databases">
   & Pick<typeof import("../../../interop/protobuf/mod.ts"), "message">
   & Pick<typeof import("../../../runtime/broker/broker.ts"), "RefusedMessage">
-  & Pick<typeof import("../../../runtime/broker/memory.ts"), "createMemoryBroker">
+  & Pick<typeof import("../../../runtime/broker/memory/memory.ts"), "createMemoryBroker">
   & Pick<typeof import("../../../testing/replay.ts"), "replay">
   & Pick<typeof import("../../../toolkit/cli/main.ts"), "main">
   & typeof import("../../../runtime/events/outboxes.ts")
@@ -55,7 +55,7 @@ const MODULES = [
   "testing/replay.ts",
   "toolkit/cli/main.ts",
   "runtime/broker/broker.ts",
-  "runtime/broker/memory.ts",
+  "runtime/broker/memory/memory.ts",
   "os/db/databases.ts",
   "mod.ts",
   "os/mod.ts",

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Backend, Swap, Versioned } from "../../../os/store/versioned.ts";
+import type { Backend, Swap, Versioned } from "../../../os/store/internal/versioned.ts";
 import { PushIterator } from "../../../runtime/base/util/push_iterator.ts";
 
 /** The backend. Its scans ignore the prefix, as the interface allows. */

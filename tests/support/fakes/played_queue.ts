@@ -5,8 +5,8 @@
  */
 
 import type { Delivery, DeliveryResult } from "../../../runtime/broker/broker.ts";
-import { Consumer, type ConsumerOptions } from "../../../runtime/broker/consumer.ts";
-import type { Reserved } from "../../../runtime/broker/member.ts";
+import { Consumer, type ConsumerOptions } from "../../../runtime/broker/internal/consumer.ts";
+import type { Reserved } from "../../../runtime/broker/internal/member.ts";
 import type { LogFields } from "../../../runtime/base/log/log.ts";
 import { recordedLog, SteppedClock } from "../stepped_time.ts";
 

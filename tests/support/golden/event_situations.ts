@@ -8,7 +8,7 @@ import type { PublishOptions } from "../../../runtime/base/model/call.ts";
 import { z } from "zod";
 import { MuonError, topic } from "../../../mod.ts";
 import { event, kv } from "../../../os/mod.ts";
-import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
+import { createMemoryBroker } from "../../../runtime/broker/memory/memory.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import type { Run } from "./run.ts";

@@ -10,7 +10,7 @@ import { z } from "zod";
 import { Method, MuonError, Service } from "../../../mod.ts";
 import { Every, kv } from "../../../os/mod.ts";
 import type { Candidate, Registry, ServiceRecord, Status } from "../../../plugin.ts";
-import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
+import { createMemoryBroker } from "../../../runtime/broker/memory/memory.ts";
 import { EDGE_NODE } from "../../../runtime/base/system/edge_key.ts";
 import { VirtualFiles } from "../../../testing.ts";
 import { registerDeadNode, testServiceOf } from "../../../testing/conformance/part.ts";

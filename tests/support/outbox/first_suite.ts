@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Context, createService, type Mesh, type PublishOptions, SILENT } from "../../../mod.ts";
-import type { TransactionalOutbox } from "../../../os/outbox/open_outbox.ts";
+import type { TransactionalOutbox } from "../../../os/outbox/internal/open_outbox.ts";
 import { createVirtualSystem, inMemory } from "../../../testing.ts";
 import { startAsker } from "./asker.ts";
 import type { SqlDatabase, SqlStorage } from "./storages.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { DURABLE_BROKER_KEY } from "../../../runtime/events/other_brokers.ts";
+import { DURABLE_BROKER_KEY } from "../../../runtime/events/internal/other_brokers.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { VirtualClock } from "../../../testing.ts";
 import { type CreateStorage, DAY, down, numbers, start, UNHEARD } from "./world.ts";

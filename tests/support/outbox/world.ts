@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { connect, createService, jsonLogger, type Mesh, type MeshOptions, MuonError } from "../../../mod.ts";
 import type { OutboxPublishOptions } from "../../../os/outbox/outbox.ts";
 import type { Broker, Message } from "../../../runtime/broker/broker.ts";
-import type { ScheduledMessages } from "../../../runtime/broker/scheduled.ts";
+import type { ScheduledMessages } from "../../../runtime/broker/internal/scheduled.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import type { AnyResource } from "../../../runtime/base/model/resource.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";

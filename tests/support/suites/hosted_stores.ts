@@ -12,7 +12,7 @@ import { connect } from "../../../mod.ts";
 import { table } from "../../../os/mod.ts";
 import type { Db } from "../../../os/store/db.ts";
 import type { KvStep } from "../../../os/store/kv.ts";
-import { PAGE_BYTES } from "../../../os/store/ranges.ts";
+import { PAGE_BYTES } from "../../../os/store/internal/ranges.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { testDb } from "../../../testing/conformance/db.ts";
 import { realLimit, until } from "../../../testing/conformance/real_time.ts";

@@ -10,8 +10,8 @@ import { connect, system } from "../../../mod.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { table } from "../../../os/mod.ts";
 import type { Db } from "../../../os/store/db.ts";
-import { searchEntries } from "../../../os/store/memory_search.ts";
-import { type AnyQuery, compileQuery } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/internal/memory_search.ts";
+import { type AnyQuery, compileQuery } from "../../../os/store/internal/query.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { withStore } from "../stores.ts";
 

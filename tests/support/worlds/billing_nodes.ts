@@ -15,8 +15,8 @@ import {
   Service,
   type ServiceOptions,
 } from "../../../mod.ts";
-import { foreignRecord } from "../../../runtime/registry/foreign.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";
+import { foreignRecord } from "../../../runtime/registry/internal/foreign.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory/memory.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 import { registryThat, within, type World, world } from "./service_world.ts";
 

@@ -14,7 +14,7 @@ import type { Edge } from "../../../edge/mod.ts";
 import { createService, type Service, type ServiceOptions } from "../../../mod.ts";
 import { auth, osCredentials } from "../../../os/mod.ts";
 import { type OsPart, serveOs } from "../../../os/services.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory/memory.ts";
 import { lineLogger, SILENT } from "../../../runtime/base/log/log.ts";
 import { ownSystem } from "../own_adapter.ts";
 

@@ -12,7 +12,7 @@ import {
 import { endOfTurn } from "../../../adapters/machine/event_loop.ts";
 import { seeded } from "../../../runtime/base/system/random.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory/memory.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 

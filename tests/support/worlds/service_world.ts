@@ -13,7 +13,7 @@ import {
   type ServiceOptions,
 } from "../../../mod.ts";
 import { jsonLogger } from "../../../runtime/base/log/log.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory/memory.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import {

@@ -7,7 +7,7 @@
 import { z } from "zod";
 import { connect, type Context, createService, Method, MuonError, Service } from "../../../mod.ts";
 import { sleep, type System } from "../../../plugin.ts";
-import { createMemoryRegistry } from "../../../runtime/registry/memory.ts";
+import { createMemoryRegistry } from "../../../runtime/registry/memory/memory.ts";
 import { simulate, type Simulation } from "../../../testing.ts";
 
 const Work = z.object({ id: z.number(), wait: z.number() });

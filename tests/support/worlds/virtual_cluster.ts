@@ -13,7 +13,7 @@ import {
   type Service,
   type ServiceOptions,
 } from "../../../mod.ts";
-import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";
+import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory/memory.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../../testing.ts";
 import type { VirtualSystemOptions } from "../../../testing/virtual_platform.ts";
 import { main } from "../../../toolkit/cli/main.ts";

@@ -32,7 +32,7 @@ import {
   type RecentWrites,
   type RecentWritesQuery,
   writePositionOf,
-} from "../../../os/store/written_since.ts";
+} from "../../../os/store/internal/written_since.ts";
 
 export const MINUTE = 60_000;
 export const DAY = 86_400_000;

@@ -11,7 +11,7 @@ import type { Gateway } from "../../../web/gateway/gateway.ts";
 import type { Routes } from "../../../web/routing/routes.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { type Command, defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
-import { writeNote } from "../errors.ts";
+import { writeNote } from "../internal/errors.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "./flags.ts";

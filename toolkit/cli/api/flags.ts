@@ -5,7 +5,7 @@
  */
 
 import { OPS_FLAGS } from "../../serving/ops.ts";
-import { API_AUTH_FLAGS } from "../auth_flags.ts";
+import { API_AUTH_FLAGS } from "../internal/auth_flags.ts";
 
 /** The flags of the gateway. */
 export const API_FLAGS = {

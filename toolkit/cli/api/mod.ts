@@ -7,23 +7,23 @@
 
 import process from "node:process";
 import { system } from "../../../preset.ts";
-import { checkOptions } from "../../../runtime/config/check_options.ts";
+import { checkOptions } from "../../../runtime/config/values.ts";
 import {
   MESH_OPTIONS,
   type MeshOptions,
   SERVICE_DEFAULTS,
   type ServiceOptions,
 } from "../../../runtime/config/options.ts";
-import { deadlineIn } from "../../../runtime/mesh/phases.ts";
+import { deadlineIn } from "../../../runtime/base/system/phases.ts";
 import { runStopHooks } from "../../../runtime/service/hooks.ts";
 import { type HotRun, replaceEarlierRuns } from "../../../runtime/service/hot_runs.ts";
 import type { ModuleLoading } from "../../../runtime/base/system/platform.ts";
 import { checkWeb, type Web } from "../../../runtime/service/web.ts";
 import { withoutNull } from "../../../runtime/base/util/without_null.ts";
-import { asksForHelp } from "../../../runtime/config/command_line.ts";
+import { asksForHelp } from "../../../runtime/config/settings.ts";
 import { type CommandLine, meshFlagsHelpText } from "../../process/command_line.ts";
-import { reportFailure, runCommandEntry } from "../run_command.ts";
-import { createTerminalIo } from "../terminal.ts";
+import { reportFailure, runCommandEntry } from "../internal/run_command.ts";
+import { createTerminalIo } from "../internal/terminal.ts";
 import { commandFlagLines } from "../view/flag_lines.ts";
 import { apiCommand } from "./api_command.ts";
 

@@ -22,7 +22,7 @@ import { createRouteNamer } from "../../../web/gateway/route_name.ts";
 import { parseOrigin } from "../../../runtime/base/http/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps } from "../../serving/ops.ts";
-import { createApiAuthorizer } from "../auth_flags.ts";
+import { createApiAuthorizer } from "../internal/auth_flags.ts";
 import { checked, type COMMON_FLAGS, listOf, wrongUse } from "../command.ts";
 import { type GatewayHandler, withPaths } from "../../../web/routing/handler.ts";
 import { serverNeedsOf, webOptionsOf } from "../../../web/site/define.ts";

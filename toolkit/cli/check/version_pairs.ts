@@ -5,13 +5,13 @@ import type { Description } from "../../../runtime/server/debug.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { CommandError, type COMMON_FLAGS, type Io, wrongUse } from "../command.ts";
-import { describeFile, type DescribeOptions } from "../describe_file.ts";
-import { namesFile } from "../described_services.ts";
+import { describeFile, type DescribeOptions } from "../internal/describe_file.ts";
+import { namesFile } from "../internal/described_services.ts";
 import { requireEntries } from "../dev/entries.ts";
-import { projectFiles } from "../project_defaults.ts";
-import { writeNote } from "../errors.ts";
+import { projectFiles } from "../internal/project_defaults.ts";
+import { writeNote } from "../internal/errors.ts";
 import { describeRecord } from "../nodes.ts";
-import { readServices, toStableFormat } from "../saved_services.ts";
+import { readServices, toStableFormat } from "../internal/saved_services.ts";
 import { allServices, findService } from "../services.ts";
 import { shell } from "../../shell.ts";
 

@@ -9,7 +9,7 @@ import { runShell } from "../../bot/shell.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { openOps, STATS_ADDRESS_FLAG } from "../../serving/ops.ts";
 import { defineCommand, listOf, wrongUse } from "../command.ts";
-import { reportBug } from "../errors.ts";
+import { reportBug } from "../internal/errors.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { shell } from "../../shell.ts";

@@ -1,6 +1,6 @@
 /** `muon call`, which also has the aliases `query` and `stream`. */
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import { formatDecision } from "../../../runtime/selector/decision.ts";
+import { formatDecision } from "../../../runtime/selector/registry_selector.ts";
 import { redact } from "../../../runtime/base/log/redact.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { Mesh } from "../../../mod.ts";
@@ -14,7 +14,7 @@ import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readStreamInputItems } from "../input.ts";
 import { describeRecord, pinToNodeOptions, withAllMethods } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
-import { checkFields } from "../unknown_fields.ts";
+import { checkFields } from "../internal/unknown_fields.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 

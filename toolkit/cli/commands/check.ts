@@ -1,7 +1,7 @@
 /** `muon check` */
 import { defineCommand } from "../command.ts";
-import { writeNote } from "../errors.ts";
-import { saveServices } from "../saved_services.ts";
+import { writeNote } from "../internal/errors.ts";
+import { saveServices } from "../internal/saved_services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { pairsWithRunning, pairsWithSaved, withoutRepeats } from "../check/version_pairs.ts";

@@ -12,10 +12,10 @@ import {
 import { isEqual, jsonOrText, leaves, merge, type Tree, treeOf } from "../../../os/config/tree.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
-import { reportConfigEffect } from "../config_effect.ts";
-import { writeNote } from "../errors.ts";
+import { reportConfigEffect } from "../internal/config_effect.ts";
+import { writeNote } from "../internal/errors.ts";
 import { readInput } from "../input.ts";
-import { warnOfOtherStores } from "../other_backends.ts";
+import { warnOfOtherStores } from "../internal/other_backends.ts";
 import { jsonLine } from "../view/json.ts";
 import { formatTable } from "../view/table.ts";
 

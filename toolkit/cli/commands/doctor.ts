@@ -5,7 +5,7 @@ import { readStats } from "../../dashboard/stats.ts";
 import { registryFailureFinding } from "../check_records.ts";
 import { CHECKS } from "../checks.ts";
 import { defineCommand, wrongUse } from "../command.ts";
-import { withCauses } from "../finding_causes.ts";
+import { withCauses } from "../internal/finding_causes.ts";
 import type { Finding, MeshSnapshot } from "../findings.ts";
 import { callEachNode, isAlive } from "../nodes.ts";
 import { allServices, shortNodeIdsOf, unreadableRecordText } from "../services.ts";

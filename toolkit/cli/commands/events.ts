@@ -9,12 +9,12 @@ import { mergeUnreadBrokers } from "../../inspect/brokers.ts";
 import { readDeadLetters } from "../../inspect/dead_letters.ts";
 import { readStats } from "../../dashboard/stats.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
-import * as actions from "../event_actions.ts";
-import { deliverDelayedEvent, printDelayedEvents } from "../delayed_events.ts";
+import * as actions from "../internal/event_actions.ts";
+import { deliverDelayedEvent, printDelayedEvents } from "../internal/delayed_events.ts";
 import { callEachNode } from "../nodes.ts";
-import { warnOfOtherBrokers } from "../other_backends.ts";
-import { runQueueAction } from "../queue_actions.ts";
-import { reportUnreadNodes } from "../recordings.ts";
+import { warnOfOtherBrokers } from "../internal/other_backends.ts";
+import { runQueueAction } from "../internal/queue_actions.ts";
+import { reportUnreadNodes } from "../internal/recordings.ts";
 import { allServices } from "../services.ts";
 import { backlogJson, backlogText } from "../view/backlog.ts";
 import { jsonLine } from "../view/json.ts";
@@ -126,7 +126,11 @@ export default defineCommand({
         throw wrongUse(`--${firstActionFlag} takes no topics`, "muon help events");
       }
       await warnOfOtherBrokers(io, commandLine);
-      return await (await import("../event_history.ts")).printEvents(io, commandLine, commandLine.flags);
+      return await (await import("../internal/event_history.ts")).printEvents(
+        io,
+        commandLine,
+        commandLine.flags,
+      );
     }
     const pagingFlags = firstActionFlag === "waiting"
       ? ["after", "first"]

@@ -4,10 +4,10 @@ import { dirname, join } from "node:path";
 import { protobufToolCommand, runBuf } from "../../codegen/buf.ts";
 import { createPlugin, loadPackages } from "../../codegen/protoc_plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
-import { writeNote } from "../errors.ts";
-import { writeOutput } from "../output_file.ts";
+import { writeNote } from "../internal/errors.ts";
+import { writeOutput } from "../internal/output_file.ts";
 import { jsonLine } from "../view/json.ts";
-import { pathExists } from "../local_file.ts";
+import { pathExists } from "../internal/local_file.ts";
 import { shell } from "../../shell.ts";
 
 const PLUGIN_OPTIONS = "target=ts,import_extension=ts";

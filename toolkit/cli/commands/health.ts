@@ -1,8 +1,8 @@
 /** `muon health` */
 import { formatFailingChecks } from "../../inspect/failing_checks.ts";
-import { runOrWatch, WATCH_FLAG } from "../watch_flag.ts";
+import { runOrWatch, WATCH_FLAG } from "../internal/watch_flag.ts";
 import { defineCommand } from "../command.ts";
-import { healthOfNodes, type HealthResponse } from "../node_health.ts";
+import { healthOfNodes, type HealthResponse } from "../internal/node_health.ts";
 import { isAlive, shortReasonOf } from "../nodes.ts";
 import { emptyRegistryText, selectedServiceRecordsOf, shortNodeIdsOf } from "../services.ts";
 import { formatMillis } from "../view/duration.ts";

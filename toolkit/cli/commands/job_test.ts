@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService, Service } from "../../../mod.ts";
 import { Every } from "../../../os/mod.ts";
-import { createMemoryRegistry } from "../../../runtime/registry/memory.ts";
+import { createMemoryRegistry } from "../../../runtime/registry/memory/memory.ts";
 import { SILENT } from "../../../runtime/base/log/log.ts";
 import { createVirtualSystem, inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";

@@ -2,7 +2,7 @@
 import { BROKER_SERVICE } from "../../../runtime/base/model/record/record.ts";
 import type { Registry } from "../../../plugin.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
-import { writeNote } from "../errors.ts";
+import { writeNote } from "../internal/errors.ts";
 import {
   allServices,
   emptyRegistryText,

@@ -5,12 +5,12 @@ import { checkServiceName } from "../../../runtime/base/model/definition.ts";
 import { describeFileError } from "../../../runtime/base/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { withDrizzle } from "../drizzle_project/project.ts";
-import { writeNote } from "../errors.ts";
-import { shareOwnPackage, useFullDeclarationNames, VENDOR_FOLDER } from "../own_package.ts";
-import { dockerFilesOf } from "../project_image.ts";
-import { readmeOf } from "../project_readme.ts";
-import { namespaceOf, projectSourcesOf } from "../project_sources.ts";
-import { EDGE_TEMPLATES, TEMPLATES } from "../project_template.ts";
+import { writeNote } from "../internal/errors.ts";
+import { shareOwnPackage, useFullDeclarationNames, VENDOR_FOLDER } from "../internal/own_package.ts";
+import { dockerFilesOf } from "../internal/project_image.ts";
+import { readmeOf } from "../internal/project_readme.ts";
+import { namespaceOf, projectSourcesOf } from "../internal/project_sources.ts";
+import { EDGE_TEMPLATES, TEMPLATES } from "../internal/project_template.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 

@@ -3,8 +3,8 @@ import { exposureOf } from "../../../web/routing/exposure.ts";
 import { buildOpenApiDocument } from "../../../web/openapi/openapi.ts";
 import { Routes } from "../../../web/routing/routes.ts";
 import { CommandError, defineCommand } from "../command.ts";
-import { describedServices } from "../described_services.ts";
-import { OUT_FLAG, writeOutput } from "../output_file.ts";
+import { describedServices } from "../internal/described_services.ts";
+import { OUT_FLAG, writeOutput } from "../internal/output_file.ts";
 import { escapeControlCharacters } from "../view/json.ts";
 
 export default defineCommand({

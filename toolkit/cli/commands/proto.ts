@@ -5,12 +5,12 @@ import { basename, join } from "node:path";
 import type { ProtoSource } from "../../../interop/protobuf/derived/print.ts";
 import { BUF_PROBLEMS_EXIT_CODE, runBuf } from "../../codegen/buf.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
-import { describeFile } from "../describe_file.ts";
+import { describeFile } from "../internal/describe_file.ts";
 import { readInputFile } from "../input.ts";
-import { OUT_FLAG, writeOutput } from "../output_file.ts";
+import { OUT_FLAG, writeOutput } from "../internal/output_file.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
-import { pathExists } from "../local_file.ts";
+import { pathExists } from "../internal/local_file.ts";
 import { shell } from "../../shell.ts";
 
 export default defineCommand({

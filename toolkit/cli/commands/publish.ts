@@ -1,9 +1,9 @@
 /** `muon publish` */
 import { type Mesh, MuonError } from "../../../mod.ts";
 import { Metadata } from "../../../plugin.ts";
-import { encodeAccount } from "../../../runtime/events/event_credentials.ts";
+import { encodeAccount } from "../../../runtime/events/credentials.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
-import { writeNote } from "../errors.ts";
+import { writeNote } from "../internal/errors.ts";
 import { readInput } from "../input.ts";
 import { jsonLine } from "../view/json.ts";
 

@@ -1,6 +1,6 @@
 /** `muon stats` */
 import type { Stats } from "../../../runtime/server/debug.ts";
-import { runOrWatch, WATCH_FLAG } from "../watch_flag.ts";
+import { runOrWatch, WATCH_FLAG } from "../internal/watch_flag.ts";
 import { defineCommand } from "../command.ts";
 import { callEachNode, isAlive, type NodeResponse, shortReasonOf } from "../nodes.ts";
 import { emptyRegistryText, methodsOf, selectedServiceRecordsOf, shortNodeIdsOf } from "../services.ts";

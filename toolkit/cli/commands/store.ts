@@ -5,7 +5,7 @@ import type { Db, DbField } from "../../../os/store/db.ts";
 import { isName } from "../../../os/store/names.ts";
 import type { Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { parseValue } from "../../../runtime/config/flag_values.ts";
+import { parseValue } from "../../../runtime/config/values.ts";
 import { type BackupOptions, backupSource, streamBackup, writeBackup } from "../../store/backup_file.ts";
 import { sourceWithSelection } from "../../store/chosen_source.ts";
 import { adaptedTo } from "../../store/destination.ts";
@@ -27,8 +27,8 @@ import {
 import { uniqueFieldsOf } from "../../store/unique_fields.ts";
 import { checkedForChanges } from "../../store/whole_source.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
-import { writeNote } from "../errors.ts";
-import { printBuckets, printEntry, printRows } from "../store_entries.ts";
+import { writeNote } from "../internal/errors.ts";
+import { printBuckets, printEntry, printRows } from "../internal/store_entries.ts";
 import { jsonLine } from "../view/json.ts";
 
 const HELP_COMMAND = "muon help store";

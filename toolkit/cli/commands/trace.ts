@@ -4,7 +4,7 @@ import type { RegisteredNode } from "../../../os/shared/registered_nodes.ts";
 import { linesOf, type NodeSpan, spansOf } from "../../../os/shared/recordings.ts";
 import type { Node } from "../../../plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
-import { readRecordings } from "../recordings.ts";
+import { readRecordings } from "../internal/recordings.ts";
 import { allServices, shortNodeIdsOf } from "../services.ts";
 import { formatMillis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";

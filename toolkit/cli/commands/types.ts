@@ -1,9 +1,9 @@
 /** `muon types` */
 import { generateTypesFile } from "../../codegen/typescript.ts";
 import { CommandError, defineCommand } from "../command.ts";
-import { writeNote } from "../errors.ts";
-import { describedServices } from "../described_services.ts";
-import { OUT_FLAG, writeOutput } from "../output_file.ts";
+import { writeNote } from "../internal/errors.ts";
+import { describedServices } from "../internal/described_services.ts";
+import { OUT_FLAG, writeOutput } from "../internal/output_file.ts";
 
 export default defineCommand({
   summary: "Writes the TypeScript types of services, for callers without their source",

@@ -10,9 +10,9 @@ import { recordedValuesOf } from "../../../os/workflow/inspect/values.ts";
 import { BulkChange } from "../../inspect/bulk_change.ts";
 import { type DeployedWorkflow, WorkflowOperatorClient } from "../../inspect/workflows.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import { ACTION_PAST_TENSE, changeManyRuns } from "../change_runs.ts";
+import { ACTION_PAST_TENSE, changeManyRuns } from "../internal/change_runs.ts";
 import { CommandError, defineCommand, type Io } from "../command.ts";
-import { writeOutput } from "../output_file.ts";
+import { writeOutput } from "../internal/output_file.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
@@ -33,7 +33,7 @@ import {
   readWorkflowArguments,
   WORKFLOW_FLAGS,
   type WorkflowFlags,
-} from "../workflow_arguments.ts";
+} from "../internal/workflow_arguments.ts";
 
 /** The most requests that the command sends to fill one page of runs. */
 const MAX_REQUESTS_PER_PAGE = 50;

@@ -7,9 +7,9 @@
 import type { Stats } from "node:fs";
 import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { VENDOR_FOLDER } from "../own_package.ts";
+import { VENDOR_FOLDER } from "../internal/own_package.ts";
 import { isDenied, isMissing } from "../../../runtime/base/system/system_error.ts";
-import { unreadableFileError } from "../local_file.ts";
+import { unreadableFileError } from "../internal/local_file.ts";
 import { FRONT_END_MARKER_PATTERN } from "./pages.ts";
 
 const CHANGE_REVEALING_STAT_FIELDS = ["mtimeMs", "size", "ino"] as const;

@@ -6,7 +6,7 @@
  */
 
 import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
-import { jsonFileText, type ProjectFiles } from "../project_sources.ts";
+import { jsonFileText, type ProjectFiles } from "../internal/project_sources.ts";
 
 /** A date in the past, because drizzle-kit applies only migrations that are newer than the last applied one. */
 const MIGRATION_CREATED_AT = Date.UTC(2026, 0, 1);

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type NewProject, readmeOf } from "../project_readme.ts";
-import { jsonFileText, type ProjectFiles } from "../project_sources.ts";
+import { type NewProject, readmeOf } from "../internal/project_readme.ts";
+import { jsonFileText, type ProjectFiles } from "../internal/project_sources.ts";
 import { firstMigrations } from "./migration.ts";
 import { drizzleSourcesOf } from "./sources.ts";
 

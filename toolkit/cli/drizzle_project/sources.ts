@@ -15,7 +15,7 @@ import {
   namespaceOf,
   type ProjectFiles,
   siteSourceOf,
-} from "../project_sources.ts";
+} from "../internal/project_sources.ts";
 
 /** The ports from which `dev.ts` takes its lock. They are below the ports that operating systems hand out. */
 const LOCK_PORT_RANGE = { first: 20_000, count: 10_000 };

@@ -5,7 +5,7 @@
  */
 
 import type { OwnFlags } from "../../../plugin.ts";
-import { FLAGS, seconds } from "../../../runtime/config/flag_table.ts";
+import { FLAGS, seconds } from "../../../runtime/config/settings.ts";
 import { type Command, COMMON_FLAGS } from "../command.ts";
 
 const VALUE_PLACEHOLDERS = {

@@ -15,7 +15,7 @@ import { nodesOf } from "./state.js";
 import { NodeChoiceExplanation } from "./why.js";
 
 /** @import { Decision } from "../../../plugin.ts" */
-/** @import { MethodDetails, NodeView, PayloadView, VersionDetails } from "../model.ts" */
+/** @import { MethodDetails, NodeView, PayloadView, VersionDetails } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
 
 /** The most values of a stream that the page shows. */

@@ -18,7 +18,7 @@ import { Table } from "./table.js";
 import { handlerPart, waterfallRowsOf } from "./waterfall.js";
 import { NodeChoiceExplanation, shortId } from "./why.js";
 
-/** @import { Trace } from "../model.ts" */
+/** @import { Trace } from "../internal/model.ts" */
 /** @import { Filters } from "./address.js" */
 /** @import { State } from "./state.js" */
 /** @import { Row } from "./waterfall.js" */

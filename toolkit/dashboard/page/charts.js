@@ -8,7 +8,7 @@ import { formatDuration, formatNumber } from "./format.js";
 import { html } from "./preact.js";
 import { HISTORY_POINTS } from "./state.js";
 
-/** @import { Point } from "../model.ts" */
+/** @import { Point } from "../internal/model.ts" */
 
 /**
  * Indexes into a `Point`: calls per second, failed calls per second, and the 99th percentile of latency. Index 2 is the

@@ -12,7 +12,7 @@ import { Pager } from "./pager.js";
 import { html, useState } from "./preact.js";
 import { FoldedText, Table, withWrapPoints } from "./table.js";
 
-/** @import { LetterPage } from "../model.ts" */
+/** @import { LetterPage } from "../internal/model.ts" */
 
 export function DeadLetters() {
   const [filters] = useFilters();

@@ -8,7 +8,7 @@
 import { linkTo } from "./address.js";
 import { workflowLinkOf } from "./run.js";
 
-/** @import { Finding, SpanView, Trace } from "../model.ts" */
+/** @import { Finding, SpanView, Trace } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
 
 /**

@@ -9,7 +9,7 @@ import { formatNumber } from "./format.js";
 import { html } from "./preact.js";
 import { wireClassesOf } from "./wires.js";
 
-/** @import { Edge } from "../model.ts" */
+/** @import { Edge } from "../internal/model.ts" */
 /** @import { Position } from "./wires.js" */
 
 /** @typedef {Position & { width: number, height: number }} Area A rectangle around a position. */

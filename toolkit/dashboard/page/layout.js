@@ -8,7 +8,7 @@
  * @module
  */
 
-/** @import { Edge } from "../model.ts" */
+/** @import { Edge } from "../internal/model.ts" */
 
 /** The number of passes for ordering the columns, and for moving each box towards its neighbours. */
 const LAYOUT_PASSES = 8;

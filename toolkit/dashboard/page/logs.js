@@ -14,7 +14,7 @@ import { withoutPrefix } from "./state.js";
 import { FoldedText, Table } from "./table.js";
 
 /** @import { Filters } from "./address.js" */
-/** @import { Line, LogPage } from "../model.ts" */
+/** @import { Line, LogPage } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
 
 /** The pause between two polls, in ms. It can be short, because the server holds the lines in memory. */

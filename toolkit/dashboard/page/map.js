@@ -27,7 +27,7 @@ import {
 } from "./state.js";
 import { FAILING_SHARE_THRESHOLD, WireLine, wireThrough } from "./wires.js";
 
-/** @import { NodeView } from "../model.ts" */
+/** @import { NodeView } from "../internal/model.ts" */
 /** @import { Place } from "./layout.js" */
 /** @import { State } from "./state.js" */
 

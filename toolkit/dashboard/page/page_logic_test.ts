@@ -1,7 +1,7 @@
 /** What the page computes, without a browser. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Edge, SpanView, Trace } from "../model.ts";
+import type { Edge, SpanView, Trace } from "../internal/model.ts";
 
 // The page is JavaScript for browsers: its types are checked by the tsconfig.json beside it.
 const load = (name: string) => import(`./${name}.js`);

@@ -9,7 +9,7 @@ import { useRequest } from "./asked.js";
 import { CallPanel, HighlightedJson } from "./call_panel.js";
 import { html, useState } from "./preact.js";
 
-/** @import { PayloadView, SpanView, VersionDetails } from "../model.ts" */
+/** @import { PayloadView, SpanView, VersionDetails } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
 
 /** @param {{ state: State, span: SpanView }} props */

@@ -8,7 +8,7 @@ import { queryOf } from "./address.js";
 import { useRequest } from "./asked.js";
 import { html } from "./preact.js";
 
-/** @import { Usage } from "../model.ts" */
+/** @import { Usage } from "../internal/model.ts" */
 
 /**
  * @param {{ name: string, listed: readonly string[] }} props `listed` has the names of the service's resources, which

@@ -10,7 +10,7 @@ import { html } from "./preact.js";
 import { nodesOf } from "./state.js";
 import { Table } from "./table.js";
 
-/** @import { ServiceView } from "../model.ts" */
+/** @import { ServiceView } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
 
 /** @param {{ state: State, service: ServiceView }} props */

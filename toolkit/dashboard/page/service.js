@@ -22,7 +22,7 @@ import { Routes } from "./routes.js";
 import { callsAndDeliveriesOf, nodesOf, pointsOf, summarizePoints, withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
 
-/** @import { MethodDetails, VersionDetails } from "../model.ts" */
+/** @import { MethodDetails, VersionDetails } from "../internal/model.ts" */
 /** @import { State } from "./state.js" */
 
 /**

@@ -6,7 +6,7 @@
 
 import { commonPrefix } from "./format.js";
 
-/** @import { Edge, NodeView, Point, ServiceView, Trace, Update } from "../model.ts" */
+/** @import { Edge, NodeView, Point, ServiceView, Trace, Update } from "../internal/model.ts" */
 
 /** The number of data points that are retained: one a second for two minutes. */
 export const HISTORY_POINTS = 120;

@@ -4,7 +4,7 @@
  * @module
  */
 
-/** @import { SpanView, Trace } from "../model.ts" */
+/** @import { SpanView, Trace } from "../internal/model.ts" */
 
 /**
  * One row of the waterfall: an event, or a call with both the caller's and the callee's span.

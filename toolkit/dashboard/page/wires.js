@@ -6,7 +6,7 @@
 
 import { html } from "./preact.js";
 
-/** @import { Edge } from "../model.ts" */
+/** @import { Edge } from "../internal/model.ts" */
 
 /** A line or a service is marked as failing if at least this fraction of its calls fail. */
 export const FAILING_SHARE_THRESHOLD = 0.01;

@@ -5,11 +5,7 @@
  */
 
 import { type DeadLetter, RefusedMessage } from "../../../../runtime/broker/broker.ts";
-import {
-  LetterNotRemoved,
-  type LetterStore,
-  type StoredLetter,
-} from "../../../../runtime/broker/stored_letters.ts";
+import { LetterNotRemoved, type LetterStore, type StoredLetter } from "../../../../runtime/broker/rules.ts";
 import { MuonError } from "../../../../runtime/base/model/errors.ts";
 import type { Clock } from "../../../../runtime/base/system/clock.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";

@@ -6,13 +6,13 @@
 
 import type { JsMsg } from "@nats-io/jetstream";
 import { RefusedMessage, type ScheduledState } from "../../../../runtime/broker/broker.ts";
-import { retryDelay } from "../../../../runtime/broker/delivery_policy.ts";
 import {
+  retryDelay,
   type ScheduledMessage,
   type ScheduledQuery,
   soonestOf,
-} from "../../../../runtime/broker/scheduled.ts";
-import type { ScheduleStore } from "../../../../runtime/broker/scheduler.ts";
+} from "../../../../runtime/broker/rules.ts";
+import type { ScheduleStore } from "../../../../runtime/broker/create_broker.ts";
 import { failureOf } from "../../../../runtime/base/system/server_errors.ts";
 import type { Clock } from "../../../../runtime/base/system/clock.ts";
 import { text, utf8 } from "../../../../runtime/base/util/bytes.ts";

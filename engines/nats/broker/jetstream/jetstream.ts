@@ -4,7 +4,7 @@
  * @module
  */
 
-import { BROKER_ABILITIES } from "../../../../runtime/broker/abilities.ts";
+import { BROKER_ABILITIES } from "../../../../runtime/broker/rules.ts";
 import {
   type Broker,
   type DeadLetters,
@@ -13,11 +13,16 @@ import {
   RefusedMessage,
   type RetryPolicy,
 } from "../../../../runtime/broker/broker.ts";
-import { type BrokerContext, createBroker } from "../../../../runtime/broker/create_broker.ts";
+import {
+  type BrokerContext,
+  checkLease,
+  checkRetention,
+  checkSequencePosition,
+  createBroker,
+  LEASE_FLAG,
+  RETENTION_FLAG,
+} from "../../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../../runtime/broker/driver.ts";
-import { checkLease, LEASE_FLAG } from "../../../../runtime/broker/member.ts";
-import { checkSequencePosition } from "../../../../runtime/broker/position.ts";
-import { checkRetention, RETENTION_FLAG } from "../../../../runtime/broker/retention.ts";
 import { externalMarkerOf, isInspectOnly, pickExternalMarker } from "../../../../runtime/broker/routes.ts";
 import { DataLossCheck, type DataLossOptions } from "../../../shared/data_loss.ts";
 import { timeToSend } from "../../../../runtime/base/system/silence.ts";

@@ -14,7 +14,7 @@ import { lineLogger, SILENT } from "../../../../runtime/base/log/log.ts";
 import { text } from "../../../../runtime/base/util/bytes.ts";
 import { connectNats, type Nats } from "../../client/nats.ts";
 import { type Delivery, RefusedMessage } from "../../../../runtime/broker/broker.ts";
-import { uniqueIdOf } from "../../../../runtime/broker/event_identity.ts";
+import { uniqueIdOf } from "../../../../runtime/broker/internal/event_identity.ts";
 import { createJetStreamBroker, type JetStreamBroker } from "./jetstream.ts";
 import { decodeJetStreamName, encodeJetStreamName, type JetStream, openJetStream } from "./streams.ts";
 

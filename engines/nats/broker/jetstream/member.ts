@@ -7,8 +7,11 @@
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { Msg } from "@nats-io/transport-node";
 import type { ReadFrom } from "../../../../runtime/broker/broker.ts";
-import { ChangeNotifier } from "../../../../runtime/broker/changes.ts";
-import { DEFAULT_BROKER_LEASE, type Member } from "../../../../runtime/broker/member.ts";
+import {
+  ChangeNotifier,
+  DEFAULT_BROKER_LEASE,
+  type Member,
+} from "../../../../runtime/broker/create_broker.ts";
 import { sleep } from "../../../../runtime/base/system/clock.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";
 import { Puller, type PullerOptions } from "./puller.ts";

@@ -9,7 +9,7 @@ import type { Msg, Subscription } from "@nats-io/transport-node";
 import { type Clock, sleep, type Timer } from "../../../../runtime/base/system/clock.ts";
 import { utf8 } from "../../../../runtime/base/util/bytes.ts";
 import type { Nats } from "../../client/nats.ts";
-import { IN_TRANSIT_WAIT } from "../../../../runtime/broker/member.ts";
+import { IN_TRANSIT_WAIT } from "../../../../runtime/broker/create_broker.ts";
 import { PullSizeEstimator } from "./limits.ts";
 import { NANOS_PER_MS } from "./streams.ts";
 

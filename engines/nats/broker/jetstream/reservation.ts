@@ -6,7 +6,7 @@
 
 import type { Msg } from "@nats-io/transport-node";
 import type { Message } from "../../../../runtime/broker/broker.ts";
-import type { Reserved } from "../../../../runtime/broker/member.ts";
+import type { Reserved } from "../../../../runtime/broker/create_broker.ts";
 import { isPattern } from "../../../../runtime/base/model/definition.ts";
 import { messageOf } from "../../../../runtime/base/model/errors.ts";
 import { utf8 } from "../../../../runtime/base/util/bytes.ts";

@@ -7,8 +7,8 @@
 
 import type { Msg } from "@nats-io/transport-node";
 import type { Message } from "../../../../runtime/broker/broker.ts";
-import { encodeMessage } from "../../../../runtime/broker/envelope.ts";
-import { occurrenceOf, withOccurrence } from "../../../../runtime/broker/event_identity.ts";
+import { encodeMessage } from "../../../../runtime/broker/native.ts";
+import { occurrenceOf, withOccurrence } from "../../../../runtime/broker/rules.ts";
 import { readExternal, readMessage } from "../message.ts";
 
 /** The bytes that are reserved for NATS headers, which count toward the size of a message. */

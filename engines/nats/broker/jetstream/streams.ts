@@ -5,7 +5,7 @@
  */
 
 import type { JetStreamClient, JetStreamManager, StreamConfig } from "@nats-io/jetstream";
-import { patternCovers } from "../../../../runtime/broker/patterns.ts";
+import { patternCovers } from "../../../../runtime/broker/rules.ts";
 import { isPattern } from "../../../../runtime/base/model/definition.ts";
 import { isError, messageOf, MuonError } from "../../../../runtime/base/model/errors.ts";
 import type { Logger } from "../../../../runtime/base/log/log.ts";
@@ -17,7 +17,7 @@ import { JETSTREAM_CODES, type JetStreamApi } from "../../client/jetstream.ts";
 import { type Nats } from "../../client/nats.ts";
 import { checkFormat, formatMarkerIn } from "../../../../runtime/base/model/stored_format.ts";
 import { subjectPrefixOf } from "../message.ts";
-import { DISK_RETENTION } from "../../../../runtime/broker/retention.ts";
+import { DISK_RETENTION } from "../../../../runtime/broker/create_broker.ts";
 
 /** Nanoseconds in a millisecond: JetStream counts in nanoseconds. */
 export const NANOS_PER_MS = 1_000_000;

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { endpointOf } from "../names.ts";
+import { endpointOf } from "../internal/names.ts";
 import type { EndpointRecord, Node, ServiceRecord } from "./record.ts";
 
 /**

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { qualifiedMember } from "../names.ts";
+import { qualifiedMember } from "../internal/names.ts";
 import { LACKS, lacks, withLacking } from "./node_endpoints.ts";
 import { type EndpointRecord, type Node, sameRecord, type ServiceRecord } from "./record.ts";
 

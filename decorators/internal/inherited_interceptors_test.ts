@@ -1,0 +1,117 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Intercept, Method, Service, Subscribe } from "../../mod.ts";
+import { Every, Workflow } from "../../os/mod.ts";
+import { definitionOf } from "../scan.ts";
+
+const [guard, other, ofClass] = [(next) => next, (next) => next, (next) => next];
+const guarded = { interceptors: [guard] };
+
+const interceptorsBy = (key, list) => Object.fromEntries(list.map((one) => [one[key], one.interceptors]));
+
+test("a method that a subclass decorates again keeps its interceptors, unless the subclass names its own", () => {
+  class Base {
+    @Method(guarded)
+    kept() {}
+    @Method(guarded)
+    keptTwice() {}
+    @Method(guarded)
+    opened() {}
+    @Method(guarded)
+    replaced() {}
+    @Method({ interceptors: [ofClass, guard] })
+    moved() {}
+    @Method()
+    plain() {}
+  }
+  class Middle extends Base {
+    @Method()
+    override keptTwice() {}
+    @Method({ interceptors: [] })
+    override opened() {}
+  }
+  @Service("shop", { interceptors: [ofClass] })
+  class Shop extends Middle {
+    @Method({ timeout: 9 })
+    override kept() {}
+    @Method()
+    override keptTwice() {}
+    @Method()
+    override opened() {}
+    @Method({ interceptors: [other] })
+    override replaced() {}
+    @Method()
+    override moved() {}
+    @Method()
+    override plain() {}
+  }
+  const { endpoints } = definitionOf(Shop);
+  assert.deepEqual(interceptorsBy("member", endpoints), {
+    kept: [guard],
+    keptTwice: [guard],
+    opened: undefined,
+    replaced: [other],
+    moved: [guard],
+    plain: undefined,
+  });
+  assert.equal(endpoints[0].timeout, 9);
+});
+
+test("a subscription keeps the interceptors of its topic, and gets all for a new topic", () => {
+  class Base {
+    @Subscribe("a", { interceptors: [guard, ofClass], everyNode: true })
+    @Subscribe("b", { interceptors: [other], everyNode: true })
+    heard() {}
+  }
+  @Service("shop", { interceptors: [ofClass] })
+  class Shop extends Base {
+    @Subscribe("a", { everyNode: true })
+    @Subscribe("b", { everyNode: true })
+    @Subscribe("c", { everyNode: true })
+    override heard() {}
+  }
+  const { a, b, c } = interceptorsBy("topic", definitionOf(Shop).subscriptions);
+  assert.deepEqual([a, b, new Set(c)], [[guard, ofClass], [other], new Set([guard, ofClass, other])]);
+});
+
+test("a workflow keeps its interceptors for all operations, and a job gets none", () => {
+  class Base {
+    @Workflow(guarded)
+    order() {}
+    @Workflow(guarded)
+    opened() {}
+    @Method(guarded)
+    report() {}
+  }
+  class Middle extends Base {
+    @Workflow({})
+    override order() {}
+  }
+  @Service("shop")
+  class Shop extends Middle {
+    @Workflow({})
+    override order() {}
+    @Workflow({ interceptors: [] })
+    override opened() {}
+    @Every("1h")
+    override report() {}
+  }
+  const { endpoints, jobs } = definitionOf(Shop);
+  const { orderStart, orderResult, openedStart } = interceptorsBy("member", endpoints);
+  assert.deepEqual([orderStart, orderResult, openedStart], [[guard], [guard], []]);
+  assert.equal(interceptorsBy("member", jobs).report, undefined);
+});
+
+test("a method keeps the interceptors of all decorators of the member that it overrides", () => {
+  class Base {
+    @Intercept(guard)
+    @Intercept(other)
+    list() {}
+  }
+  @Service("shop")
+  class Shop extends Base {
+    @Method()
+    override list() {}
+  }
+  assert.deepEqual(new Set(definitionOf(Shop).endpoints[0].interceptors), new Set([guard, other]));
+});

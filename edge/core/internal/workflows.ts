@@ -1,0 +1,34 @@
+/**
+ * Checks that the edge can serve the workflows of a service.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
+import { MESH_ONLY } from "../../../runtime/base/model/workflow.ts";
+import { StartError } from "../../../runtime/base/system/start_error.ts";
+import type { EdgeHost, EdgeOptions } from "../options.ts";
+
+/**
+ * @throws {StartError} If nothing would wake the runs of a workflow, or if unauthenticated callers could control the
+ *   runs.
+ */
+export function checkWorkflows(
+  { name, jobs = [], endpoints }: ServiceDefinition,
+  options: Pick<EdgeOptions, "public">,
+  host: EdgeHost | undefined,
+): void {
+  const workflowJob = jobs.find(({ workflow }) => workflow !== undefined);
+  if (workflowJob !== undefined && !host?.wakesWorkflows) {
+    throw new StartError(
+      `The workflow ${name}/${workflowJob.member} needs a process, or the entry "@muon/muon/cloudflare". Other platforms can only call it` +
+        (host?.advice ?? ""),
+    );
+  }
+  const meshOnlyEndpoint = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");
+  if (meshOnlyEndpoint !== undefined && options.public === "all") {
+    throw new StartError(
+      `Anybody could call ${meshOnlyEndpoint.name}. Remove the option public: "all", or list each operation in expose of the workflow`,
+    );
+  }
+}

@@ -1,0 +1,85 @@
+/**
+ * Streams the state, the progress and the end of a run. Each item is complete, so a reader that connects again needs no
+ * id, and any node can serve it.
+ *
+ * @module
+ */
+
+import type { Context } from "../../../runtime/base/model/context.ts";
+import { endlessStreamStoppedError } from "../../../runtime/base/model/endless.ts";
+import { errorForOutside } from "../../../web/rest/outside_error.ts";
+import { isUnavailable } from "../../store/kv.ts";
+import { isRetryable } from "../../store/retries.ts";
+import type { EngineDependencies } from "./dependencies.ts";
+import type { RunUpdate } from "../flow.ts";
+import { decode, decodeError } from "../replay/journal_entries.ts";
+import { checkRetried, readRunEnd } from "./result.ts";
+import { Wakeup } from "../run/wakeup.ts";
+import { isQueued, progressFieldOf } from "../store/run_record.ts";
+
+/**
+ * The delay between two reads of the run record, in ms. It begins at `first` after each change, and grows to `longest`.
+ * Polling is needed because any node may execute the run.
+ */
+const POLL_DELAY = { first: 250, longest: 1_000 } as const;
+
+/**
+ * Yields the current state of a run, and then each change, up to the run's end.
+ *
+ * @throws {MuonError} `not_found`, if the run does not exist, or is deleted.
+ */
+export async function* watchRun(
+  dependencies: EngineDependencies,
+  id: string,
+  ctx: Context,
+): AsyncGenerator<RunUpdate, void> {
+  const { runs, endNotifier, system: { clock } } = dependencies;
+  const wakeup = new Wakeup();
+  using _listening = endNotifier.listen(id, wakeup.raise);
+  ctx.signal.addEventListener("abort", wakeup.raise, { once: true });
+  const finished = new AbortController();
+  using _following = { [Symbol.dispose]: (): void => finished.abort(null) };
+  const isNotified = await wakeup.followInVirtualTime(
+    { store: runs.store, clock },
+    runs.keys.of("run", id),
+    finished.signal,
+  );
+  let lastJson: string | undefined;
+  let pollDelay: number = POLL_DELAY.first;
+  while (!ctx.signal.aborted) {
+    const update = await readUpdate(dependencies, id, ctx).catch((error): undefined => {
+      if (lastJson === undefined || !isUnavailable(error)) throw error;
+      // Make the reader connect again if only a new request can succeed, as at a Worker's limit of subrequests.
+      if (!isRetryable(error)) throw endlessStreamStoppedError();
+    });
+    if (update?.ended !== undefined) return yield update;
+    const json = JSON.stringify(update);
+    if (update !== undefined && json !== lastJson) {
+      lastJson = json;
+      pollDelay = POLL_DELAY.first;
+      yield update;
+    }
+    await wakeup.wait((raise) => isNotified && update ? undefined : clock.after(pollDelay, raise));
+    pollDelay = Math.min(2 * pollDelay, POLL_DELAY.longest);
+  }
+}
+
+async function readUpdate(dependencies: EngineDependencies, id: string, ctx: Context): Promise<RunUpdate> {
+  const { runs, workflow: { service }, system: { clock } } = dependencies;
+  // Leave out the call's span, or a long stream would add a span to its trace for each poll.
+  const call = { service, remaining: (): number => ctx.remaining() };
+  const storedRun = await runs.getExisting(id, call);
+  const { head: runRecord, head: { state, ended } } = storedRun;
+  const update = { state, ...progressFieldOf(runRecord) };
+  if (ended === undefined) return isQueued(runRecord, clock.wall()) ? { ...update, queued: true } : update;
+  const runEnd = await readRunEnd(runs, storedRun, call);
+  if (runEnd === undefined) {
+    await checkRetried(runs, storedRun, call);
+    return await readUpdate(dependencies, id, ctx);
+  }
+  if (state === "done") return { ...update, ended, output: decode(runEnd.value) };
+  if (state === "canceled") return { ...update, ended };
+  // Hide what a site hides in the error of `result`, because no site inspects the items of a stream.
+  const { status, detail } = errorForOutside(decodeError(runEnd.value!), service, { isReply: true });
+  return { ...update, ended, error: { status, detail } };
+}

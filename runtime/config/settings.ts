@@ -1,0 +1,24 @@
+/**
+ * Reads the settings of a process from its flags, variables and config file.
+ *
+ * @module
+ */
+
+export { checkOwn } from "./internal/check_flags.ts";
+export { CommandError } from "./internal/command_error.ts";
+export {
+  argsBeforeDoubleDash,
+  asksForDescription,
+  asksForHelp,
+  asksForProto,
+  findFlag,
+  flagsAsVariables,
+  takesValue,
+  tokensOf,
+} from "./internal/command_line.ts";
+export { listOf } from "./internal/flag_list.ts";
+export { FLAGS, seconds } from "./internal/flag_table.ts";
+export { readOwnFlags, readSettings, type Settings, withSettings } from "./internal/flags.ts";
+export { OptionError, withOptionErrors } from "./internal/option_error.ts";
+export { Origins, type Setting } from "./internal/setting_source.ts";
+export { COMMAND_VARIABLES, type TrackedVariables, variableOf } from "./internal/unknown_variables.ts";

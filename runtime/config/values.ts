@@ -1,0 +1,18 @@
+/**
+ * Reads and checks single options and variables, in a process and on the edge.
+ *
+ * @module
+ */
+
+export { advertisedAddress } from "./internal/address.ts";
+export { checkMeshOptions, checkOptions, checkServiceOptions, METHODS } from "./internal/check_options.ts";
+export { given, MAX_DURATION, parsePlainValue, parseValue, type PlainKind } from "./internal/flag_values.ts";
+export { isSetByKubernetes } from "./internal/kubernetes_variables.ts";
+export { refuseMisspelt, VARIABLE_PREFIX } from "./internal/misspelt_variables.ts";
+export {
+  type PluginByUrl,
+  type ResourceSettings,
+  settingInCode,
+  settingsOfCode,
+} from "./internal/resource_settings.ts";
+export { UsageError } from "./internal/usage_error.ts";

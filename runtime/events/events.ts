@@ -1,0 +1,28 @@
+/**
+ * Publishes events, and runs their handlers.
+ *
+ * @module
+ */
+
+export { EVENT_TIMEOUT } from "./internal/event_carrier.ts";
+export { eventHandler } from "./internal/event_handler.ts";
+export { publicationMetrics, subscriptionMetrics, SubscriptionStats } from "./internal/event_stats.ts";
+export {
+  createOtherBrokerFinder,
+  DURABLE_BROKER_KEY,
+  type FindElsewhere,
+  readRegisteredServices,
+} from "./internal/other_brokers.ts";
+export { withoutPostponing } from "./internal/postponing.ts";
+export { Publisher } from "./internal/publisher.ts";
+export {
+  ADDITIONAL_QUEUE_METHODS,
+  combineHandlers,
+  deliveryOptionsOf,
+  groupMethodsByQueue,
+  type HandleDelivery,
+  keyedTopicsWatcher,
+  mergeSubscriptionOptions,
+  withDurableDefault,
+} from "./internal/queue_handlers.ts";
+export { readEvents } from "./internal/stored_events.ts";

@@ -1,0 +1,15 @@
+/**
+ * The steps that prepare an event for its broker, which an outbox also takes when it stores an event.
+ *
+ * @module
+ */
+
+export { decodeEvent, FORMAT_HEADER, metadataOf } from "./internal/event_codec.ts";
+export {
+  eventInvocation,
+  type InterceptedEvent,
+  interceptStoredEvent,
+} from "./internal/event_interceptors.ts";
+export { checkGuarantees } from "./internal/guarantees.ts";
+export { PassedEvent } from "./internal/passed_event.ts";
+export { type RecordForm, recordFormOf } from "./internal/record_options.ts";

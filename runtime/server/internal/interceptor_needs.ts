@@ -1,0 +1,71 @@
+/**
+ * Lets interceptors declare what they need from their service. The needs are checked when the service starts.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition, SubscriptionDefinition } from "../../base/model/definition.ts";
+import type { Handler, Interceptor, Invocation } from "../../base/model/interceptor.ts";
+import type { AnyResource } from "../../base/model/resource.ts";
+import type { Logger } from "../../base/log/log.ts";
+
+/** Anything that can have interceptors: a process, a service, a method or a subscription. */
+export interface Intercepted {
+  /** The interceptors as the program gave them, not yet validated. */
+  readonly interceptors?: readonly Interceptor[] | undefined;
+}
+
+/** Optional members with which an interceptor declares what it needs. */
+export interface InterceptorNeeds {
+  /**
+   * Called before the start of each service in which the interceptor runs. Returns the resources that the service must
+   * open.
+   *
+   * @throws {TypeError} If the interceptor cannot work in that service.
+   */
+  prepareFor?(
+    definition: ServiceDefinition,
+    process: Intercepted & { readonly log: Logger },
+  ): readonly AnyResource[];
+  /** Whether the interceptor needs a broker that can postpone events. @default {false} */
+  readonly postponesEvents?: boolean;
+  /**
+   * Called for each subscription that lists the interceptor. `subscription` is the same object that the contexts of its
+   * events have.
+   */
+  joinSubscription?(subscription: SubscriptionDefinition, service: string): void;
+}
+
+/**
+ * For each subscription, a hook that gets its events before all its interceptors. The hook calls `next` to run the
+ * interceptors.
+ */
+export const BEFORE_INTERCEPTORS: WeakMap<
+  SubscriptionDefinition,
+  { handle(call: Invocation, next: Handler): unknown }
+> = new WeakMap();
+
+/** Prepares all interceptors of a service, and returns the resources that they need. */
+export function prepareInterceptors(
+  definition: ServiceDefinition,
+  process: Intercepted & { readonly log: Logger },
+): readonly AnyResource[] {
+  const allInterceptors = [process, definition, ...definition.endpoints, ...definition.subscriptions].flatMap(
+    interceptorsOf,
+  );
+  return [...new Set(allInterceptors)].flatMap((interceptor) =>
+    interceptor.prepareFor?.(definition, process) ?? []
+  );
+}
+
+/** Whether an interceptor of a process or of a subscription needs a broker that can postpone events. */
+export function postponesEvents(holder: Intercepted): boolean {
+  return interceptorsOf(holder).some((interceptor) => interceptor.postponesEvents);
+}
+
+/** Returns the valid interceptors of a list. The server reports an invalid list later. */
+export function interceptorsOf({ interceptors }: Intercepted): readonly (Interceptor & InterceptorNeeds)[] {
+  return Array.isArray(interceptors)
+    ? interceptors.filter((interceptor) => typeof interceptor === "function")
+    : [];
+}

@@ -1,0 +1,140 @@
+/**
+ * Computes and validates the options that a service starts with, from the options in code and the settings of flags and
+ * variables.
+ *
+ * @module
+ */
+
+import type { OptionalParts } from "../../mesh/optional_parts.ts";
+import { type HostPort, parseAddress } from "../../base/system/host_port.ts";
+import { type Origins, type Settings, withSettings } from "../../config/settings.ts";
+import type { ServiceOptions, ServiceTls } from "../../config/options.ts";
+import { hostsProblemOf } from "../web.ts";
+import type { TlsOptions } from "../../base/http/host.ts";
+import type { System } from "../../base/system/platform.ts";
+import type { Components } from "../../mesh/components.ts";
+import { type PublicPort, publicPort } from "./public_port.ts";
+import { checkTimes } from "../registration.ts";
+import type { Routes } from "../routes.ts";
+import { type Handled, servedBy, type Subscribed } from "../../server/served.ts";
+import { checkExposure, checkTls, listenTls } from "../tls.ts";
+import { tlsReader } from "./tls_renewal.ts";
+import { checkNotWaitingForSelf } from "./wait_for.ts";
+
+/** The options of a process whose only listener is its web site. */
+export interface OnlySite {
+  /**
+   * Whether the platform routes requests by host name, so that every host name that reaches the process belongs to the
+   * site.
+   */
+  readonly routesByHost: boolean;
+}
+
+/** Options of the parts of a service. */
+export interface ServiceRuntimeOptions extends Pick<ServiceDeclarations, "handled" | "routes"> {
+  /** The parts outside of the core. */
+  readonly optional: OptionalParts;
+  /** Clock, random numbers and platform. */
+  readonly system: System;
+  /**
+   * The registry, selector, transports, broker and codecs. The components that muon created are closed when the service
+   * stops.
+   */
+  readonly components: Components;
+  /** Options of the code, with the settings from flags and variables applied. */
+  readonly options: ServiceOptions;
+  /** Says which flag or variable set an option, for errors. */
+  readonly origins: Origins;
+  /** Host and port to listen on. */
+  readonly listen: HostPort;
+  /** The public port: a second port, which serves only the site. */
+  readonly open?: PublicPort;
+  /** Reads renewed keys and certificates. */
+  readonly readTls?: () => ServiceTls | Promise<ServiceTls>;
+  /** Key and certificate to listen with; `undefined`: no TLS. */
+  readonly tls: TlsOptions | undefined;
+  /** Whether another server passes requests to this service through `fetchHandler`. @default {false} */
+  readonly hasFetchHandler?: boolean;
+  /** Set if the site is the only listener. @default {the service has its own port} */
+  readonly onlySite?: OnlySite | undefined;
+  /** Returns the state of the service, for `Debug.Health`, `/healthz` and `/readyz`. */
+  readonly health: () => string;
+}
+
+/** What a program has passed to `createService`, `handle`, `subscribe` and `app`. */
+export interface ServiceDeclarations {
+  /** Options of the service. */
+  readonly options: ServiceOptions;
+  /** Definitions and the objects that implement them. */
+  readonly handled: readonly Handled[];
+  /** Functions that handle events. */
+  readonly subscribed: readonly Subscribed[];
+  /** The program's own routes. */
+  readonly routes: readonly Routes[];
+  /** Returns whether the program has called `fetchHandler`. @default {it has not} */
+  readonly hasFetchHandler?: () => boolean;
+  /** Returns the site's options if the site is the only listener. @default {the service has its own port} */
+  readonly onlySite?: () => OnlySite | undefined;
+}
+
+/** The validated options that a service starts with. */
+export interface StartOptions {
+  /** The options for the runtime parts of the service. */
+  readonly runtimeOptions: Omit<ServiceRuntimeOptions, "system" | "optional" | "components" | "health">;
+  /** Problems of the keys and certificates that do not prevent the start. */
+  readonly warnings: readonly string[];
+}
+
+/**
+ * Computes and validates the options that a service starts with.
+ *
+ * @throws {TypeError | RangeError | UsageError} If two options contradict each other, or an option contradicts a
+ *   setting.
+ */
+export function startOptions(
+  declared: ServiceDeclarations,
+  { system, settings }: { readonly system: System; readonly settings: Settings },
+): StartOptions {
+  const { origins } = settings;
+  const options = withSettings(declared.options, settings);
+  const listenAddress = parseAddress(options.address ?? "");
+  const readTls = tlsReader(settings.readTls, options);
+  const listenerTls = listenTls(options.tls, { enabled: settings.tls.enabled, origins });
+  const tls = listenerTls === undefined || readTls === undefined
+    ? listenerTls
+    : { ...listenerTls, renewable: true };
+  checkExposure(listenAddress.hostname, { tls, options, origins });
+  const onlySite = declared.onlySite?.();
+  const publicPortOptions = publicPort(options, {
+    tls,
+    hasAppRoutes: declared.routes.length > 0,
+    routesByHost: onlySite?.routesByHost === true,
+    origins,
+  });
+  const hasFetchHandler = declared.hasFetchHandler?.() === true;
+  // A test's site needs no host names, because nobody else sends it requests.
+  const isSiteOfTest = options.web !== undefined && options.sandbox !== undefined;
+  const hostsProblem = hasFetchHandler && !isSiteOfTest
+    ? hostsProblemOf(options.web, "fetchHandler")
+    : undefined;
+  if (hostsProblem !== undefined) throw new TypeError(hostsProblem);
+  checkTimes(options, origins);
+  const warnings = checkTls(system, { tls: options.tls, origins });
+  const handled = servedBy(declared, { ...options, named: settings.options.name, origins });
+  checkNotWaitingForSelf(options, { services: handled.map(({ definition }) => definition.name), origins });
+  return {
+    runtimeOptions: {
+      options,
+      origins,
+      listen: listenAddress,
+      ...(publicPortOptions === undefined ? {} : { open: publicPortOptions }),
+      tls,
+      ...(readTls === undefined ? {} : { readTls }),
+      handled,
+      routes: declared.routes,
+      hasFetchHandler,
+      onlySite,
+    },
+    warnings,
+  };
+}

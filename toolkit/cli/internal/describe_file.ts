@@ -1,0 +1,162 @@
+/**
+ * Finds out which services a source file has, by running the file.
+ *
+ * @module
+ */
+
+import { execFile } from "node:child_process";
+import { resolve } from "node:path";
+import process from "node:process";
+import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { CommandError } from "../command.ts";
+import { WORKER_PRELUDE, workerScript } from "./describe_worker.ts";
+import { fallbackRuntimeFor, initialRuntimeFor, nodeCanLoad } from "../dev/file_runtime.ts";
+import {
+  evalArguments,
+  type Runtime,
+  RUNTIME_VARIABLES,
+  runtimeArgumentsFor,
+  runtimeHint,
+} from "../dev/program.ts";
+import { sanitize } from "../view/style.ts";
+
+/** The minimum time that a file gets to describe its services, in ms. A larger `--timeout` extends it. */
+const MIN_DESCRIBE_TIMEOUT = 15_000;
+
+/** The number of last lines of stderr that are shown for a failure in which no error message is found. */
+const SHOWN_STDERR_LINES = 5;
+
+type Output = Readonly<Record<"stdout" | "stderr", string> & Record<"hasFailed" | "hasTimedOut", boolean>>;
+
+/** Options of {@link describeFile}. */
+export interface DescribeOptions {
+  /** The command-line flag that is passed to the file. */
+  readonly flag: "--describe" | "--describe=proto";
+  /** Kills the file's process when it is aborted. */
+  readonly signal: AbortSignal;
+  /** The command's `--timeout`, in ms. */
+  readonly timeout: number | undefined;
+  /** The clock that measures the timeout. */
+  readonly clock: Clock;
+  /** Whether the file is the entry of a Worker, which is imported and gets no flag. @default {false} */
+  readonly isWorker?: boolean;
+}
+
+/**
+ * Runs a file with a flag that makes the file print its services as JSON. The process gets an in-memory registry,
+ * because a file that ignores the flag starts its services instead.
+ *
+ * @throws {CommandError} If the file prints no services.
+ */
+export async function describeFile<T>(file: string, options: DescribeOptions): Promise<readonly T[]> {
+  const runtimeOptions = { signal: options.signal, prelude: options.isWorker ? WORKER_PRELUDE : undefined };
+  const initialRuntime = await initialRuntimeFor(resolve(file), runtimeOptions);
+  try {
+    return await describeOnRuntime<T>(initialRuntime, file, options);
+  } catch (error) {
+    const hasCrashed = Object(error).status === "failed_precondition";
+    const fallbackRuntime = hasCrashed
+      ? await fallbackRuntimeFor(resolve(file), { ...runtimeOptions, failed: initialRuntime })
+      : undefined;
+    if (fallbackRuntime === undefined) throw error;
+    return await describeOnRuntime<T>(fallbackRuntime, file, options);
+  }
+}
+
+/** Returns the arguments with which a runtime runs a file as its main module, and passes it a flag. */
+function entryArguments(
+  path: string,
+  { runtime, flag }: { readonly runtime: Runtime; readonly flag: string },
+): readonly string[] {
+  if (runtime.name !== "bun") return [...runtimeArgumentsFor(path, runtime), path, flag];
+  // Import the file, because Bun serves the default export of its entry on all interfaces if that export has `fetch`.
+  // `Bun.main` decides `import.meta.main`, and must be the real path.
+  const script = `Bun.main = (await import("node:fs")).realpathSync(${JSON.stringify(path)});
+process.argv.splice(1, Infinity, Bun.main, ${JSON.stringify(flag)});
+await import(Bun.main);`;
+  return evalArguments(script, { file: path, runtime });
+}
+
+async function describeOnRuntime<T>(
+  runtime: Runtime,
+  file: string,
+  { flag, signal, timeout = 0, clock, isWorker }: DescribeOptions,
+): Promise<readonly T[]> {
+  const path = resolve(file);
+  const env = {
+    ...process.env,
+    ...RUNTIME_VARIABLES,
+    MUON_REGISTRY: "memory",
+    MUON_BROKER: "memory",
+    NO_COLOR: "1",
+  };
+  const effectiveTimeout = Math.max(MIN_DESCRIBE_TIMEOUT, Math.ceil(timeout));
+  const { stdout, stderr, hasFailed, hasTimedOut } = await new Promise<Output>((resolveOutput) => {
+    const args = isWorker
+      ? evalArguments(workerScript(path), { file: path, runtime })
+      : entryArguments(path, { runtime, flag });
+    const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
+    let didTimerFire = false;
+    const child = execFile(runtime.path, args, options, (error, stdout, stderr) => {
+      timer.cancel();
+      resolveOutput({
+        stdout,
+        stderr,
+        hasFailed: error !== null && !didTimerFire,
+        hasTimedOut: didTimerFire,
+      });
+    });
+    const timer = clock.after(effectiveTimeout, () => {
+      didTimerFire = true;
+      // Close the output streams too, because a child process that the file has started may keep them open.
+      child.stdout?.destroy();
+      child.stderr?.destroy();
+      child.kill("SIGKILL");
+    });
+  });
+  signal.throwIfAborted();
+  const lastLine = stdout.trim().split("\n").at(-1) ?? "";
+  try {
+    const describedServices: unknown = JSON.parse(lastLine);
+    if (
+      Array.isArray(describedServices) &&
+      describedServices.every(({ name, endpoints, proto: protoText }) =>
+        name && (Array.isArray(endpoints) || protoText)
+      )
+    ) {
+      return describedServices;
+    }
+  } catch {
+    // The last line is not a list of services. The code below reports that as an error.
+  }
+  // Find the error message in stderr. Each runtime has its own prefix: "Error:", "error:", "error: Uncaught (in
+  // promise) Error:". A message with several mistakes continues with one line for each.
+  const errorMessage =
+    /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+(?:\n {2}- .+)*)/im.exec(
+      stderr,
+    )
+      ?.[1] ?? (hasFailed ? stderr.trim().split("\n").slice(-SHOWN_STDERR_LINES).join("\n") : "");
+  if (errorMessage !== "") {
+    const runtimeHintText = runtimeHint(path, runtime);
+    const applicableRuntimeHints = runtimeHintText === undefined || await nodeCanLoad(path)
+      ? []
+      : [runtimeHintText];
+    const adviceSteps = [...applicableRuntimeHints, `run ${file} with ${flag} to see the whole error`];
+    throw new CommandError(
+      `${file} failed before it described its services: ${sanitize(errorMessage)}`,
+      {
+        next: adviceSteps.join(", or "),
+        status: "failed_precondition",
+      },
+    );
+  }
+  const advice = isWorker
+    ? "name the entry file, which calls run(…), edge(…) or cloudflare(…)"
+    : "start its services with run(…), which knows --describe";
+  if (hasTimedOut) {
+    throw new CommandError(`${file} has not described a service within ${effectiveTimeout / 1000} s`, {
+      next: `${advice}, or give a slow file more time with --timeout 1m`,
+    });
+  }
+  throw new CommandError(`${file} does not describe a service`, { next: advice });
+}

@@ -1,0 +1,82 @@
+// test: once
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { test } from "node:test";
+import { binaryOf, ROOT } from "../../../tools/runtimes.ts";
+import { blocksOf } from "../../../tests/support/snippets.ts";
+import { withDrizzle } from "../drizzle_project/project.ts";
+import { drizzleSourcesOf } from "../drizzle_project/sources.ts";
+import { readmeOf } from "./project_readme.ts";
+import { projectSourcesOf } from "./project_sources.ts";
+import { EDGE_TEMPLATES, TEMPLATES } from "./project_template.ts";
+
+test("each project for Deno turns off the warning about the signal of a request", () => {
+  const flagsOf = (template) =>
+    JSON.parse(template.manifests("shop", { path: "./vendor/muon" })["deno.json"]).unstable;
+  assert.deepEqual(flagsOf(TEMPLATES.deno), ["kv", "no-legacy-abort"]);
+  assert.deepEqual(flagsOf(EDGE_TEMPLATES.deno), ["kv", "no-legacy-abort", "cron"]);
+});
+
+test("a project for Deno passes deno fmt --check and deno lint, whatever its name", async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-templates-"));
+  t.after(() => rm(folder, { recursive: true }));
+  const names = ["a", "hello", "shop.orders", "3d", "order-management-service", `acme.${"long".repeat(10)}`];
+  for (const [at, name] of names.entries()) {
+    for (const kind of ["plain", "edge", "drizzle"]) {
+      const route = kind === "edge";
+      const template = route ? EDGE_TEMPLATES.deno : TEMPLATES.deno;
+      const muon = at % 2 === 0
+        ? { path: `../${name}/muon`, isClone: true }
+        : { path: "./vendor/muon", isClone: false };
+      const plain = {
+        ...projectSourcesOf(name, { route }),
+        ...template.manifests(name, muon),
+        "README.md": readmeOf(name, { template, runtime: "deno", muon }),
+      };
+      const { "deno.json": config, ...files } = kind === "drizzle"
+        ? withDrizzle(name, plain, { template, runtime: "deno", muon })
+        : plain;
+      const project = join(folder, `${name}-${kind}`);
+      // Under another name, the configuration is formatted, and its links are not followed.
+      for (const [file, text] of Object.entries({ ...files, "config.json": config })) {
+        // The configuration excludes these files from the formatter.
+        if (file.startsWith("migrations/")) continue;
+        await mkdir(dirname(join(project, file)), { recursive: true });
+        await writeFile(join(project, file), text);
+      }
+    }
+  }
+  for (const args of [["fmt", "--check"], ["lint"]]) {
+    const { status, stderr } = spawnSync(binaryOf("deno"), args, { cwd: folder, encoding: "utf8" });
+    assert.equal(status, 0, stderr);
+  }
+});
+
+test("the guide to Drizzle shows the code that muon new writes", async () => {
+  const files = drizzleSourcesOf("shop");
+  const blocks = blocksOf(await readFile(join(ROOT, "docs/guides/drizzle.md"), "utf8"));
+  const blockWith = (text) => blocks.find(({ code }) => code.includes(text)).code;
+  for (const file of ["schema.ts", "db.ts"]) {
+    assert.equal(blockWith(`// shop/${file}`), `// shop/${file}\n${files[file]}`);
+  }
+  const withoutSpaces = (code) => code.replaceAll(/\s/g, "");
+  for (const method of ["register(", "welcome("]) {
+    assert.ok(
+      withoutSpaces(files["main.ts"]).includes(withoutSpaces(blockWith(method))),
+      method,
+    );
+  }
+});
+
+test("a new project gets muon's own server, which has the limits for the internet", () => {
+  const sites = [projectSourcesOf("shop", { route: false }), drizzleSourcesOf("shop")].map((files) =>
+    files["web.ts"]
+  );
+  for (const site of sites) {
+    assert.match(site, /defineWeb\(/);
+    assert.doesNotMatch(site, /^ *(server|bun):/m);
+  }
+});

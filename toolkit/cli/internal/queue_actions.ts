@@ -1,0 +1,165 @@
+/**
+ * The flags of `muon events` that pause, resume, list, purge and delete a queue.
+ *
+ * @module
+ */
+
+import type { QueueState } from "../../../runtime/broker/broker.ts";
+import { brokersForTopic } from "../../../runtime/broker/routes.ts";
+import { checkQueueAbility, QueueOperator } from "../../../runtime/events/queue_operator.ts";
+import type { CommandLine } from "../../process/command_line.ts";
+import { shell } from "../../shell.ts";
+import { CommandError, type Io, wrongUse } from "../command.ts";
+import { confirmChange } from "./confirm.ts";
+import { printResult } from "./event_actions.ts";
+import { eventCountText } from "../view/backlog.ts";
+import { formatDuration } from "../view/duration.ts";
+import { jsonLine } from "../view/json.ts";
+import { sanitize } from "../view/style.ts";
+import { formatTable } from "../view/table.ts";
+
+/** The flags whose value is the name of a queue. */
+export type QueueFlag = "pause" | "resume" | "waiting" | "purge" | "delete_queue";
+
+/** What to do with which queue, and the other flags of the command. */
+export interface QueueRequest {
+  readonly flag: QueueFlag;
+  readonly queue: string;
+  readonly topic: string | undefined;
+  readonly after: string | undefined;
+  readonly first: number | undefined;
+  readonly yes: boolean | undefined;
+}
+
+const WAITING_COLUMNS = [
+  "EVENT",
+  "STATE",
+  { title: "ATTEMPTS", right: true },
+  { title: "DUE", right: true },
+  { title: "LAST ERROR", flexible: true },
+  { title: "CONTENT", flexible: true },
+];
+
+/** Carries out a request. */
+export async function runQueueAction(io: Io, commandLine: CommandLine, request: QueueRequest): Promise<void> {
+  const { flag, queue: name } = request;
+  if (flag === "delete_queue") return await deleteQueue(io, commandLine, request);
+  const broker = await commandLine.broker();
+  const topic = request.topic ?? (await findQueue(commandLine, request)).topic;
+  const queue = new QueueOperator(broker, { topic, name });
+  const queueText = `the queue ${name} of ${topic}`;
+  if (flag === "waiting") {
+    return await printWaiting(io, queue, { ...request, now: commandLine.system.clock.wall() });
+  }
+  if (flag === "pause") {
+    const { retention } = await queue.pause();
+    printResult(io, { paused: { topic, queue: name, retention } }, `Paused ${queueText}`);
+    if (io.json) return;
+    if (retention !== undefined) io.out(`${sanitize(retention)}\n`);
+    io.out(`\nTo resume it:  ${sanitize(shell`muon events --resume ${name} --topic ${topic}`)}\n`);
+  } else if (flag === "resume") {
+    await queue.resume();
+    printResult(io, { resumed: { topic, queue: name } }, `Resumed ${queueText}`);
+  } else {
+    const plan = await queue.planPurge();
+    if (plan.count !== 0 && !request.yes) {
+      const countText = plan.count === undefined ? "all events" : eventCountText(plan.count);
+      await confirmChange(
+        io,
+        sanitize(`delete ${countText} of ${queueText}, except those that a handler has now`),
+      );
+    }
+    const events = await queue.purge(plan);
+    printResult(
+      io,
+      { purged: { topic, queue: name, events } },
+      `Deleted ${eventCountText(events)} of ${queueText}`,
+    );
+  }
+}
+
+async function printWaiting(
+  io: Io,
+  queue: QueueOperator,
+  { after, first, now }: QueueRequest & { readonly now: number },
+): Promise<void> {
+  if (io.guest !== undefined) {
+    throw new CommandError("Waiting events cannot be read here", {
+      next: "run it in a terminal, or open the page Events of muon web",
+      status: "permission_denied",
+    });
+  }
+  const { events, next } = await queue.waiting({ after, limit: first }).catch((error) => {
+    const isWrongFlag = error instanceof TypeError || error instanceof RangeError;
+    throw isWrongFlag ? wrongUse(error.message, "muon help events") : error;
+  });
+  if (io.json) {
+    const waiting = events.map((event) => ({
+      ...event,
+      due: event.due && new Date(event.due).toISOString(),
+    }));
+    return io.out(`${jsonLine({ waiting, next })}\n`);
+  }
+  if (events.length === 0) return io.out(`No ${after === undefined ? "" : "further "}event waits.\n`);
+  const dueText = (due: number): string =>
+    due > now ? `in ${formatDuration((due - now) / 1_000)}` : `for ${formatDuration((now - due) / 1_000)}`;
+  const rows = events.map(({ id, state, attempts, due, lastError = "–", event }) => [
+    id,
+    state,
+    `${attempts}`,
+    due === undefined ? "–" : dueText(due),
+    lastError,
+    event,
+  ]);
+  io.out(formatTable(WAITING_COLUMNS, rows, { io }));
+  if (next === undefined) return;
+  const command = shell`muon events --waiting ${queue.name} --topic ${queue.topic} --after ${next}`;
+  io.out(`\nThe next page:  ${sanitize(command)}${first === undefined ? "" : ` --first ${first}`}\n`);
+}
+
+async function deleteQueue(io: Io, commandLine: CommandLine, request: QueueRequest): Promise<void> {
+  const { topic, queue, members, waiting } = await findQueue(commandLine, request);
+  if (members > 0) {
+    throw new CommandError(`The queue ${queue} of ${topic} has members`, {
+      status: "failed_precondition",
+      next: "stop them first",
+    });
+  }
+  const broker = await commandLine.broker();
+  if (!await broker.deleteQueue?.(topic, queue)) throw missingQueueError(broker.name, queue);
+  printResult(
+    io,
+    { deleted: { topic, queue, events: waiting } },
+    `Deleted the queue ${queue} of ${topic}, with ${eventCountText(waiting)}`,
+  );
+}
+
+/** Returns the only queue that has the name, and the topic if one is given. */
+async function findQueue(
+  commandLine: CommandLine,
+  { flag, queue, topic }: QueueRequest,
+): Promise<QueueState> {
+  const broker = await commandLine.broker();
+  if (broker.queues === undefined && flag !== "delete_queue") {
+    checkQueueAbility(broker, flag === "waiting" ? "list" : flag === "purge" ? "purge" : "pause");
+    throw wrongUse(`The ${broker.name} broker does not list its queues`, "add --topic");
+  }
+  // Query every broker that `--topic` does not rule out, and fail if one is unreachable: that broker may also have a
+  // queue of this name.
+  const queues = await Promise.all(
+    brokersForTopic(broker, topic).map(async (candidate) => await candidate.queues?.() ?? []),
+  );
+  const [match, ...otherMatches] = queues.flat().filter((candidate) =>
+    candidate.queue === queue && candidate.topic === (topic ?? candidate.topic)
+  );
+  if (match === undefined) throw missingQueueError(broker.name, queue);
+  if (otherMatches.length === 0) return match;
+  throw wrongUse(
+    `Several topics have a queue ${queue}`,
+    `muon events --${flag} ${shell`${queue} --topic ${match.topic}`}`,
+  );
+}
+
+function missingQueueError(brokerName: string, queue: string): CommandError {
+  return new CommandError(`The ${brokerName} broker keeps no queue ${queue}`, { next: "muon events" });
+}

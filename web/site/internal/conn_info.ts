@@ -1,0 +1,80 @@
+/**
+ * Gives the middleware of a site the address of a request's client.
+ *
+ * @module
+ */
+
+import type { Peer } from "../../../runtime/base/http/host.ts";
+import { UNKNOWN_ADDRESS_TEXTS } from "../../../runtime/base/http/peer_address.ts";
+import { ipOf } from "../../access/client_address.ts";
+
+/** The client of a request, in the format of Hono's helper `getConnInfo`. */
+export interface ConnInfo {
+  /** The client. The object is empty if the platform does not report the client's address. */
+  remote: {
+    /** The client's IP address. */
+    address?: string;
+    /** The IP version of the address. */
+    addressType?: "IPv4" | "IPv6";
+  };
+}
+
+/** The key in `c.env` of the client's address. Behind trusted proxies, this is the address that they report. It is `null` if an unknown proxy has forwarded the request. */
+const CLIENT_ADDRESS_KEY = Symbol.for("muon.web.client");
+
+type SiteEnv = { readonly [CLIENT_ADDRESS_KEY]?: string | null; readonly peer?: Peer } | undefined;
+
+/**
+ * Returns the client of a request to a site, on every runtime and at every entry point. With `trustedProxies`, that is
+ * the client which the outermost proxy has seen.
+ *
+ * @throws {TypeError} If a proxy has forwarded the request to a site without `trustedProxies`.
+ *
+ * @example
+ * ```ts
+ * app.use("/admin/*", ipRestriction(getConnInfo, { allowList: ["10.0.0.0/8"] }));
+ * ```
+ */
+export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
+  if ((context.env as SiteEnv)?.[CLIENT_ADDRESS_KEY] === null) {
+    throw new TypeError(`The address of the client is not known, because ${UNKNOWN_ADDRESS_TEXTS.forwarded}`);
+  }
+  const address = nearestAddressOf(context);
+  return { remote: address === undefined ? {} : { address, addressType: familyOf(address) } };
+}
+
+/** Returns the address that trusted proxies report, or else that of the connection, which may be a proxy's. */
+export function nearestAddressOf(context: { readonly env: unknown }): string | undefined {
+  const env = context.env as SiteEnv;
+  return ipOf(env?.[CLIENT_ADDRESS_KEY] ?? "") ?? ipOf(env?.peer?.address ?? "");
+}
+
+/**
+ * Returns the `c.env` of a request, with the values for {@link getConnInfo}. `forwarded` is the client address that
+ * trusted proxies report, or `null` if an unknown proxy has forwarded the request.
+ */
+export function siteBindings(
+  peer: Peer,
+  stopping: AbortSignal,
+  forwarded: string | null | undefined,
+): Record<string | symbol, unknown> {
+  return { peer, stopping, [CLIENT_ADDRESS_KEY]: forwarded === undefined ? peer.address : forwarded };
+}
+
+/**
+ * Returns the values of `c.env` that Hono's own `getConnInfo` helpers for Bun and Deno read, for servers on which the
+ * runtime does not provide them. Those helpers report the address of the connection, as they do without muon.
+ */
+export function connectionBindings(peer: Peer): object {
+  const address = ipOf(peer.address);
+  const portText = /^(?:\[.*\]|[^:]*):(\d+)$/.exec(peer.address)?.[1];
+  const port = portText === undefined ? undefined : Number(portText);
+  return {
+    remoteAddr: { transport: "tcp", hostname: address, port },
+    requestIP: () => address === undefined ? null : { address, family: familyOf(address), port },
+  };
+}
+
+function familyOf(address: string): "IPv4" | "IPv6" {
+  return address.includes(":") ? "IPv6" : "IPv4";
+}

@@ -1,0 +1,52 @@
+/**
+ * The headers that a method's response gets after all middleware of a site.
+ *
+ * @module
+ */
+
+import { CSP_HEADER } from "../../routing/page_policy.ts";
+
+/**
+ * The header in which a download carries its required policy through the middleware. Unlike a fact of the request, it
+ * survives in a cache of the application. It never reaches the client.
+ */
+export const DOWNLOAD_POLICY_HEADER = "muon-download-policy";
+
+/** What a site knows about the request that a response is for. */
+export interface ResponseOrigin {
+  /** Whether the request reads a method, so that a cache might keep the response. */
+  readonly readsMethod: boolean;
+  /** The required policy, if a method has responded with a download. A middleware may have dropped its header. */
+  readonly downloadPolicy: string | undefined;
+}
+
+/**
+ * Makes the response of a method `private` unless it has a `Cache-Control`, and gives a download its required policy.
+ * Both come last: Hono's `cache` stores nothing that is `private`, and `secureHeaders` replaces a policy.
+ */
+export function withFinalHeaders(
+  response: Response,
+  { readsMethod, downloadPolicy }: ResponseOrigin,
+): Response {
+  const policy = downloadPolicy ?? response.headers.get(DOWNLOAD_POLICY_HEADER);
+  const needsPrivate = readsMethod && !response.headers.has("cache-control");
+  // Never change the response to an upgrade, because a copy would lose its WebSocket.
+  if (response.status === 101) return response;
+  const complete = (target: Response): Response => {
+    if (needsPrivate) target.headers.set("cache-control", "private");
+    if (policy !== null) enforcePolicy(target.headers, policy);
+    return target;
+  };
+  try {
+    return complete(response);
+  } catch {
+    // Copy the response, because its headers are immutable, as those of `fetch` and `Response.redirect` are.
+    return complete(new Response(response.body, response));
+  }
+}
+
+/** Adds a policy beside the present ones. Browsers enforce all policies of a response. */
+function enforcePolicy(headers: Headers, policy: string): void {
+  headers.delete(DOWNLOAD_POLICY_HEADER);
+  if (!`, ${headers.get(CSP_HEADER)}, `.includes(`, ${policy}, `)) headers.append(CSP_HEADER, policy);
+}

@@ -1,0 +1,93 @@
+/**
+ * Merges the response of an entry point with the headers that the middleware has put into Hono's context.
+ *
+ * @module
+ */
+
+import type { Context } from "hono";
+import { headerList } from "../../../runtime/base/http/response.ts";
+import { Cors } from "../../../runtime/base/http/cors.ts";
+import type { BareAnswer } from "../../../runtime/base/http/host.ts";
+import { joinVary } from "../../../runtime/transport/http_calls.ts";
+import { isDefaultHeader } from "../../routing/default_headers.ts";
+
+/** Options of {@link setHonoResponse}. */
+export interface RespondOptions {
+  /** Whether the body may be a page that a user has uploaded. */
+  readonly isDownload: boolean;
+}
+
+/**
+ * Sets muon's response as the response of a Hono context. The headers that middleware has set so far replace muon's
+ * default headers. muon's other headers replace those of the middleware, as for any route.
+ */
+export function setHonoResponse(
+  context: Context,
+  response: BareAnswer,
+  { isDownload }: RespondOptions,
+): Response {
+  // Copy the headers of `context.res` into a new `Headers`. `context.newResponse` would save one `Response`, but before
+  // Hono 4.8 its headers differ from those of `context.res`. Without the copy, the `Response` of @hono/node-server
+  // would share its headers with Hono's own. A record would be cheaper than a `Headers`, but version 1 of that package
+  // then forgets later changes.
+  const headers = new Headers(context.res.headers);
+  for (const [name, value] of headerList(response)) {
+    if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
+    else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
+    else if (!isOverridable(response, name) || !headers.has(name)) headers.set(name, value);
+    // For a download, send both policies, so that a policy for the site's own pages cannot let an upload run scripts.
+    // Browsers enforce all policies of a response.
+    else if (isDownload && name === "content-security-policy") headers.append(name, value);
+  }
+  // Clear the old response first. Otherwise Hono would merge the two, and overwrite the cookies and `Vary` of the new
+  // response.
+  context.res = undefined;
+  return context.res = new Response(response.body as BodyInit | null, { status: response.status, headers });
+}
+
+function isOverridable(response: BareAnswer, name: string): boolean {
+  return isDefaultHeader(response, name) ||
+    name === "www-authenticate" && response.headers[name] === "Bearer";
+}
+
+/** Returns the response of the application's `notFound`; `undefined` if it has only Hono's default. */
+export async function appNotFoundResponse(context: Context): Promise<Response | undefined> {
+  try {
+    const response = await context.notFound();
+    if (response.status === 404 && await response.clone().text() === "404 Not Found") return undefined;
+    return withMiddlewareHeaders(response, context);
+  } catch (error) {
+    // Read `context.res`, because only then does Hono add the middleware's headers to the response of `onError`.
+    void context.res;
+    throw error;
+  }
+}
+
+/**
+ * Adds to a response the headers and cookies that middleware has set and that the response lacks. Hono itself adds them
+ * to a `Response` only if `context.res` has been read, and then overwrites the response's own headers and cookies.
+ */
+function withMiddlewareHeaders(page: Response, context: Context): Response {
+  const cookies = page.headers.getSetCookie();
+  const missingHeaders = [...context.newResponse(null, 200).headers].filter(([name, value]) =>
+    name === "set-cookie" ? !cookies.includes(value) : name !== "content-type" && !page.headers.has(name)
+  );
+  // Never copy the response to an upgrade, because the copy would lose its WebSocket.
+  if (missingHeaders.length === 0 || page.status === 101) return page;
+  const headers = new Headers([...missingHeaders, ...page.headers]);
+  return new Response(page.body, { status: page.status, statusText: page.statusText, headers });
+}
+
+/**
+ * Returns a CORS policy for an origin that a middleware, such as Hono's `cors`, has allowed; `undefined` if no
+ * middleware has allowed it.
+ */
+export function middlewareCorsOf(context: Pick<Context, "res">, origin: string | null): Cors | undefined {
+  if (origin === null) return undefined;
+  const { headers } = context.res;
+  const allowedOrigin = headers.get("access-control-allow-origin");
+  if (allowedOrigin !== origin && allowedOrigin !== "*") return undefined;
+  const allowsCookies = headers.get("access-control-allow-credentials") === "true" &&
+    /^[a-z][\w+.-]*:\/\//.test(allowedOrigin);
+  return new Cors({ origins: [allowsCookies ? origin : "*"] });
+}

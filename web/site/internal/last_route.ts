@@ -1,0 +1,272 @@
+/**
+ * Adds muon's entry point as the last route of a user's Hono application.
+ *
+ * Hono's routers accept no new route after their first request, but at a gateway the methods come and go, and several
+ * entry points may share an application. So the application has one last route for all paths. Its router gives each
+ * request a copy of that route, with the pattern and the parameters of the request's method.
+ *
+ * @module
+ */
+
+import type { Context, ExecutionContext, Hono, MiddlewareHandler, Next } from "hono";
+import {
+  type AppRoute,
+  isFinalRoute,
+  isMiddleware,
+  LOG,
+  logErrors,
+  originalHandlerOf,
+} from "../../../runtime/service/hono_app.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import { appNotFoundResponse } from "./hono.ts";
+import type { HonoApp } from "../options.ts";
+import type { Matches } from "./route_checks.ts";
+
+/** The callbacks through which an entry point handles one Hono context. */
+export interface HonoDispatch {
+  /** Is called before the first middleware, and returns the route of the request's method. */
+  begin(context: Context, matches: Matches): MatchedRoute | undefined;
+  /** Runs around the first handler. It may respond instead of calling `proceed`. */
+  beforeApp(context: Context, matches: Matches, proceed: () => unknown): unknown;
+  /** Runs around the application's own route, whose HTTP method is `verb`. It may respond instead of calling `proceed`. */
+  beforeRoute(context: Context, verb: string, proceed: () => unknown): unknown;
+  /** Responds if the request passes all middleware, and no other route responds. */
+  readonly respond: (context: Context) => Promise<Response>;
+  /** Turns the application's response into the final response. @default {the caller of {@link runApp} does that} */
+  readonly finish?: (response: Promise<Response | undefined>) => Promise<Response | undefined>;
+}
+
+/** The route of a method, as Hono's helpers show it. */
+export interface MatchedRoute {
+  /** The path pattern of the route. */
+  readonly path: string;
+  readonly parameters: Readonly<Record<string, string>>;
+}
+
+/**
+ * Returns the {@link HonoDispatch} for a request. It is called for each context before its first middleware, also for the
+ * requests that the application itself makes with `c.env`.
+ */
+type DispatchFactory = (request: Request) => HonoDispatch;
+
+/** Hono's description of a route. */
+type Route = { -readonly [K in keyof AppRoute]: AppRoute[K] } & { basePath: string };
+type RouterEntry = [MiddlewareHandler, Route];
+/**
+ * The result of a Hono router: the matching routes with their parameters. If the second list is present, each parameter
+ * is an index into that list.
+ */
+type RouterResult = [[RouterEntry, Record<string, string | number>][], string[]?];
+
+/** The key in `c.env` of the entry point's {@link DispatchFactory}. */
+const DISPATCH_FACTORY_KEY = Symbol("muon.web.enter");
+
+/** How many routes each application had when it got its last route. */
+const routeCounts = new WeakMap<HonoApp, number>();
+
+/**
+ * Passes {@link RunAppOptions.pattern} to the router's next `match`. It is a module variable because Hono gives its router
+ * only an HTTP method and a path.
+ */
+let nextPattern: string | undefined;
+
+/** Adds the last route to an application, once. */
+export function addLastRoute(app: HonoApp): void {
+  if (routeCounts.has(app)) return;
+  if (!(app.router instanceof LastRouteRouter)) {
+    (app as { router: object }).router = new LastRouteRouter(app.router);
+  }
+  routeCounts.set(app, app.routes.length);
+  logErrors(app, Reflect.construct(app.constructor, []));
+}
+
+/** @throws {TypeError} If a route or a middleware was added after the last route, so that it would never run. */
+export function checkLastRoute(app: HonoApp): void {
+  const lateRoute = app.routes[routeCounts.get(app)!];
+  if (lateRoute === undefined) return;
+  throw new TypeError(
+    `${lateRoute.method} ${lateRoute.path} would never run: add it to the application before defineWeb`,
+  );
+}
+
+/** Options of {@link runApp}. */
+export interface RunAppOptions {
+  /** Becomes `c.env`. Each request needs its own object. */
+  readonly bindings: object;
+  /** Becomes `c.executionCtx`. */
+  readonly context: ExecutionContext;
+  /** Logs the errors that the application does not handle. */
+  readonly log: Logger;
+  /** The entry point's callbacks for this request. */
+  readonly dispatch: HonoDispatch;
+  /**
+   * The route pattern of the request's method, for tracers such as Sentry, which name a request before the first
+   * middleware runs.
+   */
+  readonly pattern: string | undefined;
+  /** Returns the callbacks for a request that the application itself makes with `c.env`. */
+  readonly createInnerDispatch: DispatchFactory;
+}
+
+/** Runs a Hono application for a request, and returns its response. */
+export function runApp(
+  app: HonoApp,
+  request: Request,
+  { bindings, context, log, dispatch, pattern, createInnerDispatch }: RunAppOptions,
+): Response | Promise<Response> {
+  checkLastRoute(app);
+  // The first context is always the client's request, because no code can make a request with `c.env` before that
+  // context exists.
+  let contextCount = 0;
+  const dispatchFor: DispatchFactory = (enteringRequest) =>
+    contextCount++ === 0 ? dispatch : createInnerDispatch(enteringRequest);
+  const env = bindings as Record<symbol, unknown>;
+  env[DISPATCH_FACTORY_KEY] = dispatchFor;
+  env[LOG] = log;
+  nextPattern = pattern;
+  try {
+    return (app as Hono).fetch(request, env, context);
+  } finally {
+    nextPattern = undefined;
+  }
+}
+
+/** Returns the pattern of the application's own route for a request; `/*` if only middleware matches. */
+export function appPatternOf(app: HonoApp, { req: { method, path } }: Context): string {
+  const [matches] = (app.router as LastRouteRouter).match(method === "HEAD" ? "GET" : method, path);
+  return matches.find(isOwnRoute)?.[0][1].path ?? "/*";
+}
+
+/**
+ * A Hono router that wraps the application's own router. It leaves the matching to that router, and gives each request
+ * its own copy of the last route.
+ */
+class LastRouteRouter {
+  readonly #router: {
+    readonly name: string;
+    add(...route: unknown[]): void;
+    match(...request: string[]): RouterResult;
+  };
+
+  constructor(router: object) {
+    this.#router = router as never;
+    // Add the route to the router directly, because `app.all` would match only the paths below the application's
+    // `basePath`.
+    this.add("ALL", "/*", [lastRoute, { basePath: "/", path: "/*", method: "ALL", handler: lastRoute }]);
+  }
+
+  get name(): string {
+    return this.#router.name;
+  }
+
+  add(method: string, path: string, entry: RouterEntry): void {
+    this.#router.add(method, path, entry);
+  }
+
+  match(method: string, path: string): RouterResult {
+    // Copy the lists before changing them, because the router may return the same lists for many requests.
+    const [sharedMatches, values] = this.#router.match(method, path);
+    const matches = [...sharedMatches];
+    const routerResult: RouterResult = values === undefined ? [matches] : [matches, [...values]];
+    if (matches.length === 0) return routerResult;
+    const bindLastRoute = copyLastRoute(routerResult);
+    let dispatch: HonoDispatch | undefined;
+    const ownRouteIndex = sharedMatches.findIndex(isOwnRoute);
+    if (ownRouteIndex >= 0) {
+      const [[routeHandler, ownRoute], routeParameters] = matches[ownRouteIndex]!;
+      const checkedHandler = (context: Context, next: Next): unknown =>
+        dispatch === undefined
+          ? routeHandler(context, next)
+          : dispatch.beforeRoute(context, ownRoute.method, () => routeHandler(context, next));
+      matches[ownRouteIndex] = [[checkedHandler as MiddlewareHandler, ownRoute], routeParameters];
+    }
+    const [[handler, route], parameters] = matches[0]!;
+    const firstHandler = (context: Context, next: Next): unknown => {
+      dispatch = dispatchFactoryOf(context)?.(context.req.raw);
+      if (dispatch === undefined) return handler(context, next);
+      const matched = {
+        // Leave out what follows the route. It does not run, and may be the `openRoute` of another route.
+        handlers: sharedMatches.slice(0, ownRouteIndex < 0 ? undefined : ownRouteIndex).map((match) =>
+          originalHandlerOf(match[0][1])
+        ),
+        ownRoute: sharedMatches[ownRouteIndex]?.[0][1].path,
+      };
+      bindLastRoute?.(dispatch.begin(context, matched), dispatch.respond);
+      const runHandlers = () =>
+        dispatch!.beforeApp(context, matched, () => handler(context, next)) as ReturnType<MiddlewareHandler>;
+      return dispatch.finish === undefined
+        ? runHandlers()
+        : setFinalResponse(context, dispatch.finish(responseOf(context, runHandlers)));
+    };
+    matches[0] = [[firstHandler as MiddlewareHandler, route], parameters];
+    return routerResult;
+  }
+}
+
+/** Whether a match is one of the application's own routes, rather than a middleware or muon's last route. */
+function isOwnRoute(match: RouterResult[0][number]): boolean {
+  const route = match[0][1];
+  return route.handler !== lastRoute && isFinalRoute(route);
+}
+
+function dispatchFactoryOf(context: Context): DispatchFactory | undefined {
+  return context.env?.[DISPATCH_FACTORY_KEY];
+}
+
+/** The default handler of the last route. It runs only for a request whose copy of that route has not been bound. */
+async function lastRoute(context: Context): Promise<Response> {
+  // Look up the entry point here too. An application from `basePath` shares its routes with the original application,
+  // whose router is not a `LastRouteRouter`.
+  const dispatch = dispatchFactoryOf(context)?.(context.req.raw);
+  return await (dispatch?.respond(context) ?? appNotFoundResponse(context)) ??
+    context.text("404 Not Found: app.request reaches methods only with c.env as its third argument", 404);
+}
+
+/**
+ * Gives a request its own copy of the last route, and returns the function that binds this copy to the request's
+ * method. Without a method, the copy takes the pattern of the application's own route, so that `routePath(c, -1)` still
+ * finds that pattern.
+ */
+function copyLastRoute(
+  [matches, values]: RouterResult,
+): ((methodRoute: MatchedRoute | undefined, respond: HonoDispatch["respond"]) => void) | undefined {
+  const route: Route = { basePath: "/", path: nextPattern ?? "/*", method: "ALL", handler: lastRoute };
+  nextPattern = undefined;
+  const lastRouteIndex = matches.findIndex((match) => match[0][1].handler === lastRoute);
+  if (lastRouteIndex < 0) return undefined;
+  const parameters: Record<string, string | number> = Object.create(null);
+  let handler = lastRoute;
+  // Call the handler through a variable, so that binding need not replace this entry. A tracer may wrap the entry, or
+  // add other entries before it.
+  matches[lastRouteIndex] = [[(context) => handler(context), route], parameters];
+  return (methodRoute, respond) => {
+    handler = respond;
+    const position = matches.findIndex((match) => match[0][1] === route);
+    const patternSource = methodRoute ??
+      matches.findLast((match, index) => index < position && !isMiddleware(match[0][1]))?.[0][1];
+    route.path = patternSource?.path ?? "/*";
+    for (const name in methodRoute?.parameters) {
+      const encodedValue = encodeURIComponent(methodRoute.parameters[name]!);
+      parameters[name] = values === undefined ? encodedValue : values.push(encodedValue) - 1;
+    }
+  };
+}
+
+/** Returns the response that Hono would take from the first handler of a request. */
+async function responseOf(
+  context: Context,
+  run: () => ReturnType<MiddlewareHandler>,
+): Promise<Response | undefined> {
+  const returnedValue = await run();
+  return context.finalized ? context.res : returnedValue ?? undefined;
+}
+
+async function setFinalResponse(
+  context: Context,
+  pending: Promise<Response | undefined>,
+): Promise<Response | undefined> {
+  const response = await pending;
+  if (response === undefined || !context.finalized || response === context.res) return response;
+  context.res = undefined;
+  return context.res = response;
+}

@@ -1,0 +1,317 @@
+/**
+ * Runs the Hono application of a site for a request, and for the requests that the application makes itself.
+ *
+ * @module
+ */
+
+import type { ExecutionContext } from "hono";
+import { TYPED_CALL_HEADER } from "../../../runtime/base/model/call.ts";
+import { isGetOrHead } from "../../rest/body.ts";
+import { middlewareFor } from "../../../runtime/service/hono_app.ts";
+import type { Logger } from "../../../runtime/base/log/log.ts";
+import type { NativeConnection } from "../../../runtime/base/http/native_server.ts";
+import { pathOf } from "../../rest/entry_checks.ts";
+import { refuseRestRequest } from "../../rest/rest_server.ts";
+import type { SiteEntryPointOptions } from "../../../runtime/service/web.ts";
+import type { BareRequest, ProxyAnswer } from "../../../runtime/base/http/host.ts";
+import { responseOf } from "../../../runtime/base/http/response.ts";
+import { isPromise } from "../../../runtime/base/util/async.ts";
+import type { RouteFinder } from "../../calls/router.ts";
+import { wantsSocket } from "../../calls/sockets.ts";
+import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../../calls/typed_socket.ts";
+import { isFromTypedClient } from "../../routing/by_name.ts";
+import { forwardedAddress } from "../../access/client_address.ts";
+import { unknownAddressOf } from "../../access/unknown_address.ts";
+import { RouteChecks, type RouteCheckSettings } from "./route_checks.ts";
+import { canonicalPathOf } from "../../static/canonical_path.ts";
+import { hasStaleRoute, refuseMisroutedCall } from "../../calls/typed_call.ts";
+import { connectionBindings, siteBindings } from "./conn_info.ts";
+import { executionContextOf } from "./execution_context.ts";
+import { LastHandler, type LastHandlerSettings, type SiteRequestContext } from "./last_handler.ts";
+import { type HonoDispatch, runApp } from "./last_route.ts";
+import type { HonoApp, WebOptions } from "../options.ts";
+import { type MiddlewareView, socketMiddlewareView } from "../../routing/middleware_view.ts";
+import { withFinalHeaders } from "./final_headers.ts";
+import { AppRequestFactory, isForwardedHttps, isWebRequest } from "./app_request.ts";
+import { type CallProgress, refusalCorsHeaders, toTypedClientError } from "./typed_refusal.ts";
+
+/**
+ * The delay in ms after which `stopping` is aborted for a request that begins during a shutdown. It gives the request
+ * time to pass through the middleware.
+ */
+const LATE_ABORT_DELAY = 250;
+
+/** Options of {@link MiddlewareRunner}. */
+export interface MiddlewareRunnerOptions
+  extends
+    LastHandlerSettings,
+    Pick<SiteEntryPointOptions, "process">,
+    Pick<WebOptions, "trustedProxies" | "forwardedProto"> {
+  readonly app: HonoApp;
+  readonly routeChecks: RouteCheckSettings;
+  readonly log: Logger;
+  /** The signal that becomes `c.env.stopping`. @default {a signal that is never aborted} */
+  readonly stopping?: AbortSignal | undefined;
+  /**
+   * Makes the shutdown of the process wait for a promise, which must never reject. On the edge, each request brings its
+   * own function for this.
+   */
+  readonly waitUntil: ((work: Promise<unknown>) => void) | undefined;
+}
+
+/** The response of a site, and the upgrade that its middleware has let through. */
+export interface SiteResponse {
+  readonly response: Response;
+  readonly upgrade?: ProxyAnswer | undefined;
+  /**
+   * The body of the response, if the entry point has created it as bytes or a string, and no middleware has read or
+   * replaced it.
+   */
+  readonly bufferedBody?: Uint8Array | string | undefined;
+}
+
+/**
+ * The key in `c.env` of a function that returns the {@link RouteRequestState}. It is a function so that logging `c.env` does
+ * not show the request's headers.
+ */
+export const ROUTE_REQUEST_KEY: unique symbol = Symbol("muon.web.request");
+
+/** What `contextOf` needs to know about the client's request. */
+export interface RouteRequestState {
+  readonly site: MiddlewareRunnerOptions;
+  readonly handler: LastHandler;
+  readonly execution: ExecutionContext;
+  hasResponded: boolean;
+  /** Is called with the status of the application's response. */
+  onResponse?: (status: number) => void;
+}
+
+/** Runs the Hono application of a site, whose last route leads to muon's dispatcher. */
+export class MiddlewareRunner {
+  readonly #options: MiddlewareRunnerOptions;
+  readonly #requestFactory: AppRequestFactory;
+
+  constructor(options: MiddlewareRunnerOptions) {
+    this.#options = options;
+    this.#requestFactory = new AppRequestFactory(options.cors);
+  }
+
+  /**
+   * Responds to a request whose host has already been checked.
+   *
+   * @param original The `Request` of another server, or the request that a port of muon has read.
+   * @param routeAt Finds the route of this request.
+   */
+  async respond(
+    original: BareRequest,
+    requestContext: SiteRequestContext,
+    routeAt: RouteFinder,
+  ): Promise<SiteResponse> {
+    const { app, router, log } = this.#options;
+    // Treat a request with `TYPED_CALL_HEADER` as a typed call, because a middleware may still change its HTTP method or
+    // its path. Exclude GET and HEAD, because a proxy's login check copies the header into such a request.
+    const isTypedCall = !isGetOrHead(original) && original.headers.get(TYPED_CALL_HEADER) !== null ||
+      isFromTypedClient(original);
+    // Refuse a stale route before the application runs. The application may meanwhile serve the old path itself, and
+    // the client would never learn the new path.
+    if (isTypedCall && router.servesTypedCalls && hasStaleRoute(original, router)) {
+      const refusedRequest = {
+        request: original,
+        path: pathOf(original),
+        headers: refusalCorsHeaders(original),
+      };
+      return { response: responseOf(refuseMisroutedCall(refusedRequest, router)) };
+    }
+    // Read the headers now, because Deno discards the headers of a request once a route has upgraded it.
+    const refusesOverSocket = requestContext.isUpgrade && isRefusedOverSocket(original, this.#options.cors);
+    const delivery = {
+      isHttps: this.#isForwardedHttps(original),
+      isNative: requestContext.connection !== undefined,
+    };
+    // Build the request outside of `try` if it comes from muon's port, because the port itself responds to an HTTP
+    // method that a `Request` cannot have.
+    let request = isWebRequest(original) ? undefined : this.#requestFactory.of(original, delivery);
+    let view: MiddlewareView | undefined;
+    try {
+      request ??= this.#requestFactory.of(original, delivery);
+      view = this.#middlewareViewOf(request, routeAt);
+    } catch (error) {
+      return { response: responseOf(refuseRestRequest(original, error)) };
+    }
+    request = view?.middlewareRequest ?? request;
+    const callProgress: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
+    const checks = new RouteChecks(this.#options.routeChecks, request, requestContext.peer);
+    const handler = new LastHandler(this.#options, {
+      checks,
+      request,
+      middlewareView: view,
+      requestContext,
+      routeAt,
+      call: callProgress,
+    });
+    if (requestContext.isUpgrade) handler.finish = requestContext.connection?.afterUpgrade;
+    const executionContext = executionContextOf(
+      requestContext.waitUntil ?? this.#waitUntil,
+      requestContext.context,
+    );
+    const routeRequestState: RouteRequestState = {
+      site: this.#options,
+      handler,
+      execution: executionContext,
+      hasResponded: false,
+    };
+    const route = handler.routeOf(request);
+    let response: Response | undefined;
+    try {
+      let appResponse = await runApp(app, request, {
+        bindings: this.#bindingsOf(request, requestContext, routeRequestState),
+        context: executionContext,
+        log,
+        dispatch: handler,
+        pattern: route?.path,
+        createInnerDispatch: (inner) => this.#innerDispatch(inner, handler),
+      });
+      if (!handler.isDispatched) {
+        const checked = checks.afterApp(appResponse);
+        appResponse = isPromise(checked) ? await checked : checked;
+        handler.answer = checks.refusal ?? handler.answer;
+      }
+      response = handler.end(appResponse);
+    } catch (error) {
+      handler.abandon();
+      throw error;
+    } finally {
+      routeRequestState.hasResponded = true;
+      routeRequestState.onResponse?.(response?.status ?? 500);
+    }
+    const { answer: muonResponse, hasReachedMethod, downloadPolicy } = handler;
+    // Count a method's route even if the method has not run, because a middleware may have cached its response.
+    const readsMethod = isGetOrHead(original) && (hasReachedMethod || route !== undefined);
+    response = withFinalHeaders(response, { readsMethod, downloadPolicy });
+    if (refusesOverSocket && response.status >= 300) {
+      const refusalResponse = await toTypedClientError(response, pathOf(request), { stage: "in middleware" });
+      const upgrade = refusalOverSocket(await refusalResponse.text());
+      return { response: responseOf({ ...upgrade, status: 204 }), upgrade };
+    }
+    if (
+      callProgress && response.status >= 300 && response.status !== 304 &&
+      response.status !== muonResponse?.status
+    ) {
+      return { response: await toTypedClientError(response, pathOf(request), callProgress) };
+    }
+    const upgrade = muonResponse?.status === 101 && response.status === 204 ? muonResponse : undefined;
+    return { response, upgrade, bufferedBody: handler.wholeBodyOf(response) };
+  }
+
+  #bindingsOf(
+    request: Request,
+    { peer, environment, connection }: SiteRequestContext,
+    routeRequestState: RouteRequestState,
+  ): object {
+    const [{ trustedProxies }, { headers }] = [this.#options, request];
+    const stopSignal = this.#stoppingFor(connection);
+    const forwarded = unknownAddressOf(headers, peer, trustedProxies) === "forwarded"
+      ? null
+      : forwardedAddress(headers, trustedProxies ?? 0);
+    const bindings = siteBindings(peer, stopSignal, forwarded);
+    // Assign the function to a variable first. V8 allocates a function that is assigned directly to a property in its
+    // old space, where the function would keep the whole request alive.
+    const routeRequest = (): RouteRequestState => routeRequestState;
+    bindings[ROUTE_REQUEST_KEY] = routeRequest;
+    if (connection === undefined) return Object.assign(bindings, connectionBindings(peer), environment);
+    connection.addBindings(bindings, request);
+    return bindings;
+  }
+
+  /**
+   * Returns the `stopping` signal for a request. A request that begins during a shutdown gets a signal that aborts a
+   * little later, because a route that listens for the abort would otherwise never end. This can happen because Deno's
+   * port may stay open during a shutdown.
+   */
+  #stoppingFor(connection: NativeConnection | undefined): AbortSignal {
+    const { clock, stopping = new AbortController().signal } = this.#options;
+    if (connection === undefined || !stopping.aborted || clock.virtual) return stopping;
+    const delayedAbort = new AbortController();
+    clock.after(LATE_ABORT_DELAY, () => delayedAbort.abort(stopping.reason));
+    return delayedAbort.signal;
+  }
+
+  readonly #waitUntil = (work: Promise<unknown>): void => {
+    const { log, waitUntil } = this.#options;
+    const workWithErrorLog = Promise.resolve(work).catch((error) =>
+      log.error("a route failed after its response", { error })
+    );
+    waitUntil?.(workWithErrorLog);
+  };
+
+  #isForwardedHttps(request: BareRequest): boolean {
+    const { router, trustedProxies = 0, forwardedProto = true } = this.#options;
+    if (!forwardedProto || trustedProxies === 0) return false;
+    // Do not change the URL of the application's own WebSockets, because Deno can upgrade only the original request.
+    if (wantsSocket(request) && !router.match(request)) return false;
+    return isForwardedHttps(request, trustedProxies);
+  }
+
+  #middlewareViewOf(
+    request: Request,
+    routeAt: RouteFinder,
+  ): MiddlewareView | undefined {
+    const target = wantsSocket(request) ? this.#options.router.match(request, routeAt)?.target : undefined;
+    return target &&
+      socketMiddlewareView(request, target.route?.method ?? "POST", headersWithSocketToken(request.headers));
+  }
+
+  /**
+   * Handles a request that the application itself makes with `c.env`. Such a request has its own body, streams and
+   * response, unless it passes on the client's call: as a copy of the request, or as a call by name or a WebSocket at
+   * another path.
+   */
+  #innerDispatch(request: Request, outer: LastHandler): HonoDispatch {
+    const { router } = this.#options;
+    const { requestContext, call } = outer.appRequest;
+    if (request === outer.appRequest.request) return outer;
+    const isSocket = requestContext.isUpgrade === true && request.headers.has("upgrade") &&
+      router.streamAt(pathOf(request)) !== undefined;
+    const isClientCall = isSocket || call !== undefined && this.#isTypedCall(request);
+    const handler = new LastHandler(this.#options, {
+      request,
+      middlewareView: isSocket ? socketMiddlewareView(request, request.method) : undefined,
+      requestContext: { ...requestContext, anySpelling: this.#isSafeAlternativeSpelling(pathOf(request)) },
+      routeAt: router.routeFinder(),
+      call: isClientCall ? call : undefined,
+    });
+    handler.finish = async (pendingResponse): Promise<Response | undefined> => {
+      let response: Response | undefined;
+      try {
+        response = await pendingResponse;
+        return response &&= handler.end(response);
+      } finally {
+        if (response === undefined) handler.abandon();
+        outer.hasReachedMethod ||= handler.hasReachedMethod;
+        if (isClientCall) {
+          outer.answer = handler.answer ?? outer.answer;
+          outer.isDispatched ||= handler.isDispatched;
+        }
+        outer.streams.endIfUnread(handler.streams, response);
+      }
+    };
+    return handler;
+  }
+
+  /**
+   * Whether the entry point treats a request as a call of the typed client, rather than as plain REST with copied
+   * headers.
+   */
+  #isTypedCall(request: Request): boolean {
+    return request.headers.has(TYPED_CALL_HEADER)
+      ? this.#options.router.typedCallHeaderOf(request) !== undefined
+      : isFromTypedClient(request);
+  }
+
+  /** Whether a path has an unusual spelling, but matches the same middleware as its canonical spelling. */
+  #isSafeAlternativeSpelling(path: string): boolean {
+    const { routes } = this.#options.app;
+    const guardsOf = (spelling: string): string => middlewareFor(`GET ${spelling}`, routes).join(" ");
+    return canonicalPathOf(path) !== path && guardsOf(path) === guardsOf(canonicalPathOf(path));
+  }
+}
