@@ -1,7 +1,7 @@
 /**
  * The queue against overload on a model of the event loop, so the figures are the same on each machine. It prints what
  * becomes of peaks, and of calls that only wait beside other work. Run it after a change of `tuning.ts`:
- * `npx bun bench/overload.ts`. `tests/calls/overload_long_test.ts` measures real nodes.
+ * `npx bun bench/overload.ts`. `tests/runtime/calls/overload_long_test.ts` measures real nodes.
  *
  * @module
  */

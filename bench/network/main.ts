@@ -8,11 +8,11 @@
  */
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { LIBRARIES, type Variant } from "../../tests/network/deployment.ts";
-import { misses } from "../../tests/network/figures.ts";
-import { withoutLan } from "../../tests/network/lan.ts";
-import { type Row, ROWS } from "../../tests/network/rows.ts";
-import { Runner, titleOf, variantOf } from "../../tests/network/runner.ts";
+import { LIBRARIES, type Variant } from "../../tests/faults/network/deployment.ts";
+import { misses } from "../../tests/faults/network/figures.ts";
+import { withoutLan } from "../../tests/faults/network/lan.ts";
+import { type Row, ROWS } from "../../tests/faults/network/rows.ts";
+import { Runner, titleOf, variantOf } from "../../tests/faults/network/runner.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import { keepFigures } from "./results.ts";
 import { cellOf, PAGE, writePage } from "./table.ts";

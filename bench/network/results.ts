@@ -5,9 +5,9 @@
  */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Variant } from "../../tests/network/deployment.ts";
-import type { Figures } from "../../tests/network/figures.ts";
-import type { Row } from "../../tests/network/rows.ts";
+import type { Variant } from "../../tests/faults/network/deployment.ts";
+import type { Figures } from "../../tests/faults/network/figures.ts";
+import type { Row } from "../../tests/faults/network/rows.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { commit, machine } from "../results.ts";
 import { resultsJson } from "../results_json.ts";

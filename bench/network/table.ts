@@ -5,9 +5,9 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { LIBRARIES } from "../../tests/network/deployment.ts";
-import type { Figures } from "../../tests/network/figures.ts";
-import { ROWS } from "../../tests/network/rows.ts";
+import { LIBRARIES } from "../../tests/faults/network/deployment.ts";
+import type { Figures } from "../../tests/faults/network/figures.ts";
+import { ROWS } from "../../tests/faults/network/rows.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { format } from "../results.ts";
 import { columnOf, readResults, type Results } from "./results.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { misses } from "../../tests/network/figures.ts";
+import { misses } from "../../tests/faults/network/figures.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { readResults } from "./results.ts";
 import { PAGE, withTable } from "./table.ts";

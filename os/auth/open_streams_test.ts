@@ -1,4 +1,4 @@
-/** Open streams end with their permission. tests/doors/open_streams_long_test.ts has the real ports. */
+/** Open streams end with their permission. tests/web/open_streams_long_test.ts has the real ports. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";

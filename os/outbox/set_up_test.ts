@@ -1,4 +1,4 @@
-/** `tests/layers/` has the real ORMs, whose classes are tracked for good after the first test. */
+/** `tests/os/orms/` has the real ORMs, whose classes are tracked for good after the first test. */
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";

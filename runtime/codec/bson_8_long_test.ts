@@ -7,5 +7,5 @@ test("the tests of the codecs pass with bson 8", () =>
   assertPassWith("bson", "8.0.0", [
     "runtime/codec/packages_test.ts",
     "interop/go_micro/bson_rpc_codec_test.ts",
-    "tests/values/values_test.ts",
+    "tests/runtime/values/values_test.ts",
   ]));

@@ -1,4 +1,4 @@
-/** The first service of docs/guides/model_answers.md, read by the AI SDK's own chat. `tests/chat/` runs the rest. */
+/** The first service of docs/guides/model_answers.md, read by the AI SDK's own chat. `tests/examples/chat/` runs the rest. */
 // test: once
 // test: installs
 // test: posix

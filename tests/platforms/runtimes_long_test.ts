@@ -27,10 +27,10 @@ const SUITES = [
   { file: "adapters/machine/sqlite_test.ts" },
   { file: "os/store/kv_test.ts" },
   { file: "runtime/service/internal/tls_renewal_test.ts" },
-  { file: "tests/calls/async_context_test.ts" },
-  { file: "tests/doors/native_site_test.ts" },
-  { file: "tests/doors/requests_test.ts" },
-  { file: "tests/doors/shared_body_test.ts" },
+  { file: "tests/runtime/calls/async_context_test.ts" },
+  { file: "tests/web/native_site_test.ts" },
+  { file: "tests/web/requests_test.ts" },
+  { file: "tests/web/shared_body_test.ts" },
 ];
 
 /** Further tests for a runtime. `only` is a pattern for their names. */
@@ -38,10 +38,13 @@ const OWN_SUITES = {
   deno: [],
   bun: [
     { file: "engines/sqlite/broker/sqlite_test.ts", only: "backup" },
-    { file: "tests/process/environment_test.ts", only: "no proxy" },
-    { file: "tests/transports/large_messages_test.ts" },
-    { file: "tests/transports/own_host_test.ts", only: "refuses a subprotocol" },
-    { file: "tests/transports/tls_test.ts", only: "by its address|suggest TLS|sends its certificate" },
+    { file: "tests/runtime/process/environment_test.ts", only: "no proxy" },
+    { file: "tests/runtime/transports/large_messages_test.ts" },
+    { file: "tests/runtime/transports/own_host_test.ts", only: "refuses a subprotocol" },
+    {
+      file: "tests/runtime/transports/tls_test.ts",
+      only: "by its address|suggest TLS|sends its certificate",
+    },
     { file: "toolkit/dashboard/server_test.ts" },
   ],
   node: [{ file: "engines/sqlite/broker/sqlite_test.ts" }],

@@ -3,7 +3,7 @@
 // test: posix
 import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
-import { runYear } from "../billing/year.ts";
+import { runYear } from "../examples/billing/year.ts";
 import { lastRelease } from "../support/releases.ts";
 
 const old = lastRelease();

@@ -10,7 +10,7 @@ import { Method, Service } from "../../mod.ts";
 import { allow, auth } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
-import { IN_PROCESS, publicDoor } from "../../tests/support/doors.ts";
+import { IN_PROCESS, publicDoor } from "../../tests/support/entry_points.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 import { without } from "../../tools/programs.ts";
 import { defineWeb } from "../../web/site/mod.ts";

@@ -1,5 +1,5 @@
 /**
- * `deno task simulate [world ...] [--seeds 100 | --seed 17]`: runs the worlds of `tests/worlds/`. It prints a
+ * `deno task simulate [world ...] [--seeds 100 | --seed 17]`: runs the worlds of `tests/faults/simulated/`. It prints a
  * fingerprint for each, which is the same on every runtime. With `--seed`, it also prints the history.
  *
  * @module
@@ -8,7 +8,7 @@
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { SimulationError } from "../../testing.ts";
-import { runWorld, summaryOf, WORLDS } from "../../tests/worlds/worlds.ts";
+import { runWorld, summaryOf, WORLDS } from "../../tests/faults/simulated/worlds.ts";
 
 const { values, positionals } = parseArgs({
   options: { seeds: { type: "string", default: "100" }, seed: { type: "string" } },

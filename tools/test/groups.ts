@@ -7,7 +7,7 @@
 /** A file is in the first group whose pattern matches its path. */
 const PATTERNS: Readonly<Record<string, RegExp>> = {
   platforms: /^tests\/platforms\//,
-  network: /^tests\/network\//,
+  network: /^tests\/faults\/network\//,
   cassandra: /cassandra/,
   cloudflare: /cloudflare|workerd/,
   consul: /consul/,

@@ -6,7 +6,7 @@ import { edge } from "../../edge/mod.ts";
 import { createService, fetchHandler, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
 import { ServiceCore } from "../../runtime/service/service_core.ts";
 import { inMemory } from "../../testing.ts";
-import { publicDoor } from "../../tests/support/doors.ts";
+import { publicDoor } from "../../tests/support/entry_points.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 import { clientAddressOf, contextOf, defineWeb } from "../site/mod.ts";
 

@@ -6,7 +6,7 @@ import * as z from "zod";
 import { contract } from "../../decorators/contract.ts";
 import { edge } from "../../edge/mod.ts";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { IN_PROCESS } from "../../tests/support/doors.ts";
+import { IN_PROCESS } from "../../tests/support/entry_points.ts";
 import { defineWeb, typedCalls } from "../site/mod.ts";
 import { CallError, createClient } from "./mod.ts";
 import { testGateway } from "../../tests/support/gateway.ts";

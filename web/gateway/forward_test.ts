@@ -1,4 +1,4 @@
-/** What passes the gateway besides the table of `tests/doors/requests_test.ts`: quiet streams, and Go Micro's handlers. */
+/** What passes the gateway besides the table of `tests/web/requests_test.ts`: quiet streams, and Go Micro's handlers. */
 // test: heavy
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

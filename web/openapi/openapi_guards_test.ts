@@ -9,7 +9,7 @@ import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
 import { allow, allowAnyone, allowPublic, auth, describeGuard } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { apiDoor, publicDoor } from "../../tests/support/doors.ts";
+import { apiDoor, publicDoor } from "../../tests/support/entry_points.ts";
 import { defineWeb, openApiDocument, openApiHandler } from "../site/mod.ts";
 import { knownGuards, OpenApiSecurity } from "./internal/openapi_security.ts";
 import { testGateway } from "../../tests/support/gateway.ts";

@@ -9,7 +9,7 @@ import type { Unrouted } from "../routing/handler.ts";
 import { defineWeb, openApiDocument } from "../site/mod.ts";
 import { staticFiles } from "./static_files.ts";
 import { imitate, NEEDS_POSIX } from "../../tests/support/systems.ts";
-import { apiDoor } from "../../tests/support/doors.ts";
+import { apiDoor } from "../../tests/support/entry_points.ts";
 
 const parent = mkdtempSync(join(tmpdir(), "muon-static-"));
 after(() => rmSync(parent, { recursive: true }));

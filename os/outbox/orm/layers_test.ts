@@ -1,4 +1,4 @@
-/** Versions of layers that lack a member on which the outbox relies. `tests/layers/` has the real layers. */
+/** Versions of layers that lack a member on which the outbox relies. `tests/os/orms/` has the real layers. */
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-/** Clients that only resemble `node:sqlite`. `tests/layers/other_clients_test.ts` has real ones. */
+/** Clients that only resemble `node:sqlite`. `tests/os/orms/other_clients_test.ts` has real ones. */
 import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-/** The rare outcomes of an examination. `tests/calls/silent_nodes_test.ts` has the usual ones, with whole nodes. */
+/** The rare outcomes of an examination. `tests/runtime/calls/silent_nodes_test.ts` has the usual ones, with whole nodes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";

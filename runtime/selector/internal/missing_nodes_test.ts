@@ -1,4 +1,4 @@
-/** Which nodes are asked, and which answers keep them. `tests/discovery/lost_registry_test.ts` has whole nodes. */
+/** Which nodes are asked, and which answers keep them. `tests/runtime/discovery/lost_registry_test.ts` has whole nodes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";

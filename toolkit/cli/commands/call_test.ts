@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service } from "../../../mod.ts";
 import { runMuon } from "../../../tests/support/command.ts";
-import { commandDoor, IN_PROCESS } from "../../../tests/support/doors.ts";
+import { commandDoor, IN_PROCESS } from "../../../tests/support/entry_points.ts";
 
 @Service("catalog")
 class Catalog {

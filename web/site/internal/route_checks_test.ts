@@ -5,7 +5,7 @@ import { Hono } from "hono";
 import { cors } from "hono/cors";
 import { createService, Method, MuonError, Service, SILENT } from "../../../mod.ts";
 import { inMemory } from "../../../testing.ts";
-import { publicDoor } from "../../../tests/support/doors.ts";
+import { publicDoor } from "../../../tests/support/entry_points.ts";
 import { openGateway } from "../../gateway/gateway.ts";
 import { withPaths } from "../../routing/handler.ts";
 import { defineWeb, openApiDocument, openRoute, staticFiles } from "../mod.ts";

@@ -1,5 +1,0 @@
-import { testFrozenMember } from "../support/suites/kept_events.ts";
-
-testFrozenMember({ name: "the default broker" });
-testFrozenMember({ name: "the jetstream broker", server: "nats", broker: "jetstream" });
-testFrozenMember({ name: "the redis broker", server: "redis", broker: "redis" });
