@@ -19,7 +19,7 @@ after(() => rm(folder, { recursive: true, force: true }));
 // This format refuses a top-level await, as `require` does.
 const { metafile } = await build({
   absWorkingDir: ROOT,
-  entryPoints: ["tests/fixtures/required_program.ts", "testing.ts", "plugin.ts"],
+  entryPoints: ["tests/fixtures/required_program.ts", "testing.ts", "plugin.ts", "toolkit/mcp/protocol.ts"],
   entryNames: "[name]",
   outdir: folder,
   outExtension: { ".js": ".cjs" },

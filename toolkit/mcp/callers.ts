@@ -8,7 +8,6 @@
 import type { Mesh } from "../../mod.ts";
 import {
   type Called,
-  type Caller,
   exposureFor,
   type IdentifiedCaller,
   type Identify,
@@ -17,7 +16,6 @@ import {
 } from "../../web/access/authorize.ts";
 import { refuseRestRequest } from "../../web/rest/rest_server.ts";
 import { responseOf } from "../../runtime/base/http/response.ts";
-import { McpServer } from "./protocol.ts";
 import { MeshTools, type MeshToolsOptions } from "./tools.ts";
 
 const METADATA_PATH = "/.well-known/oauth-protected-resource";
@@ -34,22 +32,11 @@ export interface PerCallerHandlerOptions {
   readonly host: string | undefined;
 }
 
-/**
- * The MCP server for one set of credentials. It exists while requests with those credentials are running, so that one
- * of them can cancel another.
- */
-interface Session {
-  readonly server: McpServer;
-  readonly latest: { caller: Caller };
-  requests: number;
-}
-
-/** Returns a request handler that identifies the caller, and passes the request to that caller's own MCP server. */
+/** Returns a request handler that identifies the caller, and passes the request on with that caller's tools. */
 export function createPerCallerHandler(
-  respond: (request: Request, server: McpServer) => Promise<Response>,
+  respond: (request: Request, tools: MeshTools) => Promise<Response>,
   { identify, tools, issuers, host }: PerCallerHandlerOptions,
 ): (request: Request) => Promise<Response> {
-  const sessions = new Map<string, Session>();
   return async (request) => {
     const url = new URL(request.url);
     const origin = url.hostname === host ? `https://${url.host}` : url.origin;
@@ -67,43 +54,25 @@ export function createPerCallerHandler(
       }
       return response;
     }
-    const { caller } = identifiedCaller;
-    const key = `${readHeader("authorization")}\n${readHeader("x-api-key")}`;
-    const session = sessions.get(key) ??
-      openSession(tools, identifiedCaller, metadataOf(caller, readHeader("authorization")));
-    sessions.set(key, session);
-    session.latest.caller = caller;
-    session.requests++;
-    try {
-      return await respond(request, session.server);
-    } finally {
-      if (--session.requests === 0) sessions.delete(key);
-    }
+    const metadata = metadataOf(identifiedCaller.caller, readHeader("authorization"));
+    return await respond(request, toolsOfCaller(tools, identifiedCaller, metadata));
   };
 }
 
-function openSession(
+function toolsOfCaller(
   toolsOptions: MeshToolsOptions,
   { caller, current }: IdentifiedCaller,
   metadata: Readonly<Record<string, string>>,
-): Session {
-  const latestIdentity = { caller };
+): MeshTools {
   const mesh: MeshToolsOptions["mesh"] = {
     use: (resource) => toolsOptions.mesh.use(resource),
     call: (...[service, endpoint, input, options]: Parameters<Mesh["call"]>) =>
       toolsOptions.mesh.call(service, endpoint, input, { ...options, metadata }),
   };
-  const exposure = exposureFor(
-    { refusal: (called) => latestIdentity.caller.refusal(called) },
-    toolsOptions.exposure,
-  );
+  const exposure = exposureFor(caller, toolsOptions.exposure);
   const recheck = async (called: Called): Promise<void> => {
     const refusal = (await current()).refusal(called);
     if (refusal !== undefined) throw refusal;
   };
-  return {
-    server: new McpServer(new MeshTools({ ...toolsOptions, mesh, exposure, recheck }), { notifies: false }),
-    latest: latestIdentity,
-    requests: 0,
-  };
+  return new MeshTools({ ...toolsOptions, mesh, exposure, recheck });
 }

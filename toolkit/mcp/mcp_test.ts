@@ -10,6 +10,8 @@ import { StdioClientTransport } from "@modelcontextprotocol/sdk/client/stdio.js"
 import { StreamableHTTPClientTransport } from "@modelcontextprotocol/sdk/client/streamableHttp.js";
 // @ts-types="@modelcontextprotocol/sdk/types"
 import { ToolListChangedNotificationSchema } from "@modelcontextprotocol/sdk/types.js";
+import * as latest from "@modelcontextprotocol/client";
+import * as latestStdio from "@modelcontextprotocol/client/stdio";
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -94,6 +96,10 @@ async function assistant(...args: readonly string[]): Promise<Client & AsyncDisp
   return Object.assign(client, { [Symbol.asyncDispose]: () => client.close() });
 }
 
+/** A client that speaks only version 2026-07-28. */
+const latestClient = () =>
+  new latest.Client({ name: "test", version: "1" }, { versionNegotiation: { mode: { pin: "2026-07-28" } } });
+
 const textOf = ({ content, isError = false }: Awaited<ReturnType<Client["callTool"]>>) => {
   const [first] = content as { text: string }[];
   return { text: first!.text, isError };
@@ -168,6 +174,39 @@ describe("over stdin and stdout", () => {
     assert.equal(textOf(await client.callTool({ name: "shop_later_now" })).text, "now");
   });
 
+  test("a client of version 2026-07-28 hears of changes while it listens", async () => {
+    const { file, args } = runCommand(currentRuntime(), "toolkit/cli/muon.ts", ["mcp", "--expose", "news"]);
+    const env = { ...process.env, MUON_REGISTRY_ADDRESS: directory };
+    const client = latestClient();
+    try {
+      await client.connect(
+        new latestStdio.StdioClientTransport({
+          command: file,
+          args: [...args],
+          env,
+          cwd: ROOT,
+          stderr: "ignore",
+        }),
+      );
+      const changed = new Promise((resolve) =>
+        client.setNotificationHandler("notifications/tools/list_changed", resolve)
+      );
+      await client.listen({ toolsListChanged: true });
+      @Service("news")
+      class News {
+        @Method({ output: z.string(), readOnly: true })
+        now() {
+          return "now";
+        }
+      }
+      await start(News);
+      await changed;
+      assert.equal(textOf(await client.callTool({ name: "news_now" })).text, "now");
+    } finally {
+      await client.close();
+    }
+  });
+
   test("more than 40 tools are found by find_tool", async () => {
     const many = Object.fromEntries(Array.from({ length: 41 }, (_, n) => [`report${n}`, () => n]));
     const definition = {
@@ -207,13 +246,19 @@ test("over HTTP, clients need the token", async () => {
     env: { MUON_REGISTRY_ADDRESS: directory },
   });
   const [, url] = await server.ready(/"url":"([^"]+)"/);
-  const client = new Client({ name: "test", version: "1" });
   const headers = { authorization: `Bearer ${token}` };
-  await client.connect(new StreamableHTTPClientTransport(new URL(url!), { requestInit: { headers } }));
-  assert.equal((await client.listTools()).tools.length, 4);
-  const result = await client.callTool({ name: "shop_orders_get", arguments: { id: "7" } });
-  assert.equal(textOf(result).text, '{"id":"7","quantity":2}');
-  await client.close();
+  for (
+    const [client, Transport] of [
+      [new Client({ name: "test", version: "1" }), StreamableHTTPClientTransport],
+      [latestClient(), latest.StreamableHTTPClientTransport],
+    ]
+  ) {
+    await client.connect(new Transport(new URL(url!), { requestInit: { headers } }));
+    assert.equal((await client.listTools()).tools.length, 4);
+    const result = await client.callTool({ name: "shop_orders_get", arguments: { id: "7" } });
+    assert.equal(textOf(result).text, '{"id":"7","quantity":2}');
+    await client.close();
+  }
 
   const body = '{"jsonrpc":"2.0","id":1,"method":"tools/list"}';
   const post = async (more: Record<string, string>) => {

@@ -11,9 +11,12 @@ import { runningSystem } from "../../tests/support/running_clock.ts";
 import { ECHO, SAMPLES } from "../../tests/fixtures/schemas.ts";
 import { Catalog } from "../../web/gateway/catalog.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
-import { handleMcpRequest } from "./http.ts";
-import { McpServer } from "./protocol.ts";
+import { McpHttpHandler } from "./http.ts";
+import { createMcpServer, loadMcpSdk } from "./protocol.ts";
+import { StdioTransport } from "./stdio.ts";
 import { MeshTools } from "./tools.ts";
+
+const sdk = await loadMcpSdk();
 
 async function serve(target, more = {}) {
   const stack = new AsyncDisposableStack();
@@ -32,10 +35,14 @@ async function serve(target, more = {}) {
     allowChanges: true,
     ...more,
   });
-  const server = new McpServer(tools, { notifies: false });
-  const post = (message, headers = {}) => {
+  const handler = new McpHttpHandler(sdk);
+  const post = (message, more = {}, signal = undefined) => {
+    const headers = { "content-type": "application/json", ...more };
     const body = typeof message === "string" ? message : JSON.stringify({ jsonrpc: "2.0", ...message });
-    return handleMcpRequest(new Request("http://127.0.0.1/mcp", { method: "POST", body, headers }), server);
+    return handler.handle(
+      new Request("http://127.0.0.1/mcp", { method: "POST", body, headers, signal }),
+      tools,
+    );
   };
   const call = async (name, given) =>
     (await (await post({ id: 1, method: "tools/call", params: { name, arguments: given } })).json()).result;
@@ -70,7 +77,7 @@ test("each tool has a plain object schema, and can be called with what fits it",
 test("long integers keep their digits, wrong bytes are named, and a long result is cut off", async () => {
   await using mcp = await serve(ECHO, { maxResult: 80 });
   const response = await mcp.post(
-    '{"id":1,"method":"tools/call","params":{"name":"echo_native","arguments":{"at":"2026-01-01","id":1234567890123456789,"seen":[]}}}',
+    '{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"echo_native","arguments":{"at":"2026-01-01","id":1234567890123456789,"seen":[]}}}',
   );
   assert.match(await response.text(), /1234567890123456789/);
   assert.match(
@@ -95,7 +102,7 @@ test("the limits hold for the sum of a batch, and for the sum of a stream", asyn
   const batch = async (length: number) => {
     const calls = Array.from(
       { length },
-      (_, id) => ({ id, method: "tools/call", params: { name: "texts_pages" } }),
+      (_, id) => ({ jsonrpc: "2.0", id, method: "tools/call", params: { name: "texts_pages" } }),
     );
     return await (await mcp.post(JSON.stringify(calls))).json();
   };
@@ -119,8 +126,13 @@ test("a client cancels its own call, and not another's with the same id", async 
     }
   }
   await using mcp = await serve([Slow]);
+  const params = {
+    protocolVersion: "2025-11-25",
+    capabilities: {},
+    clientInfo: { name: "test", version: "1" },
+  };
   const session = async () => ({
-    "mcp-session-id": (await mcp.post({ id: 0, method: "initialize" })).headers.get("mcp-session-id"),
+    "mcp-session-id": (await mcp.post({ id: 0, method: "initialize", params })).headers.get("mcp-session-id"),
   });
   const clients = { a: await session(), b: await session(), withoutSession: {} };
   const [a, ...others] = Object.entries(clients).map(([input, headers]) =>
@@ -128,7 +140,14 @@ test("a client cancels its own call, and not another's with the same id", async 
   );
   try {
     await begun.promise;
-    for (const headers of [{}, clients.a]) {
+    for (
+      const headers of [
+        {},
+        { ...clients.b, authorization: "other" },
+        { ...clients.b, "x-api-key": "other" },
+        clients.a,
+      ]
+    ) {
       await mcp.post({ method: "notifications/cancelled", params: { requestId: 1 } }, headers);
     }
     assert.equal((await a).status, 202);
@@ -144,12 +163,76 @@ test("a client cancels its own call, and not another's with the same id", async 
 const stateless = (method, params = {}, version = "2026-07-28") => ({
   id: 1,
   method,
-  params: { ...params, _meta: { "io.modelcontextprotocol/protocolVersion": version } },
+  params: {
+    ...params,
+    _meta: {
+      "io.modelcontextprotocol/protocolVersion": version,
+      "io.modelcontextprotocol/clientCapabilities": {},
+    },
+  },
+});
+const headersOf = (method, version = "2026-07-28") => ({
+  "mcp-protocol-version": version,
+  "mcp-method": method,
+});
+const refusal = async (response) => [response.status, (await response.json()).error?.code];
+const ECHO_CALL = { name: "echo_new", arguments: { input: "a" } };
+
+test("an unknown method gets 404, except in the versions in which that means a lost session", async () => {
+  await using mcp = await serve(ECHO);
+  assert.deepEqual(await refusal(await mcp.post(stateless("nothing"), headersOf("nothing"))), [404, -32601]);
+  assert.deepEqual(await refusal(await mcp.post({ id: 1, method: "nothing" })), [200, -32601]);
+});
+
+test("a call does not run if Mcp-Method names another method", async () => {
+  let runs = 0;
+  @Service("counter")
+  class Counter {
+    @Method()
+    add() {
+      runs++;
+    }
+  }
+  await using mcp = await serve([Counter]);
+  const params = { name: "counter_add" };
+  const call = { jsonrpc: "2.0", id: 1, method: "tools/call", params };
+  for (const message of [call, JSON.stringify([call]), stateless("tools/call", params)]) {
+    for (const version of ["2026-07-28", "2025-11-25"]) {
+      const { status } = await mcp.post(message, {
+        ...headersOf("tools/list", version),
+        "mcp-name": params.name,
+      });
+      assert.deepEqual([status, runs], [400, 0]);
+    }
+  }
+  const { status } = await mcp.post(call, headersOf("tools/call", "2025-11-25"));
+  assert.deepEqual([status, runs], [200, 1]);
+});
+
+test("an unknown version in the header is refused", async () => {
+  await using mcp = await serve(ECHO);
+  const statusOf = async (version) =>
+    (await mcp.post({ id: 1, method: "ping" }, { "mcp-protocol-version": version })).status;
+  for (const version of ["2099-01-01", "1999-01-01", "latest"]) assert.equal(await statusOf(version), 400);
+  for (const version of ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"]) {
+    assert.equal(await statusOf(version), 200);
+  }
+});
+
+test("Mcp-Name may be in base64", async () => {
+  await using mcp = await serve(ECHO);
+  const post = (name) =>
+    mcp.post(stateless("tools/call", ECHO_CALL), {
+      ...headersOf("tools/call"),
+      "mcp-name": `=?base64?${btoa(name)}?=`,
+    });
+  assert.equal((await (await post("echo_new")).json()).result?.content[0].text, "a");
+  assert.deepEqual(await refusal(await post("echo_named")), [400, -32020]);
 });
 
 test("a request of version 2026-07-28 needs no initialize, but headers that say what it does", async () => {
   await using mcp = await serve(ECHO);
-  const call = { name: "echo_new", arguments: { input: "a" } };
+  const call = ECHO_CALL;
   const headers = {
     "mcp-protocol-version": "2026-07-28",
     "mcp-method": "tools/call",
@@ -157,29 +240,84 @@ test("a request of version 2026-07-28 needs no initialize, but headers that say 
   };
   const { result } = await (await mcp.post(stateless("tools/call", call), headers)).json();
   assert.deepEqual([result.resultType, result.content[0].text], ["complete", "a"]);
-  const refusal = async (response) => [response.status, (await response.json()).error.code];
   const other = { ...headers, "mcp-name": "echo_named" };
   assert.deepEqual(await refusal(await mcp.post(stateless("tools/call", call), other)), [400, -32020]);
-  assert.deepEqual(await refusal(await mcp.post(stateless("tools/call", call, "2099-01-01"), headers)), [
+  const future = { ...headers, "mcp-protocol-version": "2099-01-01" };
+  assert.deepEqual(await refusal(await mcp.post(stateless("tools/call", call, "2099-01-01"), future)), [
     400,
     -32022,
   ]);
 });
 
-test("a client of version 2026-07-28 hears of changes while it listens", async () => {
-  const server = new McpServer(undefined, { notifies: true });
-  const send = (message) => server.handle(JSON.stringify(message));
-  assert.deepEqual((await send(stateless("server/discover"))).result.supportedVersions, ["2026-07-28"]);
-  assert.deepEqual(server.toolsChanged(), []);
-  const { method } = await send(
-    stateless("subscriptions/listen", { notifications: { toolsListChanged: true } }),
-  );
-  assert.equal(method, "notifications/subscriptions/acknowledged");
-  assert.deepEqual(server.toolsChanged().map(({ params }) => params._meta), [{
-    "io.modelcontextprotocol/subscriptionId": 1,
-  }]);
-  await send({ method: "notifications/cancelled", params: { requestId: 1 } });
-  assert.deepEqual(server.toolsChanged(), []);
+test("a client that hangs up cancels its call, in both kinds of version", async () => {
+  const signals = [];
+  @Service("slow")
+  class Slow {
+    @Method()
+    async wait(_, { signal }: Context) {
+      signals.push(signal);
+      await new Promise((resolve) => signal.addEventListener("abort", resolve));
+    }
+  }
+  await using mcp = await serve([Slow]);
+  const params = { name: "slow_wait" };
+  const client = new AbortController();
+  const responses = [
+    mcp.post({ id: 1, method: "tools/call", params }, {}, client.signal),
+    mcp.post(
+      stateless("tools/call", params),
+      { ...headersOf("tools/call"), "mcp-name": params.name },
+      client.signal,
+    ),
+  ];
+  await until(() => signals.length === 2);
+  client.abort();
+  await Promise.all(responses);
+  await until(() => signals.every(({ reason }) => reason?.status === "canceled"));
+});
+
+/** Returns what the server writes to stdout if stdin has these lines, and then ends. */
+async function overStdio(tools, lines) {
+  const written = [];
+  const transport = new StdioTransport(sdk, {
+    signal: new AbortController().signal,
+    out: (line) => written.push(JSON.parse(line)),
+    async *input() {
+      yield new TextEncoder().encode(lines.join("\n"));
+    },
+  });
+  const connection = sdk.serveStdio(() => createMcpServer(sdk, { tools, notifies: true }), { transport });
+  await transport.run();
+  await connection.close();
+  return written;
+}
+
+test("on stdin, each line gets its response before the end, unless it is cancelled", async () => {
+  await using mcp = await serve(ECHO);
+  const line = (message) => JSON.stringify({ jsonrpc: "2.0", ...message });
+  const input = { name: "echo_native", arguments: { at: "2026-01-01", id: "LONG", seen: [] } };
+  const [notJson, batch, ...responses] = await overStdio(mcp.tools, [
+    "{",
+    `[${line({ id: 1, method: "ping" })}]`,
+    line({ id: 2, method: "tools/call", params: ECHO_CALL }),
+    line({ method: "notifications/cancelled", params: { requestId: 2 } }),
+    line({ id: 3, method: "tools/call", params: input }).replace('"LONG"', "1234567890123456789"),
+  ]);
+  assert.deepEqual([notJson.error.code, batch.error.code], [-32700, -32600]);
+  assert.deepEqual(responses.map(({ id }) => id), [3]);
+  assert.match(responses[0].result.content[0].text, /1234567890123456789/);
+
+  const withSubscription = await overStdio(mcp.tools, [
+    line(stateless("subscriptions/listen", { notifications: { toolsListChanged: true } })),
+    line({ ...stateless("tools/call", input), id: 4 }).replace('"LONG"', "1234567890123456789"),
+  ]);
+  assert.match(withSubscription.find(({ id }) => id === 4).result.content[0].text, /1234567890123456789/);
+});
+
+test("a client does not see the text of an internal error", async () => {
+  const tools = { list: () => Promise.reject(new Error("cannot read /srv/orders.db")) };
+  const [{ error }] = await overStdio(tools, ['{"jsonrpc":"2.0","id":1,"method":"tools/list"}']);
+  assert.deepEqual([error.code, error.message], [-32603, "internal error"]);
 });
 
 test("a tool says when its arguments are not described, and reads a union by its tag", async () => {

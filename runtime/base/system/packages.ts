@@ -15,6 +15,7 @@ import { StartError } from "./start_error.ts";
 export const PACKAGE_NAMES = [
   "@deno/kv",
   "@google-cloud/pubsub",
+  "@modelcontextprotocol/server",
   "@msgpack/msgpack",
   "@nats-io/jetstream",
   "@nats-io/kv",

@@ -1,13 +1,13 @@
 /** `muon mcp` */
-import { iterateUntil } from "../../../runtime/base/util/async.ts";
 import type { Registry } from "../../../plugin.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { Catalog } from "../../../web/gateway/catalog.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
 import { createPerCallerHandler } from "../../mcp/callers.ts";
-import { handleMcpRequest } from "../../mcp/http.ts";
-import { MAX_MCP_MESSAGE_SIZE, type McpMessage, McpServer } from "../../mcp/protocol.ts";
+import { McpHttpHandler } from "../../mcp/http.ts";
+import { createMcpServer, loadMcpSdk } from "../../mcp/protocol.ts";
+import { StdioTransport } from "../../mcp/stdio.ts";
 import { MeshTools } from "../../mcp/tools.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { authFlags, createCallerIdentifier } from "../internal/auth_flags.ts";
@@ -69,6 +69,7 @@ export default defineCommand({
       );
     }
     const exposure = exposureOf(exposePatterns);
+    const sdk = await loadMcpSdk();
     const mesh = await commandLine.mesh();
     const { clock } = commandLine.system;
     const isOverHttp = address !== undefined;
@@ -81,7 +82,6 @@ export default defineCommand({
     await using catalog = await Catalog.open({ mesh, clock, changed: () => onCatalogChange() });
     const toolOptions = { catalog, mesh, clock, exposure, allowChanges, maxResult: maxResultLength };
     const tools = new MeshTools(toolOptions);
-    const mcpServer = new McpServer(tools, { notifies: !isOverHttp });
     const registryHintInfo = {
       registry: mesh.registry,
       lacksExpose: exposePatterns === undefined && catalog.records.length > 0,
@@ -89,12 +89,17 @@ export default defineCommand({
     await using opsEndpoints = await openOps(commandLine, { mesh });
     if (!isOverHttp) {
       await reportOfferedTools(io, tools, registryHintInfo);
-      const sendMessage = (message: McpMessage | readonly McpMessage[]) =>
-        io.out(`${JSON.stringify(message)}\n`);
-      onCatalogChange = () => mcpServer.toolsChanged().forEach(sendMessage);
-      await serveStdio(io, mcpServer, sendMessage);
+      const transport = new StdioTransport(sdk, io);
+      const connection = sdk.serveStdio(() => {
+        const server = createMcpServer(sdk, { tools, notifies: true });
+        // Ignore a failure, which means that the client has not yet connected or has left.
+        onCatalogChange = () => void server.sendToolListChanged().catch(() => {});
+        return server;
+      }, { transport });
+      await transport.run().finally(() => connection.close());
       return 0;
     }
+    const handler = new McpHttpHandler(sdk);
     await using httpServer = await serveGuarded(commandLine, {
       name: "mcp",
       address,
@@ -103,8 +108,8 @@ export default defineCommand({
       authenticates: authSetting !== undefined,
       ops: opsEndpoints,
       fetch: identifyCaller === undefined
-        ? (request) => handleMcpRequest(request, mcpServer)
-        : createPerCallerHandler(handleMcpRequest, {
+        ? (request) => handler.handle(request, tools)
+        : createPerCallerHandler((request, callerTools) => handler.handle(request, callerTools), {
           identify: identifyCaller,
           tools: toolOptions,
           host,
@@ -158,32 +163,4 @@ async function reportOfferedTools(
         : "check --expose, that the services run, and that this command has their TMPDIR, --registry and --namespace",
     );
   } else writeNote(io, toolCountMessage);
-}
-
-/** Handles each line of stdin as an MCP message, until stdin ends. */
-async function serveStdio(
-  io: Io,
-  mcpServer: McpServer,
-  send: (message: McpMessage | readonly McpMessage[]) => void,
-): Promise<void> {
-  const decoder = new TextDecoder();
-  const pendingRequests = new Set<Promise<void>>();
-  let partialLine = "";
-  const handleMessage = (messageJson: string) => {
-    const handlingPromise = mcpServer.handle(messageJson, { signal: io.signal }).then((response) =>
-      response && send(response)
-    );
-    pendingRequests.add(handlingPromise);
-    void handlingPromise.finally(() => pendingRequests.delete(handlingPromise));
-  };
-  for await (const chunk of iterateUntil(io.input(), io.signal)) {
-    const lines = (partialLine + decoder.decode(chunk, { stream: true })).split("\n");
-    partialLine = lines.pop()!;
-    if (partialLine.length > MAX_MCP_MESSAGE_SIZE) {
-      throw wrongUse("A message on stdin is longer than 4 MiB", "send smaller messages, one on each line");
-    }
-    for (const messageJson of lines) if (messageJson.trim() !== "") handleMessage(messageJson);
-  }
-  if (partialLine.trim() !== "") handleMessage(partialLine);
-  await Promise.all(pendingRequests);
 }
