@@ -219,6 +219,15 @@ test("an unknown version in the header is refused", async () => {
   }
 });
 
+test("only a POST of JSON to /mcp is read, up to 4 MiB", async () => {
+  const handle = (path, init) => new McpHttpHandler(sdk).handle(new Request(`http://127.0.0.1${path}`, init));
+  const { status, headers } = await handle("/mcp");
+  assert.deepEqual([status, headers.get("allow")], [405, "POST"]);
+  assert.equal((await handle("/other", { method: "POST" })).status, 404);
+  assert.equal((await handle("/mcp", { method: "POST", body: " ".repeat(4_194_305) })).status, 413);
+  assert.deepEqual(await refusal(await handle("/mcp", { method: "POST", body: "{" })), [400, -32700]);
+});
+
 test("Mcp-Name may be in base64", async () => {
   await using mcp = await serve(ECHO);
   const post = (name) =>
