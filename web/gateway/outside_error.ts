@@ -6,7 +6,7 @@
 
 import type { MuonError } from "../../runtime/base/model/errors.ts";
 
-export { errorForOutside, redactedError } from "../rest/outside_error.ts";
+export { errorForOutside, redactedError } from "../../runtime/base/model/outside_error.ts";
 
 /**
  * The errors for callers whose cause has already been logged. A host reports such an error a second time if it cuts off

@@ -7,7 +7,7 @@
 
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { endlessStreamStoppedError } from "../../../runtime/base/model/endless.ts";
-import { errorForOutside } from "../../../web/rest/outside_error.ts";
+import { errorForOutside } from "../../../runtime/base/model/outside_error.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import { isRetryable } from "../../store/retries.ts";
 import type { EngineDependencies } from "./dependencies.ts";

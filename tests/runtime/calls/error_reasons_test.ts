@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../../mod.ts";
 import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import { errorReason, withReason } from "../../../runtime/base/model/errors.ts";
-import { errorForOutside } from "../../../web/rest/outside_error.ts";
+import { errorForOutside } from "../../../runtime/base/model/outside_error.ts";
 import { parseError, stringifyError } from "../../../runtime/transport/requests/errors.ts";
 import { failureOf } from "../../../toolkit/cli/internal/errors.ts";
 import { readCommandLine } from "../../../toolkit/process/command_line.ts";

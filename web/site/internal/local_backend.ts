@@ -10,7 +10,7 @@ import type { EndpointDefinition, ServiceDefinition } from "../../../runtime/bas
 import { Metadata } from "../../../runtime/base/model/metadata.ts";
 import type { EndpointRecord, ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { type AnySchema, jsonSchema } from "../../../runtime/base/schema/schema.ts";
-import { errorForOutside } from "../../rest/outside_error.ts";
+import { errorForOutside } from "../../../runtime/base/model/outside_error.ts";
 import type { LocalDoorOptions } from "../../../runtime/service/web.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { endpointMetadata } from "../../../runtime/server/records.ts";

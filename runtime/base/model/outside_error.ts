@@ -4,9 +4,9 @@
  * @module
  */
 
-import { errorReason, MuonError, type Status, withReason } from "../../runtime/base/model/errors.ts";
-import { redactForCaller } from "../../runtime/base/log/redact.ts";
-import { refusal } from "./errors.ts";
+import { errorReason, MuonError, type Status, withReason } from "./errors.ts";
+import { redactForCaller } from "../log/redact.ts";
+import { refusal } from "../../../web/rest/errors.ts";
 import { withoutAddresses } from "./internal/without_addresses.ts";
 
 /** Generic texts, by status. They replace error texts that may name nodes, files or queries. */

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
-import { errorReason, type MuonError } from "../../../runtime/base/model/errors.ts";
-import { ownError } from "../../../runtime/base/model/own_errors.ts";
+import { declaredOf } from "../declared_detail.ts";
+import { errorReason, type MuonError } from "../errors.ts";
+import { ownError } from "../own_errors.ts";
 
 /**
  * Replaces the error of a muon component, such as a store or a broker, with a generic error, because its text may

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DECLARED_ERROR_DETAIL } from "../../runtime/base/model/declared_detail.ts";
-import { MuonError, withReason } from "../../runtime/base/model/errors.ts";
-import { restStatusOf } from "./errors.ts";
-import { errorForCaller } from "./errors.ts";
+import { DECLARED_ERROR_DETAIL } from "./declared_detail.ts";
+import { MuonError, withReason } from "./errors.ts";
+import { restStatusOf } from "../../../web/rest/errors.ts";
+import { errorForCaller } from "../../../web/rest/errors.ts";
 import { errorForOutside } from "./outside_error.ts";
-import { asRetryEventResponse } from "./reconnect.ts";
+import { asRetryEventResponse } from "../../../web/rest/reconnect.ts";
 
 const FULL = "resource_exhausted";
 const BUSY = "429 shop has too many calls now";
