@@ -110,42 +110,6 @@ export interface EdgeOptions extends
   readonly onError?: (error: unknown, fields: LogFields) => unknown;
 }
 
-/** The names of {@link EdgeOptions}. */
-export const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
-  namespace: true,
-  registry: true,
-  broker: true,
-  selector: true,
-  advertise: true,
-  id: true,
-  metadata: true,
-  registerTtl: true,
-  cors: true,
-  interceptors: true,
-  filters: true,
-  policy: true,
-  limits: true,
-  contentType: true,
-  codecs: true,
-  callInterceptors: true,
-  attemptInterceptors: true,
-  onUnobservedError: true,
-  onError: true,
-  log: true,
-  logLevel: true,
-  logFormat: true,
-  settings: true,
-  acceptDataLoss: true,
-  environment: true,
-  system: true,
-  public: true,
-  web: true,
-  plugins: true,
-  uses: true,
-  checks: true,
-  eventRetry: true,
-};
-
 /** What a platform, such as Cloudflare, provides to services that run entirely on it, without servers. */
 export interface EdgeHost {
   /** The drivers of the platform, as plugins. */

@@ -9,14 +9,20 @@
 
 import {
   checkOptions,
-  given,
+  configurePlugin,
+  findSetting,
+  findVariable,
   isSetByKubernetes,
+  type Option,
+  OPTIONS_OF_ALL,
+  OPTIONS_OF_SERVERS,
   parsePlainValue,
   type PlainKind,
   type PluginByUrl,
   refuseMisspelt,
   type ResourceSettings,
   settingInCode,
+  type Sources,
   VARIABLE_PREFIX,
 } from "../../runtime/config/values.ts";
 import type { Written } from "../../runtime/config/choices.ts";
@@ -30,11 +36,9 @@ import {
   splitUrl,
 } from "../../runtime/plugin/plugin.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
-import { LOG_FORMATS, LOG_LEVELS } from "../../runtime/base/log/log.ts";
 import { withoutNull } from "../../runtime/base/util/without_null.ts";
 import {
   EDGE_HOST,
-  EDGE_OPTIONS,
   type EdgeEnvironment,
   type EdgeHost,
   type EdgeOptions,
@@ -43,17 +47,10 @@ import {
 import { isBinding, STORED_SECRETS, type StoredSecrets } from "./stored_secrets.ts";
 import { checkWeb } from "../../runtime/service/web.ts";
 
-/** The options that environment variables can set, each with the name and kind of its flag. */
-const FLAGS_BY_OPTION: Partial<Record<keyof EdgeOptions, readonly [flag: string, kind: PlainKind]>> = {
-  advertise: ["server_advertise", "text"],
-  id: ["server_id", "text"],
-  cors: ["server_cors", "origins"],
-  metadata: ["server_metadata", "pairs"],
-  registerTtl: ["register_ttl", "period"],
-  namespace: ["namespace", "namespace"],
-  acceptDataLoss: ["accept_data_loss", "boolean"],
-  logLevel: ["log_level", LOG_LEVELS],
-  logFormat: ["log_format", LOG_FORMATS],
+const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, Option>> = {
+  ...OPTIONS_OF_ALL,
+  ...OPTIONS_OF_SERVERS,
+  public: { type: ["routes", "all"] },
 };
 
 /** The built-in stores that work without a process. */
@@ -82,6 +79,13 @@ export class EdgeSettings implements ResourceSettings {
   readonly #plugins: readonly PluginDefinition[];
   /** The `MUON_*` variables that have been looked up, and those of the stores, which are often opened late. */
   readonly #knownNames = new Set(["MUON_KV", "MUON_DB"]);
+  readonly #sources: Sources = {
+    variable: (name, kind) => {
+      // A name without one of these prefixes is the `env` of a flag, with which a plugin may ask for such a variable.
+      if (/^(?:MUON|MICRO)_/.test(name) && this.#isSetByKubernetes(name)) return undefined;
+      return this.#readVariable(name, kind === "pairs" ? formatAsPairs : formatAsList);
+    },
+  };
 
   /** @throws {TypeError | RangeError | UsageError} If an option or a variable is invalid. */
   constructor(codeOptions: HostedOptions, environment: EdgeEnvironment) {
@@ -91,27 +95,18 @@ export class EdgeSettings implements ResourceSettings {
     this.options = options;
     this.#variables = options.environment === false ? {} : environment;
     this.#plugins = [...options.plugins ?? [], ...this.host?.plugins ?? []];
-    for (const [option, [flag, kind]] of Object.entries(FLAGS_BY_OPTION)) {
-      // Ignore `MICRO_NAMESPACE`, because Go Micro's tools set it for another purpose.
-      const foundSetting = flag === "namespace"
-        ? this.#readVariable("MUON_NAMESPACE")
-        : this.#variableForFlag(flag, kind === "pairs" ? formatAsPairs : formatAsList);
-      const value = foundSetting && parseSetting(kind, foundSetting);
-      if (value) options[option] = value;
+    for (const [name, option] of Object.entries(EDGE_OPTIONS)) {
+      if (option.flag === undefined || option.edge === undefined) continue;
+      const kind = option.edge === true ? option.kind as PlainKind : option.edge;
+      const found = findSetting(option.flag, option, this.#sources);
+      const value = found && parsePlainValue(kind, found.values, found.from);
+      if (value !== undefined && !(value === 0 && option.zeroIsDefault)) options[name] = value;
     }
     const { registerTtl = 1 } = options;
     if (!(registerTtl > 0 && registerTtl !== Infinity)) {
       throw new RangeError(`registerTtl must be above 0 ms and finite: current value is ${registerTtl}`);
     }
-    if (options.onError !== undefined && typeof options.onError !== "function") {
-      throw new TypeError('Option "onError" of edge must be a function');
-    }
     checkWeb(options.web);
-    if (![undefined, "routes", "all"].includes(options.public)) {
-      throw new TypeError(
-        `Option "public" of edge must be "routes" or "all": current value is ${options.public}`,
-      );
-    }
   }
 
   setting(name: string): Written | undefined {
@@ -173,18 +168,8 @@ export class EdgeSettings implements ResourceSettings {
   }
 
   /** Returns a plugin with the values of its flags added to its settings. */
-  configure<K extends PluginKind>({ plugin, settings }: ConfiguredPlugin<K>): ConfiguredPlugin<K> {
-    const flagEntries = Object.entries(plugin.flags ?? {}).map(([name, flag]) => {
-      const foundSetting = this.#variableForFlag(name) ??
-        (flag.env === undefined ? undefined : this.#readVariable(flag.env));
-      const variableValue = foundSetting &&
-        parseSetting(flag.type === "string" ? "text" : flag.type, foundSetting);
-      return [
-        name,
-        settings[name] ?? variableValue ?? flag.default ?? (flag.type === "boolean" ? false : undefined),
-      ];
-    });
-    return { plugin, settings: { ...settings, ...Object.fromEntries(flagEntries) } };
+  configure<K extends PluginKind>(plugin: ConfiguredPlugin<K>): ConfiguredPlugin<K> {
+    return configurePlugin(plugin, this.#sources);
   }
 
   #splitPluginUrl(kind: PluginKind, url: string): ReturnType<typeof splitUrl> {
@@ -217,11 +202,8 @@ export class EdgeSettings implements ResourceSettings {
     );
   }
 
-  #variableForFlag(flag: string, formatJson?: (json: object) => string): Written | undefined {
-    const variableSuffix = flag.toUpperCase().replaceAll("-", "_");
-    const read = (name: string): Written | undefined =>
-      this.#isSetByKubernetes(name) ? undefined : this.#readVariable(name, formatJson);
-    return read(`MUON_${variableSuffix}`) ?? read(`MICRO_${variableSuffix}`);
+  #variableForFlag(flag: string): Written | undefined {
+    return findVariable(flag, {}, this.#sources);
   }
 
   #isSetByKubernetes(name: string): boolean {
@@ -235,7 +217,7 @@ export class EdgeSettings implements ResourceSettings {
    * @throws {Error} If the variable is a secret that cannot be read. Continuing without the secret might expose what it
    *   protects.
    */
-  #readVariable(from: string, formatJson: (json: object) => string = formatAsList): Written | undefined {
+  #readVariable(from: string, formatJson: (json: object) => string): Written | undefined {
     if (from.startsWith(VARIABLE_PREFIX)) this.#knownNames.add(from);
     const { [STORED_SECRETS]: secrets } = this.#variables as { readonly [STORED_SECRETS]?: StoredSecrets };
     const value = secrets?.get(from) ?? this.#variables[from] ?? "";
@@ -256,8 +238,4 @@ function formatAsPairs(json: object): string {
   return formatAsList(
     Array.isArray(json) ? json : Object.entries(json).map(([key, value]) => `${key}=${value}`),
   );
-}
-
-function parseSetting(kind: PlainKind, { value, from }: Written): unknown {
-  return parsePlainValue(kind, given({ kind }, value, from).values, from);
 }

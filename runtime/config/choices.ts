@@ -6,11 +6,11 @@
  * @module
  */
 
-import { FLAGS } from "./internal/flag_table.ts";
 import type { MeshOptions } from "./options.ts";
 import type { Setting } from "./internal/setting_source.ts";
 import { UsageError } from "./internal/usage_error.ts";
 import { isConfigured, splitUrl } from "../plugin/plugin.ts";
+import { ALWAYS_DONE } from "../selector/strategies.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "./plugin_catalog.ts";
 
 /** The text of a setting, and where it was set. */
@@ -144,7 +144,7 @@ function layersOf(
   const readLayer = (lookup: Lookup, place: SourceLayer["origin"]): SourceLayer => {
     const choice = lookup(kind);
     const address = kind === "selector" ? undefined : lookup(`${kind}_address`);
-    const unusedReason = choice === undefined ? undefined : FLAGS[kind]!.unusedValues?.[choice.value];
+    const unusedReason = kind === "selector" && choice !== undefined ? ALWAYS_DONE[choice.value] : undefined;
     if (unusedReason !== undefined) {
       logMessages.push(`${choice!.from} ${choice!.value} has no effect: ${unusedReason}`);
     }

@@ -4,12 +4,15 @@
  * @module
  */
 
-import { type Flag, FLAGS, seconds } from "./internal/flag_table.ts";
+import { FLAG_HELP, seconds } from "./internal/flag_help.ts";
+import { type Flag, FLAGS } from "./internal/flag_table.ts";
 import type { FlagKind } from "./internal/flag_values.ts";
 import type { ServiceOptions } from "./options.ts";
 import type { OwnFlags } from "../base/model/custom_flags.ts";
 import { isConfigured } from "../plugin/plugin.ts";
-import type { PluginCatalog } from "./plugin_catalog.ts";
+import type { ChoiceKind, PluginCatalog } from "./plugin_catalog.ts";
+
+export { FLAG_HELP, seconds };
 
 const WIDTH = 34;
 
@@ -39,13 +42,14 @@ export function helpText(what: {
       : [`Flags of the ${kind} "${name}"; each is a variable, too:`, ...lines, ""];
   });
   const custom = [what.own, ...plugins.map(({ flags = {} }) => flags)].flatMap(Object.keys);
-  const shown = Object.entries(FLAGS).filter(([name, flag]) =>
-    (what.scope !== "mesh" || flag.mesh === true) && !custom.includes(name)
+  const shown = Object.entries(FLAG_HELP).filter(([name]) =>
+    (what.scope !== "mesh" || FLAGS[name]!.mesh === true) && !custom.includes(name)
   );
-  const flags = shown.map(([name, flag]) => {
-    const { kind, help, names } = flag;
-    const choices = names === undefined ? "" : `: ${known[names].join(", ")}`;
-    return line(name, placeholder(kind), `${help}${choices}${defaultNote(valueOf(flag, what.options))}`);
+  const flags = shown.map(([name, [help, initial]]) => {
+    const flag = FLAGS[name]!;
+    const choices = Object.hasOwn(known, name) ? `: ${known[name as ChoiceKind].join(", ")}` : "";
+    const value = valueInCode(flag, what.options) ?? initial;
+    return line(name, placeholder(flag.kind), `${help}${choices}${defaultNote(value)}`);
   });
   return [
     ...(own.length === 0 ? [] : ["Flags of this program:", ...own, ""]),
@@ -73,13 +77,13 @@ function customFlags(flags: OwnFlags): readonly string[] {
   });
 }
 
-/** Returns the value without a flag: the one set in code, else muon's default. */
-function valueOf({ sets, kind, initial }: Flag, options: ServiceOptions): unknown {
-  const chosen = (options as Readonly<Record<string, unknown>>)[sets];
+/** Returns the value that code gives the flag's option, if it can be shown. */
+function valueInCode({ sets, kind }: Flag, options: ServiceOptions): unknown {
+  const chosen = sets && (options as Readonly<Record<string, unknown>>)[sets];
   if (typeof chosen === "number" && (kind === "duration" || kind === "interval")) return seconds(chosen);
   if (isConfigured(chosen)) return chosen.plugin.name;
   if (typeof chosen === "object" && chosen !== null && "name" in chosen) return chosen.name;
-  return ["string", "number", "boolean"].includes(typeof chosen) ? chosen : initial;
+  return ["string", "number", "boolean"].includes(typeof chosen) ? chosen : undefined;
 }
 
 function defaultNote(value: unknown): string {

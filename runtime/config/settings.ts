@@ -16,8 +16,8 @@ export {
   takesValue,
   tokensOf,
 } from "./internal/command_line.ts";
-export { listOf } from "./internal/flag_list.ts";
-export { FLAGS, seconds } from "./internal/flag_table.ts";
+export { FLAGS, MESH_OPTIONS, SERVICE_OPTIONS } from "./internal/flag_table.ts";
+export { listOf } from "./internal/flag_values.ts";
 export { readOwnFlags, readSettings, type Settings, withSettings } from "./internal/flags.ts";
 export { OptionError, withOptionErrors } from "./internal/option_error.ts";
 export { Origins, type Setting } from "./internal/setting_source.ts";

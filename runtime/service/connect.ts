@@ -8,13 +8,13 @@
 import { providePackages } from "../base/system/packages.ts";
 import { atTopLevel } from "../base/system/async_context.ts";
 import { withoutNull } from "../base/util/without_null.ts";
-import { checkMeshOptions, checkOptions } from "../config/values.ts";
+import { checkOptions } from "../config/values.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
-import { readSettings, type Settings, withSettings } from "../config/settings.ts";
+import { MESH_OPTIONS, readSettings, type Settings, withSettings } from "../config/settings.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
 import type { PartOptions } from "../mesh/part_factory.ts";
-import { type ConnectOptions, MESH_OPTIONS, type MeshOptions } from "../config/options.ts";
+import type { ConnectOptions, MeshOptions } from "../config/options.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { checkProjectNamespace } from "./project_namespace.ts";
 import { checkTls } from "./tls.ts";
@@ -32,8 +32,7 @@ import { rethrowWithPermissionAdvice } from "../base/system/deno_permissions.ts"
  */
 export async function connectMesh(assembler: Assembler, connectOptions: ConnectOptions): Promise<Mesh> {
   const options = withoutNull(connectOptions);
-  checkOptions(options, { of: "connect", names: { ...MESH_OPTIONS, worker: true } });
-  checkMeshOptions(options);
+  checkOptions(options, { of: "connect", names: { ...MESH_OPTIONS, worker: {} } });
   checkWaiting(options);
   providePackages(options.packages);
   const system = inSandbox(options.system ?? await assembler.system(), options);

@@ -18,7 +18,7 @@ import { callDefaults, type ClientMethod, createProxy } from "../client/client.t
 import { PendingCall } from "../client/pending_call.ts";
 import type { ReadOptions, StoredEvent } from "../base/model/event.ts";
 import type { Context, Topic } from "../base/model/context.ts";
-import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../base/model/definition.ts";
+import { type ServiceDefinition, serviceNameOf } from "../base/model/definition.ts";
 import { MuonError } from "../base/model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../base/model/merge_definitions.ts";
 import { importApart } from "../base/system/async_context.ts";
@@ -30,7 +30,7 @@ import type { StandardSchemaV1 } from "../base/schema/schema.ts";
 import { providePackages } from "../base/system/packages.ts";
 import { StartError } from "../base/system/start_error.ts";
 import { withoutNull } from "../base/util/without_null.ts";
-import { checkMeshOptions, checkOptions, checkServiceOptions, UsageError } from "../config/values.ts";
+import { checkOptions, UsageError } from "../config/values.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { openMesh } from "./connect.ts";
 import { handledOf, subscribedOf } from "./internal/declarations.ts";
@@ -47,13 +47,14 @@ import {
   findFlag,
   Origins,
   readSettings,
+  SERVICE_OPTIONS,
   type Settings,
   withSettings,
 } from "../config/settings.ts";
 import { flagAsked, formatAsked, giveUp } from "./internal/startup_failure.ts";
 import { type Handled, servedBy, type Subscribed } from "../server/served.ts";
 import { unobservedErrors } from "../mesh/mesh_core.ts";
-import { SERVICE_OPTIONS, type ServiceOptions } from "../config/options.ts";
+import type { ServiceOptions } from "../config/options.ts";
 import { ServiceRuntime } from "./internal/service_runtime.ts";
 import { isConfigured } from "../plugin/plugin.ts";
 import type { Routes } from "./routes.ts";
@@ -79,9 +80,6 @@ export class ServiceCore implements Service {
   constructor(assembler: Assembler, given: ServiceOptions, settings?: Settings) {
     const options = withoutNull(given);
     checkOptions(options, { of: "createService", names: SERVICE_OPTIONS });
-    checkMeshOptions(options);
-    if (options.name !== undefined) checkServiceName(options.name);
-    checkServiceOptions(options);
     checkWaiting(options);
     checkWeb(options.web);
     providePackages(options.packages);

@@ -6,7 +6,6 @@
 
 import { type OwnFlag, type OwnFlags, typeOfFlag } from "../../base/model/custom_flags.ts";
 import { FLAGS } from "./flag_table.ts";
-import type { FlagKind } from "./flag_values.ts";
 
 const CUSTOM_FLAG_TYPES: readonly OwnFlag["type"][] = [
   "boolean",
@@ -17,11 +16,6 @@ const CUSTOM_FLAG_TYPES: readonly OwnFlag["type"][] = [
   "retention",
   "pairs",
 ];
-
-/** Returns the type of a custom flag's value. */
-export function kindOf({ type }: OwnFlag): FlagKind {
-  return type === "string" ? "text" : type;
-}
 
 /**
  * Validates the custom flags that a program or a plugin declares.

@@ -7,10 +7,9 @@
 import type { OwnFlags } from "../../base/model/custom_flags.ts";
 import { withReason } from "../../base/model/errors.ts";
 import { didYouMean } from "../../base/util/suggest.ts";
-import { kindOf } from "./check_flags.ts";
 import type { Written } from "../choices.ts";
 import { FLAGS } from "./flag_table.ts";
-import { type FlagKind, type Given, isList, parseValue } from "./flag_values.ts";
+import { type FlagKind, type Given, isList, kindOf, parseValue } from "./flag_values.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "../plugin_catalog.ts";
 import { UsageError } from "./usage_error.ts";
 
@@ -170,8 +169,8 @@ export function parseLine(
     const nextWord = flagArguments[index + 1];
     if (value !== undefined) values.push(value);
     else if (flagKind !== "boolean") {
-      const { names } = FLAGS[name] ?? {};
-      const choices = names === undefined ? flagKind : options.catalog.names[names];
+      const { names } = options.catalog;
+      const choices = Object.hasOwn(names, name) ? names[name as ChoiceKind] : flagKind;
       throw new UsageError(missingValueMessage(flagAsTyped, { choices, next: nextWord }));
     } else if (nextWord === "true" || nextWord === "false") {
       // Reject `--flag false`: the flag would be set to true, and `false` would be a separate argument.

@@ -8,11 +8,10 @@ import { isObject, shown } from "../../base/model/record/record.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import { StartError } from "../../base/system/start_error.ts";
 import { didYouMean } from "../../base/util/suggest.ts";
-import { kindOf } from "./check_flags.ts";
 import type { Written } from "../choices.ts";
 import type { ConfigContent } from "../config_formats.ts";
 import { FLAGS } from "./flag_table.ts";
-import { type FlagKind, type Given, given, isList } from "./flag_values.ts";
+import { type FlagKind, type Given, given, isList, kindOf } from "./flag_values.ts";
 import type { PluginCatalog } from "../plugin_catalog.ts";
 import { UsageError } from "./usage_error.ts";
 

@@ -6,6 +6,7 @@
 
 import { parseOrigin } from "../../base/http/cors.ts";
 import { isTokenScheme, SCHEME_RULE } from "../../base/model/authorization.ts";
+import type { OwnFlag } from "../../base/model/custom_flags.ts";
 import { checkServiceName } from "../../base/model/definition.ts";
 import { isHostPort } from "../../base/system/host_port.ts";
 import { ejectionOf, type EjectionPolicy } from "../../selector/ejection.ts";
@@ -48,6 +49,16 @@ export function isList(kind: FlagKind): boolean {
   return kind === "texts" || kind === "names" || kind === "pairs" || kind === "origins" ||
     kind === "filters" || kind === "routes" ||
     kind === "weights";
+}
+
+/** Returns the type of a custom flag's value. */
+export function kindOf({ type }: OwnFlag): PlainKind {
+  return type === "string" ? "text" : type;
+}
+
+/** Splits the value of a flag at its commas. */
+export function listOf(text: string | undefined): readonly string[] {
+  return (text ?? "").split(",").map((part) => part.trim()).filter((part) => part !== "");
 }
 
 /** The longest duration, in ms: timers do not support a longer one. */

@@ -14,22 +14,21 @@ import { fixedPolicy, type PolicyProvider } from "../../base/model/policy_provid
 import { chooseParts, ignoredInSandbox, type Lookup, type Written } from "../choices.ts";
 import { EMPTY_LINE, findFlag, findFlags, type Line, parseLine } from "./command_line.ts";
 import { checkConfig, readConfig, readPem, textIn } from "./config_file.ts";
-import { FLAGS } from "./flag_table.ts";
-import { type Given, given, parseValue } from "./flag_values.ts";
-import { kindOf } from "./check_flags.ts";
-
-import {
-  type MeshOptions,
-  type MeshTls,
-  SERVICE_OPTIONS,
-  type ServiceOptions,
-  type ServiceTls,
-} from "../options.ts";
+import { FLAGS, SERVICE_OPTIONS } from "./flag_table.ts";
+import { type Given, kindOf, parseValue } from "./flag_values.ts";
+import type { MeshOptions, MeshTls, ServiceOptions, ServiceTls } from "../options.ts";
 import { overriddenFlags } from "./overridden_flags.ts";
-import { Origins, type Setting } from "./setting_source.ts";
-import { TrackedVariables, variableOf, type Variables } from "./unknown_variables.ts";
+import {
+  configurePlugin,
+  customValue,
+  findSetting,
+  Origins,
+  type Setting,
+  type Sources,
+} from "./setting_source.ts";
+import { TrackedVariables, variableOf } from "./unknown_variables.ts";
 import { UsageError } from "./usage_error.ts";
-import type { OwnFlag, OwnFlags, OwnFlagValues } from "../../base/model/custom_flags.ts";
+import type { OwnFlags, OwnFlagValues } from "../../base/model/custom_flags.ts";
 import { type ConfiguredPlugin, isConfigured, type PluginDefinition } from "../../plugin/plugin.ts";
 import type { PluginCatalog } from "../plugin_catalog.ts";
 import { type ResourceSettings, resourceSettings, settingInCode } from "./resource_settings.ts";
@@ -93,6 +92,11 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   // The flags, variables and files of a virtual machine are the test's own.
   const codeOnly = sandboxed && platform.runtime !== "virtual";
   const variables = TrackedVariables.of(code.environment ?? !sandboxed ? platform : { env: () => undefined });
+  const variable: Sources["variable"] = (from) => {
+    const value = variables.env(from);
+    // An empty value is how a shell unsets a variable for one command.
+    return value === undefined || value === "" ? undefined : { value, from };
+  };
   const args = options.args === true ? platform.args : options.args === false ? undefined : options.args;
   const early = (name: string) => args === undefined ? undefined : findFlag(args, name);
   const isReplaced = (name: string) =>
@@ -105,15 +109,15 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     overridden.has(name.replaceAll("-", "_")) ? undefined : lookup(name);
   const config = overridden.has("config_file")
     ? undefined
-    : findFlags(args ?? [], "config_file") ?? fromEnvironment(variables, "config_file");
+    : findFlags(args ?? [], "config_file") ?? findSetting("config_file", FLAGS.config_file!, { variable });
   const environment = variables.env("MUON_ENVIRONMENT") || variables.env("MICRO_ENVIRONMENT");
   const content = config === undefined ? undefined : await readConfig(config, { platform, environment });
   // The chosen plugins may add flags, which must be known before the command line is checked.
   const choices = await chooseParts({
     line: unlessOverridden(early),
     others: [
-      (name: string) => fromVariable(variables, "MUON_", name),
-      (name: string) => fromVariable(variables, "MICRO_", name),
+      (name: string) => variable(`MUON_${name.toUpperCase()}`),
+      (name: string) => variable(`MICRO_${name.toUpperCase()}`),
       (name: string) => textIn(content, name),
     ].map(unlessOverridden),
     code,
@@ -126,7 +130,8 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const known = Object.keys(FLAGS).filter(isRead);
   const line = args === undefined ? EMPTY_LINE : parseLine(args, { options, known });
   const file = content === undefined ? undefined : checkConfig(content, catalog);
-  const configure = pluginFlags({ variables, line, file });
+  const sources = { line: line.given, variable, file };
+  const configure = (plugin: ConfiguredPlugin) => configurePlugin(plugin, sources);
   const plugins = withPluginFlags(choices.options, { code, catalog, line, configure });
 
   const found: Partial<Record<Setting, unknown>> = {};
@@ -134,9 +139,10 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const notes = [...choices.notes, ...plugins.notes];
   for (const [name, flag] of Object.entries(FLAGS)) {
     if (!isRead(name) || flag.chosen === true && !overridden.has(name)) continue;
-    const given = line.given.get(name) ?? fromEnvironment(variables, name) ?? file?.get(name);
+    const given = findSetting(name, flag, sources);
     if (overridden.has(name)) {
-      const isUnset = Object.hasOwn(SERVICE_OPTIONS, flag.sets) && Object(code)[flag.sets] === undefined;
+      const isUnset = flag.sets !== undefined && flag.sets in SERVICE_OPTIONS &&
+        Object(code)[flag.sets] === undefined;
       const instead = isUnset && !flag.chosen
         ? `, and has no option ${flag.sets}, so the default applies`
         : "";
@@ -144,39 +150,25 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
       continue;
     }
     if (given === undefined) {
-      const foreign = flag.foreign && fromVariable(variables, "MICRO_", name);
-      if (foreign) notes.push(`${foreign.from} has no effect: ${flag.foreign}`);
+      const foreign = flag.foreign && variable(`MICRO_${name.toUpperCase()}`);
+      if (foreign) {
+        notes.push(
+          `${foreign.from} has no effect: it means something else to Go Micro; ` +
+            `set ${variableOf(name)} for a ${name} of muon`,
+        );
+      }
       continue;
     }
     const value = parseValue(flag.kind, given.values, given.from);
     if (flag.unused !== undefined) notes.push(`${given.from} has no effect: ${flag.unused}`);
-    else if (value !== 0 || flag.zeroIsDefault !== true) {
+    else if (flag.sets !== undefined && (value !== 0 || flag.zeroIsDefault !== true)) {
       found[flag.sets] = value;
       from.set(flag.sets, given.from);
     }
   }
   const origins = new Origins(from);
   const { tlsEnabled, tlsCertFile, tlsKeyFile, tlsCaFile, tlsClientCaFile, tlsServerName, ...rest } = found;
-  const {
-    timeout,
-    retries,
-    configFile: _,
-    unused: __,
-    kv: _kv,
-    db: _db,
-    auth: _auth,
-    authAudience: _audience,
-    authAudienceClaims: _audienceClaims,
-    authScopeClaims: _scopeClaims,
-    authIssuer: _issuer,
-    authHttpOrigin: _httpOrigin,
-    authExpiredStreams: _expiredStreams,
-    authScheme: _scheme,
-    authId: _id,
-    eventCredentials: _credentials,
-    settings: _settings,
-    ...plain
-  } = rest;
+  const { timeout, retries, settings: _, ...plain } = rest;
   if (timeout === 0) throw new UsageError(`${origins.nameOf("timeout")} must be more than 0`);
   const pem = (path: unknown, setting: Setting) => {
     if (path === undefined) return undefined;
@@ -193,7 +185,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     return defined({ cert, key, ca, clientCa });
   };
   const files = [tlsCertFile, tlsKeyFile, tlsCaFile, tlsClientCaFile].some((path) => path !== undefined);
-  const outside = settingLookups({ own, line, file, variables, pairs: !overridden.has("setting") }).map(
+  const outside = settingLookups(sources, { own, pairs: !overridden.has("setting") }).map(
     unlessOverridden,
   );
   if (codeOnly) notes.push(...ignoredInSandbox(STORES, outside));
@@ -207,12 +199,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
       ...tlsServerName ? { [NODE_NAME]: tlsServerName } : {},
     },
     ...(files ? { readTls } : {}),
-    own: valuesOf(own, {
-      line,
-      others: ({ env }, name) =>
-        (options.ownVariables?.test(name) ? fromVariables(variables, name) : undefined) ??
-          (env === undefined ? undefined : variable(variables, env)),
-    }),
+    own: valuesOf(own, { line: line.given, variable }, options.ownVariables),
     resources: resourceSettings({
       lookups: [
         ...codeOnly ? outside.map(withoutStores) : outside,
@@ -252,7 +239,7 @@ export function readOwnFlags(
     known: [],
     options: { own, catalog: { names, flags: new Map() }, words: true },
   });
-  return { own: valuesOf(own, { line, others: () => undefined }), words: line.words };
+  return { own: valuesOf(own, { line: line.given, variable: () => undefined }), words: line.words };
 }
 
 /** Returns the options passed in code, overridden by the settings. */
@@ -300,13 +287,10 @@ function policyOver(policy: ServiceOptions["policy"], over: Settings["policy"]):
  * The sources of a resource's setting besides code, in order of precedence. A setting may have a flag of its own, one of muon's or of
  * the program, or be a pair of `--setting`.
  */
-function settingLookups({ own, line, file, variables, pairs: readsPairs }: {
-  readonly pairs: boolean;
-  readonly own: OwnFlags;
-  readonly line: Line;
-  readonly file: ReadonlyMap<string, Given> | undefined;
-  readonly variables: Variables;
-}): readonly ((name: string) => Written | undefined)[] {
+function settingLookups(
+  { line, variable, file }: Sources,
+  { own, pairs: readsPairs }: { readonly own: OwnFlags; readonly pairs: boolean },
+): readonly Lookup[] {
   const flagOf = (name: string) => name.replaceAll("-", "_");
   const single = (found: Given | undefined): Written | undefined =>
     found === undefined ? undefined : { value: found.values.join(","), from: found.from };
@@ -316,15 +300,15 @@ function settingLookups({ own, line, file, variables, pairs: readsPairs }: {
     return Object.hasOwn(pairs, name) ? { value: pairs[name]!, from: found.from } : undefined;
   };
   return [
-    pairIn(line.given.get("setting")),
-    (name) => single(line.given.get(flagOf(name))),
+    pairIn(line?.get("setting")),
+    (name) => single(line?.get(flagOf(name))),
     (name) => {
       const env = Object.hasOwn(own, flagOf(name)) ? own[flagOf(name)]!.env : undefined;
-      return env === undefined ? undefined : variable(variables, env);
+      return env === undefined ? undefined : variable(env);
     },
-    (name) => fromVariable(variables, "MUON_", flagOf(name)),
-    (name) => fromVariable(variables, "MICRO_", flagOf(name)),
-    pairIn(fromEnvironment(variables, "setting")),
+    (name) => variable(`MUON_${flagOf(name).toUpperCase()}`),
+    (name) => variable(`MICRO_${flagOf(name).toUpperCase()}`),
+    pairIn(findSetting("setting", FLAGS.setting!, { variable })),
     pairIn(file?.get("setting")),
     (name) => single(file?.get(flagOf(name))),
   ];
@@ -337,66 +321,18 @@ function withoutStores(lookup: Lookup): Lookup {
   return (name) => STORES.includes(name) ? undefined : lookup(name);
 }
 
-function fromEnvironment(platform: Variables, name: string): Given | undefined {
-  const { alias, foreign } = FLAGS[name]!;
-  const found =
-    (foreign === undefined ? fromVariables(platform, name) : fromVariable(platform, "MUON_", name)) ??
-      (alias === undefined ? undefined : variable(platform, alias));
-  return found === undefined ? undefined : given(FLAGS[name]!, found.value, found.from);
-}
-
-function fromVariables(platform: Variables, name: string): Written | undefined {
-  return fromVariable(platform, "MUON_", name) ?? fromVariable(platform, "MICRO_", name);
-}
-
-function fromVariable(platform: Variables, prefix: "MUON_" | "MICRO_", name: string): Written | undefined {
-  return variable(platform, prefix + name.toUpperCase());
-}
-
-function variable(platform: Variables, from: string): Written | undefined {
-  const value = platform.env(from);
-  // An empty value is how a shell unsets a variable for one command.
-  return value === undefined || value === "" ? undefined : { value, from };
-}
-
-/** Returns the values of custom flags: from the command line, else from code, else from `others`, else the default. */
-function valuesOf(flags: OwnFlags, from: {
-  readonly line: Line;
-  readonly code?: Readonly<Record<string, unknown>>;
-  readonly others: (flag: OwnFlag, name: string) => Given | Written | undefined;
-}): OwnFlagValues<OwnFlags> {
-  const values: Record<string, OwnFlagValues<OwnFlags>[string]> = {};
-  for (const [name, flag] of Object.entries(flags)) {
-    const line = from.line.given.get(name);
-    const inCode = from.code?.[name];
-    const found = line ?? (inCode === undefined ? from.others(flag, name) : undefined);
-    const kind = kindOf(flag);
-    const written = found !== undefined && "value" in found
-      ? given({ kind }, found.value, found.from)
-      : found as Given | undefined;
-    values[name] = written !== undefined
-      ? parseValue(kind, written.values, written.from) as string
-      : inCode as string ?? flag.default ?? (flag.type === "boolean" ? false : undefined);
-  }
-  return values;
-}
-
-/** Returns a function that adds the values of its flags to a plugin. */
-function pluginFlags({ variables, line, file }: {
-  readonly variables: Variables;
-  readonly line: Line;
-  readonly file: ReadonlyMap<string, Given> | undefined;
-}): (plugin: ConfiguredPlugin) => ConfiguredPlugin {
-  return ({ plugin, settings }) => {
-    const values = valuesOf(plugin.flags ?? {}, {
-      line,
-      code: settings,
-      others: ({ env }, name) =>
-        fromVariables(variables, name) ??
-          (env === undefined ? undefined : variable(variables, env)) ?? file?.get(name),
-    });
-    return { plugin, settings: { ...values, address: settings.address } };
-  };
+/** Returns the values of a program's own flags. `MUON_*` and `MICRO_*` set only those that `prefixed` matches. */
+function valuesOf(
+  flags: OwnFlags,
+  { line, variable }: Sources,
+  prefixed?: ReadOptions["ownVariables"],
+): OwnFlagValues<OwnFlags> {
+  const values = Object.entries(flags).map(([name, flag]) => {
+    const ownVariable = (from: string) =>
+      from === flag.env || prefixed?.test(name) ? variable(from) : undefined;
+    return [name, customValue(name, flag, { sources: { line, variable: ownVariable } })];
+  });
+  return Object.fromEntries(values);
 }
 
 /** Adds the values of their flags to the chosen plugins. */

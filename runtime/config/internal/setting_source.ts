@@ -1,12 +1,73 @@
 /**
- * Remembers which flag, variable or file set an option, so that errors can name it.
+ * The sources of settings, in a process and on the edge: which of them wins, and which has set an option.
  *
  * @module
  */
 
+import type { OwnFlag } from "../../base/model/custom_flags.ts";
+import type { ConfiguredPlugin, PluginKind } from "../../plugin/plugin.ts";
+import type { Written } from "../choices.ts";
 import type { Extra } from "./flag_table.ts";
+import { type FlagKind, type Given, given, kindOf, parsePlainValue } from "./flag_values.ts";
+import type { FlagRules } from "./option_table.ts";
 import type { ServiceOptions } from "../options.ts";
 import { UsageError } from "./usage_error.ts";
+
+/** Where flags get their values, besides code. The edge has only variables. */
+export interface Sources {
+  /** The command line, by flag. */
+  readonly line?: ReadonlyMap<string, Given> | undefined;
+  /** Reads a variable, or returns `undefined` if it is unset or empty. `kind` is the type of value that is expected. */
+  readonly variable: (name: string, kind?: FlagKind) => Written | undefined;
+  /** The config file, by flag. */
+  readonly file?: ReadonlyMap<string, Given> | undefined;
+}
+
+/** Returns the text of a flag from the first source that has one: the command line, its variables, the config file. */
+export function findSetting(name: string, flag: FlagRules, sources: Sources): Given | undefined {
+  const onLine = sources.line?.get(name);
+  if (onLine !== undefined) return onLine;
+  const variable = findVariable(name, flag, sources);
+  return variable === undefined ? sources.file?.get(name) : given(flag, variable.value, variable.from);
+}
+
+/** Returns the first variable of a flag that is set: `MUON_*`, `MICRO_*`, its alias. */
+export function findVariable(
+  name: string,
+  { kind, foreign, alias }: Partial<FlagRules>,
+  { variable }: Sources,
+): Written | undefined {
+  const suffix = name.toUpperCase().replaceAll("-", "_");
+  return variable(`MUON_${suffix}`, kind) ??
+    (foreign ? undefined : variable(`MICRO_${suffix}`, kind)) ??
+    (alias === undefined ? undefined : variable(alias, kind));
+}
+
+/** Returns the value of a program's or a plugin's flag. Only the command line overrides a value in code. */
+export function customValue(
+  name: string,
+  flag: OwnFlag,
+  { sources, inCode }: { readonly sources: Sources; readonly inCode?: unknown },
+): unknown {
+  const kind = kindOf(flag);
+  // Look the variables up even if code overrides them, so that they are known, and not taken for misspellings.
+  const found = findSetting(name, { kind, alias: flag.env }, sources);
+  const isSetInCode = inCode !== undefined && inCode !== null;
+  if (isSetInCode && !sources.line?.has(name)) return inCode;
+  if (found !== undefined) return parsePlainValue(kind, found.values, found.from);
+  return flag.default ?? (kind === "boolean" ? false : undefined);
+}
+
+/** Returns a plugin with the values of its flags added to its settings. */
+export function configurePlugin<K extends PluginKind>(
+  { plugin, settings }: ConfiguredPlugin<K>,
+  sources: Sources,
+): ConfiguredPlugin<K> {
+  const values = Object.entries(plugin.flags ?? {}).map((
+    [name, flag],
+  ) => [name, customValue(name, flag, { sources, inCode: settings[name] })]);
+  return { plugin, settings: { ...settings, ...Object.fromEntries(values), address: settings.address } };
+}
 
 /** An option or another setting that a flag sets. */
 export type Setting = keyof ServiceOptions | Extra;

@@ -4,7 +4,8 @@ import { z } from "zod";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../../mod.ts";
 import type { CallPolicy } from "../../../plugin.ts";
 import { CALL_OPTIONS } from "../../../runtime/client/internal/target.ts";
-import { MESH_OPTIONS, type MeshOptions, SERVICE_OPTIONS } from "../../../runtime/config/options.ts";
+import type { MeshOptions } from "../../../runtime/config/options.ts";
+import { MESH_OPTIONS, SERVICE_OPTIONS } from "../../../runtime/config/settings.ts";
 import { openEdge } from "../../support/edge.ts";
 
 @Service("echo", { version: undefined, metadata: undefined, handler: undefined, forward: undefined })

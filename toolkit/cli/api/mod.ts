@@ -8,19 +8,14 @@
 import process from "node:process";
 import { system } from "../../../preset.ts";
 import { checkOptions } from "../../../runtime/config/values.ts";
-import {
-  MESH_OPTIONS,
-  type MeshOptions,
-  SERVICE_DEFAULTS,
-  type ServiceOptions,
-} from "../../../runtime/config/options.ts";
+import { type MeshOptions, SERVICE_DEFAULTS, type ServiceOptions } from "../../../runtime/config/options.ts";
 import { deadlineIn } from "../../../runtime/base/system/phases.ts";
 import { runStopHooks } from "../../../runtime/service/hooks.ts";
 import { type HotRun, replaceEarlierRuns } from "../../../runtime/service/hot_runs.ts";
 import type { ModuleLoading } from "../../../runtime/base/system/platform.ts";
 import { checkWeb, type Web } from "../../../runtime/service/web.ts";
 import { withoutNull } from "../../../runtime/base/util/without_null.ts";
-import { asksForHelp } from "../../../runtime/config/settings.ts";
+import { asksForHelp, MESH_OPTIONS, SERVICE_OPTIONS } from "../../../runtime/config/settings.ts";
 import { type CommandLine, meshFlagsHelpText } from "../../process/command_line.ts";
 import { reportFailure, runCommandEntry } from "../internal/run_command.ts";
 import { createTerminalIo } from "../internal/terminal.ts";
@@ -52,7 +47,7 @@ export async function runGateway(
   checkWeb(web);
   checkOptions({ ...meshOptions, withScope, afterStop }, {
     of: "runGateway",
-    names: { ...MESH_OPTIONS, withScope: true, afterStop: true },
+    names: { ...MESH_OPTIONS, withScope: SERVICE_OPTIONS.withScope, afterStop: SERVICE_OPTIONS.afterStop },
   });
   const { stopTimeout } = SERVICE_DEFAULTS;
   let startedCommandLine: Pick<CommandLine, "log" | "system"> | undefined;

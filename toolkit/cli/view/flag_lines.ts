@@ -5,7 +5,8 @@
  */
 
 import type { OwnFlags } from "../../../plugin.ts";
-import { FLAGS, seconds } from "../../../runtime/config/settings.ts";
+import { FLAG_HELP, seconds } from "../../../runtime/config/help.ts";
+import { FLAGS } from "../../../runtime/config/settings.ts";
 import { type Command, COMMON_FLAGS } from "../command.ts";
 
 const VALUE_PLACEHOLDERS = {
@@ -41,7 +42,8 @@ export function flagLines(flags: OwnFlags): readonly string[] {
 /** Converts service flags to the format of a command's own flags. */
 function asOwnFlags(serviceFlagNames: readonly string[]): OwnFlags {
   return Object.fromEntries(serviceFlagNames.map((name) => {
-    const { kind, help: helpText } = FLAGS[name]!;
+    const { kind } = FLAGS[name]!;
+    const [helpText] = FLAG_HELP[name]!;
     return [name, {
       type: kind === "boolean" || kind === "duration" || kind === "pairs" ? kind : "string",
       help: helpText,
