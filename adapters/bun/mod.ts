@@ -20,7 +20,7 @@ import {
 } from "../machine/machine.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 import { isBunBefore } from "../machine/old_bun.ts";
-import { fitsOwnServer } from "../web/own_server.ts";
+import { fitsOwnServer } from "../web/runtime_host.ts";
 import { bun } from "./api.ts";
 import { dialBun } from "./dial.ts";
 import { AvoidedOrigins } from "./avoided_origins.ts";
@@ -64,12 +64,10 @@ export function createSystem(options: SystemOptions = {}): System {
       ignoresHangup(() => process.getBuiltinModule("node:fs").readFileSync(OWN_STATUS, "utf8")),
     endOfTurn,
     captureContext,
-    serve: async (host: SiteHostOptions) => {
-      if (host.native) return new (await import("./native_host.ts")).BunNativeHost(host, clock);
-      return fitsOwnServer({ ...host, exposed: host.exposed === true && hasLimits(host) })
+    serve: async (host: SiteHostOptions) =>
+      host.native || fitsOwnServer({ ...host, exposed: host.exposed === true && hasLimits(host) })
         ? serveBun(host, { clock })
-        : (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext });
-    },
+        : (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext }),
     dialWebSocket: (url, dial) => dialBun(url, { ...dial, clock }),
     fetchWith: (tls) => {
       // Nodes are called directly. Bun's `fetch` would use the proxy of HTTP_PROXY, even for loopback.

@@ -5,28 +5,17 @@
  */
 
 import type { Clock } from "../../runtime/base/system/clock.ts";
-import { isPromise } from "../../runtime/base/util/async.ts";
-import type {
-  BareAnswer,
-  Host,
-  HostOptions,
-  Peer,
-  Protocol,
-  RequestHead,
-} from "../../runtime/base/http/host.ts";
-import {
-  asksForSocket,
-  draining,
-  type FetchProtocol,
-  ProtocolRouter,
-  toResponse,
-} from "../../runtime/base/http/protocol_router.ts";
-import { responseOf } from "../../runtime/base/http/response.ts";
+import type { Host, Peer } from "../../runtime/base/http/host.ts";
+import type { SiteHostOptions } from "../../runtime/base/http/native_server.ts";
 import { hostPort } from "../web/address.ts";
-import { lateRequests } from "../web/late_requests.ts";
-import { broken, type Report, reporter } from "../web/report.ts";
+import { pollUntil } from "../web/arrivals.ts";
+import type { GracefulStop } from "../web/graceful_stop.ts";
+import { RuntimeHost, type SocketUpgrade } from "../web/runtime_host.ts";
+import { WebRequest } from "../web/web_request.ts";
 import { DenoListener, type Info } from "./listener.ts";
 import { DenoRequest } from "./request.ts";
+import { addressOf } from "./serve_address.ts";
+import type { DenoSite } from "./site.ts";
 
 /**
  * Listens with `Deno.serve`.
@@ -34,11 +23,14 @@ import { DenoRequest } from "./request.ts";
  * @throws {TypeError} If client certificates are required: `Deno.serve` would silently ignore that.
  * @throws {Error} If it cannot listen on the address. The message names the address and says what to do.
  */
-export function serveDeno(options: HostOptions, { clock }: { readonly clock: Clock }): Host {
+export async function serveDeno(
+  options: SiteHostOptions,
+  { clock }: { readonly clock: Clock },
+): Promise<Host> {
   if (options.tls?.clientCa !== undefined) {
     throw new TypeError("Deno.serve cannot check client certificates: serve with the net host (serveNet)");
   }
-  return new DenoHost(options, clock);
+  return new DenoHost(options, { clock, Site: options.native && (await import("./site.ts")).DenoSite });
 }
 
 /**
@@ -46,7 +38,7 @@ export function serveDeno(options: HostOptions, { clock }: { readonly clock: Clo
  * answered.
  */
 class DenoPeer implements Peer {
-  /** Released when the address is read. Otherwise a WebSocket would keep its request in memory. */
+  /** Released when the address is read. Otherwise the peer would keep its request in memory. */
   #info: Info | undefined;
   #address = "";
 
@@ -68,125 +60,58 @@ class DenoPeer implements Peer {
   }
 }
 
-class DenoHost implements Host {
+class DenoHost extends RuntimeHost {
   readonly addresses: readonly string[];
-  readonly #clock: Clock;
-  readonly #report: Report;
-  readonly #mounts: ProtocolRouter;
+  protected readonly stop: GracefulStop | undefined;
   readonly #listener: DenoListener;
-  #requests = 0;
-  #draining = false;
-  /** Requests that arrived while draining. */
-  #late = 0;
-  #idle: (() => void) | undefined;
+  readonly #site: DenoSite | undefined;
 
-  readonly #over = () => {
-    this.#requests--;
-    this.#checkIdle();
-  };
-
-  constructor(options: HostOptions, clock: Clock) {
-    this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
-    this.#report = reporter(options);
-    this.#clock = clock;
+  constructor(
+    options: SiteHostOptions,
+    { clock, Site }: { readonly clock: Clock; readonly Site: typeof DenoSite | undefined },
+  ) {
+    super(options, { clock, refusesWhileDraining: Site === undefined });
     this.#listener = new DenoListener(options, {
       clock,
-      answer: (request, info) => this.answer(request, info),
-      socketClosed: () => this.#checkIdle(),
+      answer: (request, info) => this.#answer(request, info),
     });
+    this.#site = Site && new Site(this.#listener, options);
+    this.stop = this.#site?.stop;
     this.addresses = [this.#listener.address];
   }
 
-  mount(protocol: Protocol): Disposable {
-    return this.#mounts.mount(protocol);
-  }
-
-  answer(web: Request, info: Info): Promise<Response> | Response {
-    const request = new DenoRequest(web);
-    if (this.#draining) {
-      this.#late++;
-      return toResponse(draining(request));
-    }
-    const peer = new DenoPeer(info);
-    if (asksForSocket(request)) {
-      const found = this.#mounts.socket(request);
-      if ("refusal" in found) return toResponse(found.refusal);
-      // Read the address now: after the upgrade, Deno no longer knows it.
-      void peer.address;
-      return this.#listener.upgrade(web, found.protocol, (socket) => found.protocol.socket(socket, peer));
-    }
-    const protocol = this.#mounts.http(request);
-    if (protocol === undefined) return toResponse(this.#mounts.notFound(request));
-    this.#requests++;
-    if (protocol.answer === undefined) return this.#fetched(protocol, { request, info, peer });
-    try {
-      const answer = protocol.answer(request, peer);
-      return isPromise(answer)
-        ? answer.then((bare) => this.#sent(bare, info)).catch((error) => {
-          this.#over();
-          return this.#broken(error, { protocol, request });
-        })
-        : this.#sent(answer, info);
-    } catch (error) {
-      this.#over();
-      return this.#broken(error, { protocol, request });
-    }
-  }
-
-  async #fetched(
-    protocol: FetchProtocol,
-    { request, info, peer }: {
-      readonly request: DenoRequest;
-      readonly info: Info;
-      readonly peer: Peer;
-    },
-  ): Promise<Response> {
-    info.completed.then(this.#over, this.#over);
-    try {
-      return await protocol.fetch(request.forFetch, peer);
-    } catch (error) {
-      return this.#broken(error, { protocol, request });
-    }
-  }
-
-  /** Returns the response when a protocol throws. */
-  #broken(error: unknown, about: { readonly protocol: Protocol; readonly request: RequestHead }): Response {
-    return toResponse(broken(error, { report: this.#report, ...about }));
-  }
-
   /**
-   * Converts the protocol's answer to a `Response`. A streamed response counts as running until it is sent. For others,
-   * the server's shutdown waits.
+   * `Deno.serve` cannot close its port and keep its WebSockets, as `shutdown` closes them. So without a site, the port
+   * stays open while they finish, and new requests get status 503. The port closes when all are done.
    */
-  #sent(answer: BareAnswer, info: Info): Response {
-    const response = responseOf(answer);
-    if (answer.body instanceof ReadableStream) info.completed.then(this.#over, this.#over);
-    else this.#over();
-    return response;
+  override async drain(signal: AbortSignal): Promise<void> {
+    await super.drain(signal);
+    if (this.#site !== undefined) return;
+    const isIdle = (): boolean => this.runningRequests === 0 && this.#listener.sockets.size === 0;
+    await pollUntil(isIdle, { signal });
+    if (isIdle()) await this.#listener.shutdown();
   }
 
-  #checkIdle(): void {
-    if (this.#requests === 0 && this.#listener.sockets.size === 0) this.#idle?.();
+  protected close(): Promise<void> {
+    return this.#listener[Symbol.asyncDispose]();
   }
 
-  /**
-   * `Deno.serve` cannot close its port and keep its WebSockets, as `shutdown` closes them. So the port stays open while
-   * they finish, and new requests get status 503. The port closes when all are done.
-   */
-  async drain(signal: AbortSignal): Promise<void> {
-    this.#draining = true;
-    await lateRequests(() => this.#late, { clock: this.#clock, signal });
-    await new Promise<void>((resolve) => {
-      this.#idle = resolve;
-      signal.addEventListener("abort", () => resolve(), { once: true });
-      if (signal.aborted) resolve();
-      this.#checkIdle();
-    });
-    if (this.#requests === 0 && this.#listener.sockets.size === 0) await this.#listener.shutdown();
+  protected upgrade(request: Request, how: SocketUpgrade): Response {
+    return this.#listener.upgrade(request, how);
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#draining = true;
-    await this.#listener[Symbol.asyncDispose]();
+  #answer(web: Request, info: Info): Promise<Response> | Response {
+    if (this.#site === undefined) {
+      return this.respond(new DenoRequest(web, () => this.#countUntilSent(info)), new DenoPeer(info));
+    }
+    const peer = { address: addressOf(info.remoteAddr) };
+    return this.respond(new WebRequest(web), peer, this.#site.accept(web, info));
+  }
+
+  /** A response that may be streamed counts as running until it is sent. For others, the server's shutdown waits. */
+  #countUntilSent({ completed }: Info): void {
+    const uncount = (): void => void this.runningRequests--;
+    this.runningRequests++;
+    completed.then(uncount, uncount);
   }
 }

@@ -1,12 +1,12 @@
 /**
- * The port and the WebSockets of `Deno.serve`, for the hosts that use that server.
+ * The port and the WebSockets of `Deno.serve`.
  *
  * @module
  */
 
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
-import type { HostOptions, MessageSocket } from "../../runtime/base/http/host.ts";
+import type { HostOptions } from "../../runtime/base/http/host.ts";
 import { hasTelemetry } from "../../runtime/base/system/packages.ts";
 import { DENO_IDLE_TIMEOUT } from "../../runtime/base/http/pings.ts";
 import { StartError } from "../../runtime/base/system/start_error.ts";
@@ -14,6 +14,7 @@ import { endOfTurn } from "../machine/event_loop.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { BACKLOG } from "../web/bounds.ts";
 import { reporter } from "../web/report.ts";
+import type { SocketUpgrade } from "../web/runtime_host.ts";
 import { WebMessageSocket } from "../web/web_socket.ts";
 import { captureContext, contextResetter } from "./async_context.ts";
 import { addressOf, takeServeAddress } from "./serve_address.ts";
@@ -29,8 +30,6 @@ export interface ListenerOwner {
   readonly clock: Clock;
   /** Responds to a request. */
   readonly answer: (request: Request, info: Info) => Promise<Response> | Response;
-  /** Called when a socket of {@link DenoListener.upgrade} has closed. */
-  readonly socketClosed?: () => void;
 }
 
 /** Listens with `Deno.serve`. Disposal closes the port. It also closes all connections, unless a shutdown has begun. */
@@ -133,11 +132,7 @@ export class DenoListener implements AsyncDisposable {
   }
 
   /** Accepts a WebSocket, and returns the response that opens it. */
-  upgrade(
-    request: Request,
-    { subprotocol, text }: { readonly subprotocol: string; readonly text?: boolean },
-    open: (socket: MessageSocket) => void,
-  ): Response {
+  upgrade(request: Request, { headers, text, open }: SocketUpgrade): Response {
     let upgradeResult: Deno.WebSocketUpgrade;
     try {
       // Do not pass `protocol`: Deno refuses a list of subprotocols that is joined without spaces, as npm `ws` sends
@@ -147,13 +142,12 @@ export class DenoListener implements AsyncDisposable {
       return new Response(`Cannot upgrade to a WebSocket: ${(error as Error).message}`, { status: 400 });
     }
     const { socket, response } = upgradeResult;
-    if (subprotocol !== "") response.headers.set("sec-websocket-protocol", subprotocol);
-    const removeSocket = (): void => {
-      this.sockets.delete(acceptedSocket);
-      this.#owner.socketClosed?.();
-    };
+    for (const [name, value] of headers) {
+      if (name === "set-cookie" || !response.headers.has(name)) response.headers.append(name, value);
+    }
+    const removeSocket = (): void => void this.sockets.delete(acceptedSocket);
     const acceptedSocket = new WebMessageSocket(socket, {
-      protocol: subprotocol,
+      protocol: headers.get("sec-websocket-protocol") ?? "",
       text,
       maxMessage: this.#options.maxMessage ?? LIMITS.maxMessage,
       clock: this.#owner.clock,

@@ -21,7 +21,7 @@ import {
 } from "../machine/machine.ts";
 import { outputWriter } from "../machine/output_writer.ts";
 import { inodeOf } from "../machine/paths.ts";
-import { fitsOwnServer } from "../web/own_server.ts";
+import { fitsOwnServer } from "../web/runtime_host.ts";
 import { createEndOfTurn } from "./event_loop.ts";
 import { dropIdleConnections, fetchWithDeno } from "./fetch.ts";
 import { denoFiles } from "./files.ts";
@@ -97,8 +97,9 @@ async function openHost(host: SiteHostOptions, clock: Clock): Promise<Host> {
   prepareSignals();
   const resetContext = contextResetter();
   if (!resetContext) host.report?.(MAY_LEAK, "this Deno lacks functions that muon needs: upgrade muon");
-  if (host.native) return new (await import("./native_host.ts")).DenoNativeHost(host, clock);
-  if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
+  if (host.native || fitsOwnServer(host) && keepsConnections(Deno.version.deno)) {
+    return serveDeno(host, { clock });
+  }
   await prepareWs();
   const { serveNet } = await import("../net/net_host.ts");
   return serveNet(host, { clock, captureContext, resetContext });

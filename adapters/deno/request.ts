@@ -23,9 +23,12 @@ let stateKey: symbol | null | undefined;
 export class DenoRequest extends WebRequest {
   readonly #headerNames: string[] = [];
   readonly #values: string[] = [];
+  readonly #onLasting: (() => void) | undefined;
 
-  constructor(request: Request) {
+  /** @param onLasting Is called if the request may take long. */
+  constructor(request: Request, onLasting?: () => void) {
     super(request);
+    this.#onLasting = onLasting;
     for (const header of headerListOf(request)) {
       const name = header[0].toLowerCase();
       const existingIndex = this.#headerNames.indexOf(name);
@@ -35,6 +38,10 @@ export class DenoRequest extends WebRequest {
         this.#values.push(header[1]);
       }
     }
+  }
+
+  override lasts(): void {
+    this.#onLasting?.();
   }
 
   override header(name: string): string | null {

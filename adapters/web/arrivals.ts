@@ -7,14 +7,22 @@
 
 import { machineClock } from "../machine/clock.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
-import { sleep } from "../../runtime/base/system/clock.ts";
+import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 import { BACKLOG } from "./bounds.ts";
-import { lateRequests } from "./late_requests.ts";
 
 /** How often {@link pollUntil} checks its condition, in ms. */
 const POLL_INTERVAL = 10;
 /** The longest time to wait for a pause between incoming connections or requests before the port closes, in ms. */
 const MAX_WAIT_FOR_PAUSE = 40;
+/** The wait of {@link lateRequests} ends when no request has arrived for this long, in ms. */
+const REQUIRED_IDLE_TIME = 10;
+/**
+ * The idle time is counted in timer steps of this length, in ms. A single long timer would not do: on a busy machine,
+ * it can expire before the process has read its connections even once.
+ */
+const IDLE_STEP = 2;
+/** Maximum wait for late requests, in ms. A client that keeps sending requests must not keep the server running. */
+const DEFAULT_MAX_WAIT = 250;
 
 /** Counts the connections or requests that arrive at a port. */
 export class Arrivals {
@@ -86,4 +94,28 @@ export async function pollUntil(
   for (let waitedMs = 0; !isDone() && !signal?.aborted && waitedMs < longest; waitedMs += POLL_INTERVAL) {
     await sleep(machineClock, POLL_INTERVAL, { signal }).catch(() => {});
   }
+}
+
+/**
+ * Waits until requests that are in transit have arrived. The server can then serve or refuse them. If their connections
+ * were closed instead, the requests would fail.
+ *
+ * @param count Returns how many requests have arrived so far.
+ */
+export async function lateRequests(
+  count: () => number,
+  { clock, signal, most = DEFAULT_MAX_WAIT }: {
+    readonly clock: Clock;
+    readonly signal: AbortSignal;
+    readonly most?: number;
+  },
+): Promise<void> {
+  let waited = 0;
+  let idleTime = 0;
+  do {
+    const countBefore = count();
+    await sleep(clock, IDLE_STEP, { signal }).catch(() => {});
+    idleTime = count() > countBefore ? 0 : idleTime + IDLE_STEP;
+    waited += IDLE_STEP;
+  } while (idleTime < REQUIRED_IDLE_TIME && waited < most && !signal.aborted);
 }

@@ -74,6 +74,11 @@ export class GracefulStop {
     }
   }
 
+  /** Returns the response to a request that may have begun before the stop. */
+  finish(response: Response): Response {
+    return this.hasBegun ? withConnectionClose(response) : response;
+  }
+
   /**
    * Implements `Host.handOver`. The port stays open while clients move away, because closing it would close the idle
    * connections, too.
@@ -131,7 +136,7 @@ export class GracefulStop {
  * Returns the response with `Connection: close`, so that the client sends no further request on the connection. A
  * further request could be in transit while the connection closes.
  */
-export function withConnectionClose(response: Response): Response {
+function withConnectionClose(response: Response): Response {
   if (response.status === 101 || response.headers.get("connection") === "close") return response;
   const closingResponse = new Response(response.body, response);
   closingResponse.headers.set("connection", "close");

@@ -43,6 +43,9 @@ export class WebRequest implements BareRequest, BareHeaders, RequestHead {
     return this.web.body;
   }
 
+  /** Tells the server that the request may take long. Only some servers need to know. */
+  lasts(): void {}
+
   bytes(): Promise<Uint8Array> {
     return this.web.bytes();
   }

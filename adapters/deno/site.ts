@@ -1,23 +1,21 @@
 /**
- * `Deno.serve` as the host of a site with `server: "native"`.
+ * What a site with `server: "native"` needs of `Deno.serve`: the values for its application, and a stop that serves
+ * until the port closes. Other hosts do not load this file.
  *
  * @module
  */
 
 import { LIMITS } from "../../runtime/base/model/policy.ts";
-import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { HostOptions } from "../../runtime/base/http/host.ts";
-import type { SocketAcceptance } from "../../runtime/base/http/native_server.ts";
+import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { GracefulStop } from "../web/graceful_stop.ts";
-import { NativeHost } from "../web/native_host.ts";
-import { DenoListener, type Info } from "./listener.ts";
-import { addressOf } from "./serve_address.ts";
+import type { DenoListener, Info } from "./listener.ts";
 import { Uploads } from "./uploads.ts";
 
-/** Listens with `Deno.serve`. */
-export class DenoNativeHost extends NativeHost {
-  readonly addresses: readonly string[];
-  protected readonly stop: GracefulStop = new GracefulStop({
+/** Gives a site access to its server, and stops that server. */
+export class DenoSite {
+  /** Stops the server. */
+  readonly stop: GracefulStop = new GracefulStop({
     prepare: () => this.#uploads.watchBodies(),
     // Wait for uploads and WebSockets: Deno's shutdown would cut off unread request bodies and the calls on open
     // sockets.
@@ -32,43 +30,25 @@ export class DenoNativeHost extends NativeHost {
   readonly #uploads: Uploads;
   #isIdle = false;
 
-  /** @throws {Error} If it cannot listen on the address. */
-  constructor(options: HostOptions, clock: Clock) {
-    super(options);
-    this.#uploads = new Uploads(options.maxMessage ?? LIMITS.maxMessage);
-    this.#listener = new DenoListener(options, {
-      clock,
-      answer: (request, info) => this.#handleRequest(request, info),
-    });
-    this.addresses = [this.#listener.address];
+  constructor(listener: DenoListener, { maxMessage = LIMITS.maxMessage }: HostOptions) {
+    this.#listener = listener;
+    this.#uploads = new Uploads(maxMessage);
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.#listener[Symbol.asyncDispose]();
-  }
-
-  #handleRequest(request: Request, info: Info): Promise<Response> {
+  /** Tracks the body of a request for the stop, and returns the operations for the request. */
+  accept(request: Request, info: Info): NativeConnection {
     const { remoteAddr } = info;
     if (request.method !== "GET" && request.method !== "HEAD") {
       if (this.stop.hasBegun) this.#uploads.readAhead(request, info);
       else this.#uploads.add(request, info);
     }
-    return this.respond(request, { address: addressOf(remoteAddr) }, {
+    return {
       addBindings(env) {
         env.remoteAddr = remoteAddr;
         env.completed = new LazyCompletedPromise(info);
       },
-      upgrade: (acceptance) => this.#upgradeToWebSocket(request, acceptance),
-    });
-  }
-
-  #upgradeToWebSocket(request: Request, { headers, open }: SocketAcceptance): Response {
-    const subprotocol = headers.get("sec-websocket-protocol") ?? "";
-    const response = this.#listener.upgrade(request, { subprotocol, text: true }, open);
-    for (const [name, value] of headers) {
-      if (name === "set-cookie" || !response.headers.has(name)) response.headers.append(name, value);
-    }
-    return response;
+      upgrade: ({ headers, open }) => this.#listener.upgrade(request, { headers, open, text: true }),
+    };
   }
 }
 

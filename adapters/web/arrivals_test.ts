@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";
-import { lateRequests } from "./late_requests.ts";
+import { lateRequests } from "./arrivals.ts";
 
 async function waitedFor(count, firstDelay = 0) {
   const virtual = new VirtualClock();
