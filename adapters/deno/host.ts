@@ -13,7 +13,7 @@ import type { GracefulStop } from "../web/graceful_stop.ts";
 import { RuntimeHost, type SocketUpgrade } from "../web/runtime_host.ts";
 import { WebRequest } from "../web/web_request.ts";
 import { DenoListener, type Info } from "./listener.ts";
-import { DenoRequest } from "./request.ts";
+import { DenoRequest, mayHaveHttp2Body, withCheckedBody } from "./request.ts";
 import { addressOf } from "./serve_address.ts";
 import type { DenoSite } from "./site.ts";
 
@@ -104,8 +104,13 @@ class DenoHost extends RuntimeHost {
     if (this.#site === undefined) {
       return this.respond(new DenoRequest(web, () => this.#countUntilSent(info)), new DenoPeer(info));
     }
-    const peer = { address: addressOf(info.remoteAddr) };
-    return this.respond(new WebRequest(web), peer, this.#site.accept(web, info));
+    let request = new WebRequest(web);
+    if (mayHaveHttp2Body(request)) request = new WebRequest(withCheckedBody(web));
+    return this.respond(
+      request,
+      { address: addressOf(info.remoteAddr) },
+      this.#site.accept(request.web, info),
+    );
   }
 
   /** A response that may be streamed counts as running until it is sent. For others, the server's shutdown waits. */

@@ -2,9 +2,15 @@
 // The net host dialled with ws, on every runtime, is in adapters/net/net_host_test.ts.
 // test: heavy
 // test: every runtime
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:http2";
+import { test } from "node:test";
 import { dialWs } from "../../../adapters/net/dial.ts";
 import { serveNet } from "../../../adapters/net/net_host.ts";
 import type { HostOptions } from "../../../runtime/base/http/host.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { beginHttp2Upload } from "../../support/uploads.ts";
 import { testClientCertificates, testMachineHost } from "../../support/suites/machine_host.ts";
 import { ownSystem, runtime } from "../../support/own_adapter.ts";
 
@@ -39,3 +45,59 @@ testClientCertificates(`as ${runtime} serves them`, {
   serve: (options) => platform.serve(options),
   dial: (url, options) => platform.dialWebSocket(url, options),
 });
+
+// `Bun.serve` has no HTTP/2 without TLS.
+for (const reader of runtime === "deno" ? ["answer", "answer with a stream", "fetch", "site"] : []) {
+  test(`the body of a reset HTTP/2 request fails, and a whole one does not: ${reader}`, async () => {
+    let outcomes;
+    const read = async (request) => {
+      outcomes.push("reading");
+      const source = reader === "answer with a stream" ? new Response(request.body) : request;
+      outcomes.push(await source.bytes().then(({ length }) => length, () => "failed"));
+    };
+    await using host = await serve(
+      reader === "site" ? { native: { websocket: undefined, hasProxy: false } } : {},
+    );
+    host.mount({
+      name: "reader",
+      matches: () => true,
+      fetch: (request) => read(request).then(() => new Response()),
+      ...reader.startsWith("answer") &&
+        { answer: (request) => read(request).then(() => ({ status: 204, headers: {}, body: null })) },
+    });
+    for (
+      const [headers, ending, outcome] of [
+        [{}, "cancel", "failed"],
+        [{}, Symbol.dispose, "failed"],
+        [{}, "end", 5],
+        [{ host: host.addresses[0] }, "cancel", "failed"],
+        [{ "content-length": "9" }, "cancel", "failed"],
+        [{ "content-length": "5" }, "end", 5],
+      ]
+    ) {
+      outcomes = [];
+      using upload = beginHttp2Upload(host.addresses[0], "a", headers);
+      await until(() => outcomes.length === 1);
+      upload[ending]();
+      await until(() => outcomes.length === 2);
+      assert.equal(outcomes[1], outcome, `${String(ending)} with ${JSON.stringify(headers)}`);
+    }
+  });
+}
+
+if (runtime === "deno") {
+  test("a body of HTTP/2 without a length may end after its response has begun", async () => {
+    await using host = await serve({});
+    host.mount({ name: "echo", matches: () => true, fetch: ({ body }) => new Response(body) });
+    const session = connect(`http://${host.addresses[0]}`);
+    try {
+      const stream = session.request({ ":method": "POST", ":path": "/" });
+      let echoed = "";
+      stream.on("data", (chunk) => (echoed += chunk) === "a" && stream.end("b")).write("a");
+      await once(stream, "close");
+      assert.deepEqual([echoed, stream.rstCode], ["ab", 0]);
+    } finally {
+      session.destroy();
+    }
+  });
+}

@@ -33,7 +33,8 @@ export function uploadOfRequest(
   const size = byteCountOf(headers.get("content-length") ?? undefined);
   const { clock } = options;
   // `Deno.serve` ends the body of a canceled HTTP/2 request without an error. Only the signal tells, and only if it was
-  // accessed before. A body with a declared size needs no signal, because its bytes are counted.
+  // accessed before. A body with a declared size needs no signal, because its bytes are counted. muon's host checks
+  // this, too, but `fetchHandler` and the edge get their requests from another server.
   const signal = size === undefined ? request.signal : undefined;
   const read = async (): Promise<Uint8Array | undefined> => {
     const chunk = await reader?.read();
