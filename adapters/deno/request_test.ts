@@ -2,7 +2,7 @@
 // test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DenoRequest } from "./request.ts";
+import { DenoRequest, mayHaveHttp2Body } from "./request.ts";
 
 function headersOf(request) {
   const all = {};
@@ -29,4 +29,14 @@ test("the headers are also read if Deno's internal list is missing, or has anoth
     const request = new DenoRequest({ ...internals, method: "GET", url: real.url, headers: real.headers });
     assert.deepEqual(headersOf(request), { "x-tag": "a" });
   }
+});
+
+test("requests of HTTP/1.1 and those without a body are spared the slow check of the body", () => {
+  const isChecked = (method, headers) =>
+    mayHaveHttp2Body({ method, header: (name) => headers[name] ?? null });
+  assert.equal(isChecked("GET", {}), false);
+  assert.equal(isChecked("HEAD", {}), false);
+  assert.equal(isChecked("POST", { host: "a", "content-length": "1" }), false);
+  assert.equal(isChecked("POST", { host: "a", "transfer-encoding": "chunked" }), false);
+  assert.equal(isChecked("POST", { "content-length": "1" }), true);
 });
