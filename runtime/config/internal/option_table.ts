@@ -2,7 +2,7 @@
  * The table of muon's options. An option's entry says how a value in code is checked, and which flag sets it. The
  * variables and the key in the config file follow from the flag's name.
  *
- * The table has one section for each set of takers. The sections are plain literals, and the texts of `--help` are in
+ * The table has four sections, by who takes an option. The sections are plain literals, and the texts of `--help` are in
  * `help.ts`, so that a bundler leaves out what the edge does not need.
  *
  * @module
@@ -13,6 +13,7 @@ import { checkServiceName } from "../../base/model/definition.ts";
 import { limitsOf } from "../../base/model/policy.ts";
 import { ejectionOf } from "../../selector/ejection.ts";
 import { subsetOf } from "../../selector/subset.ts";
+import type { MeshOptions, ServiceOptions } from "../options.ts";
 import * as checks from "./check_options.ts";
 import type { FlagKind, PlainKind } from "./flag_values.ts";
 
@@ -49,6 +50,8 @@ export type Option = checks.OptionChecks & (OptionFlag | { readonly flag?: undef
 /** Options by name. */
 export type OptionTable = Readonly<Record<string, Option>>;
 
+type Section<Options> = Partial<Record<keyof Options, Option>>;
+
 /** The options of `connect`, of a service, and of the edge. */
 export const OPTIONS_OF_ALL = {
   namespace: {
@@ -80,7 +83,7 @@ export const OPTIONS_OF_ALL = {
   plugins: { check: checks.plugins },
   settings: { check: checks.strings, flag: "setting", kind: "pairs" },
   environment: { type: "boolean" },
-} as const satisfies OptionTable;
+} as const satisfies Section<MeshOptions>;
 
 /** The options of `connect` and of a service, which the edge lacks. */
 export const OPTIONS_OF_PROCESSES = {
@@ -102,7 +105,7 @@ export const OPTIONS_OF_PROCESSES = {
   sandbox: { type: "function" },
   packages: { type: "object" },
   overrideFlags: {},
-} as const satisfies OptionTable;
+} as const satisfies Section<MeshOptions>;
 
 /** The options of a service and of the edge, which `connect` lacks. */
 export const OPTIONS_OF_SERVERS = {
@@ -124,7 +127,7 @@ export const OPTIONS_OF_SERVERS = {
   interceptors: { check: checks.interceptors },
   uses: { check: checks.resources },
   checks: { check: checks.functions },
-} as const satisfies OptionTable;
+} as const satisfies Section<ServiceOptions>;
 
 /** The options that only a service in a process has. */
 export const OPTIONS_OF_SERVICES = {
@@ -157,4 +160,4 @@ export const OPTIONS_OF_SERVICES = {
   afterStop: { check: checks.hooks },
   flags: { type: "object" },
   action: { type: "function" },
-} as const satisfies OptionTable;
+} as const satisfies Section<ServiceOptions>;
