@@ -6,7 +6,6 @@
 
 import { errorReason, MuonError, type Status, withReason } from "./errors.ts";
 import { redactForCaller } from "../log/redact.ts";
-import { refusal } from "../../../web/rest/errors.ts";
 import { withoutAddresses } from "./internal/without_addresses.ts";
 
 /** Generic texts, by status. They replace error texts that may name nodes, files or queries. */
@@ -101,6 +100,6 @@ function inputErrorOf(error: MuonError): MuonError | undefined {
     reason === "input_too_large" || notProcessed && reason === "metadata_too_large";
   const hasClientErrorStatus = status === "invalid_argument" || status === "resource_exhausted";
   return !answered && isFromInputHandling && hasClientErrorStatus
-    ? withReason(refusal(status, detail), reason)
+    ? withReason(new MuonError(status, detail, { id: "muon.rest", notProcessed: true }), reason)
     : undefined;
 }
