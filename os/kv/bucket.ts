@@ -10,9 +10,8 @@ import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import type { Topic } from "../../runtime/base/model/context.ts";
 import { checkEventId } from "../../runtime/base/model/event.ts";
 import { declareBucket } from "../../runtime/base/schema/declared_buckets.ts";
-import { MuonError, textOf } from "../../runtime/base/model/errors.ts";
+import { MuonError, textOf, withOrigin } from "../../runtime/base/model/errors.ts";
 import { refuseInTransaction } from "../../runtime/base/model/open_transaction.ts";
-import { REJECTED_VALUE_ERRORS } from "../../runtime/base/model/own_errors.ts";
 import { takeOptions } from "../../runtime/base/model/passed_value.ts";
 import type {
   AnyResource,
@@ -344,7 +343,9 @@ export class BucketCore implements Bucket<unknown> {
       }
       this.checkValue(key, row, before);
     } catch (error) {
-      if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
+      if (error instanceof MuonError && error.status === "invalid_argument") {
+        withOrigin(error, { isProgramsValue: true });
+      }
       throw error;
     }
     const { ttl, revision, keepTtl = false } = options;

@@ -14,8 +14,7 @@ import {
 } from "../../runtime/events/preparation.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
-import { MuonError } from "../../runtime/base/model/errors.ts";
-import { REJECTED_VALUE_ERRORS } from "../../runtime/base/model/own_errors.ts";
+import { MuonError, withOrigin } from "../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
@@ -121,7 +120,9 @@ function check(
 }
 
 function throwRefusal(error: unknown): never {
-  if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
+  if (error instanceof MuonError && error.status === "invalid_argument") {
+    withOrigin(error, { isProgramsValue: true });
+  }
   throw error;
 }
 

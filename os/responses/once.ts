@@ -7,7 +7,7 @@
 import type { Detachment } from "../../runtime/client/detachment.ts";
 import { ACCOUNT, issuerOf } from "../../runtime/base/model/authorization.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
-import { isOfCall, MuonError, valueText } from "../../runtime/base/model/errors.ts";
+import { isOfCall, MuonError, originOf, valueText } from "../../runtime/base/model/errors.ts";
 import { isRaisedByMuon } from "../../runtime/base/model/own_errors.ts";
 import {
   IDEMPOTENCY_KEY,
@@ -22,7 +22,6 @@ import { checkNames } from "../../runtime/base/model/policy.ts";
 import { asReply } from "../../runtime/server/server.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import type { ShortcutTarget } from "../../runtime/server/guard.ts";
-import { refusedValueOf } from "../../runtime/base/schema/schema.ts";
 import { type HandlerOutcome, idempotencyKeys, ONCE_ID } from "./internal/claims.ts";
 import { digest } from "./digest.ts";
 import { replayResponse, watchMetadata } from "./internal/response.ts";
@@ -220,7 +219,7 @@ function outcomeOfError(
 ): HandlerOutcome {
   if (!(thrown instanceof MuonError)) return { failure: "internal" };
   const isFromInnerCall: boolean = isOfCall(thrown as unknown);
-  const isInvalidInput = refusedValueOf(thrown) === `input of ${endpoint.name}`;
+  const isInvalidInput = originOf(thrown).refusedValue === `input of ${endpoint.name}`;
   // Ignore `notProcessed` in errors of muon's components, such as a store. There it describes only that component's
   // operation, not the whole handler.
   if (!isFromInnerCall && (isInvalidInput || (thrown.notProcessed && !thrown.id.startsWith("muon.")))) {

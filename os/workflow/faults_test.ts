@@ -1,10 +1,10 @@
 // test: very heavy
+import { withOrigin } from "../../runtime/base/model/errors.ts";
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { markNotRetryable } from "../store/retries.ts";
 import { encode } from "./replay/journal_entries.ts";
 
 const LOG = "muon.flow/log/shop/order/1/";
@@ -24,7 +24,7 @@ function threeSteps(done, node, work = () => {}) {
 
 /** The store of a crashed node. Unlike a node that is cut off, that node does not keep asking. */
 function dead() {
-  return away().catch((error) => Promise.reject(markNotRetryable(error)));
+  return away().catch((error) => Promise.reject(withOrigin(error, { isFinal: true })));
 }
 
 /** Lets `change` perform the commit with a number, counted from 1. */

@@ -10,7 +10,7 @@ import { randomBytes } from "node:crypto";
 import { errorReason } from "../../runtime/base/model/errors.ts";
 import { redactForCaller } from "../../runtime/base/log/redact.ts";
 import type { CommandLine, ServiceOverrides } from "../process/command_line.ts";
-import { errorForOutside, redactedError } from "../../web/gateway/outside_error.ts";
+import { errorForOutside, redactedError } from "../../runtime/base/model/outside_error.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Exposure } from "../../web/routing/exposure.ts";
 import {

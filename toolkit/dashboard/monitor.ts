@@ -7,7 +7,7 @@
 import { BROKER_SERVICE } from "../../runtime/base/model/record/record.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { redactedError } from "../../web/gateway/outside_error.ts";
+import { redactedError } from "../../runtime/base/model/outside_error.ts";
 import type { Mesh } from "../../mod.ts";
 import { type ServiceRecord, sleep, type Timer } from "../../plugin.ts";
 import type { LetterList } from "../../runtime/base/model/event.ts";

@@ -20,7 +20,7 @@ import { pinToNodeOptions } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
 import { deliverEventNow, readLater } from "../inspect/delayed_events.ts";
-import { redactedError } from "../../web/gateway/outside_error.ts";
+import { redactedError } from "../../runtime/base/model/outside_error.ts";
 import { readResourceUsage } from "../inspect/resources.ts";
 import { WorkflowOperatorClient } from "../inspect/workflows.ts";
 import { appRoutesOf } from "./internal/app_routes.ts";

@@ -6,7 +6,7 @@
 
 import type { CallToolResult, ListToolsResult, RequestId, Server } from "@modelcontextprotocol/server";
 import { type ImportPackage, loadPackage, rethrow } from "../../runtime/base/system/packages.ts";
-import { errorForOutside } from "../../web/gateway/outside_error.ts";
+import { errorForOutside } from "../../runtime/base/model/outside_error.ts";
 import { VERSION } from "../cli/version.ts";
 import type { MeshTools } from "./tools.ts";
 

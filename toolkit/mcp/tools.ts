@@ -13,7 +13,7 @@ import type { Called } from "../../web/access/authorize.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";
 import type { Exposure } from "../../web/routing/exposure.ts";
 import { jsonLine } from "../cli/view/json.ts";
-import { errorForOutside } from "../../web/gateway/outside_error.ts";
+import { errorForOutside } from "../../runtime/base/model/outside_error.ts";
 import { isObject, type Schema } from "../../web/openapi/json_schema.ts";
 import { type ToolArguments, toolArgumentsOf } from "./arguments.ts";
 

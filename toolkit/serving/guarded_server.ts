@@ -4,7 +4,7 @@
  * @module
  */
 
-import { errorReason, MuonError, withReason } from "../../runtime/base/model/errors.ts";
+import { errorReason, MuonError, originOf, withReason } from "../../runtime/base/model/errors.ts";
 import { listenTls } from "../../runtime/service/tls.ts";
 import { isLoopback, parseAddress } from "../../runtime/base/system/host_port.ts";
 import { StartError } from "../../runtime/base/system/start_error.ts";
@@ -24,7 +24,6 @@ import { answerOf } from "../../runtime/base/http/web_messages.ts";
 import { OptionError, withOptionErrors } from "../../runtime/config/settings.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { ServerMonitoring } from "./ops.ts";
-import { ALREADY_LOGGED_ERRORS } from "../../web/gateway/outside_error.ts";
 import { pathOf } from "../../web/rest/entry_checks.ts";
 import { isReadinessProbe, readinessResponse } from "../../web/rest/readiness_probe.ts";
 import { responseOf } from "../../runtime/base/http/response.ts";
@@ -128,7 +127,7 @@ export async function serveGuarded(
     maxMessage,
     ...(log && {
       report(message: string, error: unknown) {
-        if (!(error instanceof MuonError && ALREADY_LOGGED_ERRORS.has(error))) log.error(message, { error });
+        if (!originOf(error).isLogged) log.error(message, { error });
       },
     }),
     ...(tls === undefined ? {} : { tls }),

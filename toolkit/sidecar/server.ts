@@ -42,7 +42,7 @@ import {
   identifyAndRemember,
   metadataOf,
 } from "../../web/access/authorize.ts";
-import { redactedError } from "../../web/gateway/outside_error.ts";
+import { redactedError } from "../../runtime/base/model/outside_error.ts";
 import { checkedSocket } from "../../web/access/checked_socket.ts";
 import { createForwarder } from "../../web/gateway/forward.ts";
 import { readRpc, type RpcRequest } from "../../web/handlers/rpc.ts";

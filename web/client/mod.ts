@@ -19,9 +19,9 @@ import {
   buildOrRefuse,
   CallError,
   headerOf,
+  hintsOf,
   isStream,
   silenceError,
-  SITE_ERROR_HINTS,
 } from "./internal/response.ts";
 import {
   type AttemptCall,
@@ -319,7 +319,7 @@ async function withToken(
     const { status, notProcessed } = error as CallError;
     // Do not retry a declared error: it is a result of the method, so the method has run.
     if (status !== "unauthenticated" || declaredOf(error)) throw error;
-    if (sendsStream || notProcessed === false && !SITE_ERROR_HINTS.get(error as object)?.idempotent) {
+    if (sendsStream || notProcessed === false && !hintsOf(error)?.idempotent) {
       // The call cannot be repeated, but renew the token for the next call, because the handler may have refused it.
       renew().catch(() => {});
       throw error;

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { withOrigin } from "../../runtime/base/model/errors.ts";
 import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
 import { pinToNodeOptions } from "../../os/shared/registered_nodes.ts";
 import type { Clock } from "../../plugin.ts";
@@ -24,7 +25,7 @@ import { jsonForInputs, jsonForOutputs } from "../rest/json.ts";
 import { headersForRoute, withoutInternalMetadata } from "../rest/rest_server.ts";
 import { isStream, single } from "../../runtime/base/util/async.ts";
 import { MappedStream } from "../../runtime/base/util/map_stream.ts";
-import { ALREADY_LOGGED_ERRORS, errorForOutside } from "./outside_error.ts";
+import { errorForOutside } from "../../runtime/base/model/outside_error.ts";
 import { RETRY_AFTER_SECONDS } from "../routing/missing_services.ts";
 import { taggedJson, withRetryHints, withSocketRetryHints } from "../calls/typed_client.ts";
 import { jsonOfOutput, jsonOutputOptionFor } from "./internal/json_outputs.ts";
@@ -252,7 +253,7 @@ function logAndHideError(
   const isEndedEarly = error.status === "deadline_exceeded" || error.status === "canceled";
   if (publicError !== error && !isEndedEarly && publicError.id !== "muon.rest") {
     log.warn("a call from outside failed", { service, method: member, error });
-    ALREADY_LOGGED_ERRORS.add(publicError);
+    withOrigin(publicError, { isLogged: true });
   }
   return publicError;
 }

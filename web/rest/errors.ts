@@ -5,7 +5,13 @@
  */
 
 import { shortDetails } from "../../runtime/base/model/declared_without_data.ts";
-import { errorReason, MuonError, type Status } from "../../runtime/base/model/errors.ts";
+import {
+  errorReason,
+  MuonError,
+  originOf,
+  type Status,
+  withOrigin,
+} from "../../runtime/base/model/errors.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { redactForCaller } from "../../runtime/base/log/redact.ts";
 import { httpStatusOf } from "../../runtime/transport/http_calls.ts";
@@ -24,8 +30,6 @@ interface Issue {
   readonly path: string;
   readonly message: string;
 }
-
-const ISSUE_BY_ERROR = new WeakMap<MuonError, Issue>();
 
 /**
  * Writes an error as JSON. Leaves out secrets, and details that are too large or that JSON
@@ -69,9 +73,7 @@ export function refusal(status: Status, detail: string): MuonError {
 /** Creates the `invalid_argument` error for a request field that cannot be converted into the method's input. */
 export function invalidFieldError(name: string, problem: string): MuonError {
   const path = name.slice(0, 200);
-  const error = refusal("invalid_argument", `${path} ${problem}`);
-  ISSUE_BY_ERROR.set(error, { path, message: problem });
-  return error;
+  return withOrigin(refusal("invalid_argument", `${path} ${problem}`), { issue: { path, message: problem } });
 }
 
 /**
@@ -81,7 +83,7 @@ export function invalidFieldError(name: string, problem: string): MuonError {
 export function issuesOf(error: MuonError): readonly Issue[] {
   const schemaIssues = error.details?.find((detail) => detail?.type === "muon.Issues")?.value;
   if (Array.isArray(schemaIssues) && error.status === "invalid_argument") return schemaIssues;
-  return [ISSUE_BY_ERROR.get(error) ?? []].flat();
+  return [originOf(error).issue ?? []].flat();
 }
 
 /** Creates the 415 error for a body in an unsupported format. */

@@ -7,14 +7,13 @@
 
 import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
 import type { Marshal } from "../../../runtime/codec/codec.ts";
-import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import { messageOf, MuonError, withOrigin } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { sqlFailure } from "../../../runtime/base/system/database.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
 import type { Db, DbQuery } from "../../../os/store/db.ts";
 import type { KvEntry, KvStep } from "../../../os/store/kv.ts";
-import { markNotRetryable } from "../../../os/store/retries.ts";
 import type { ObjectNamespace, OutgoingMessage } from "./bindings.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
@@ -99,7 +98,7 @@ export function durableObjectClient(
       // subrequest limit has neither property.
       const isRetryable = cause?.retryable === true && cause.overloaded !== true;
       log.warn("a call to a Durable Object has failed", { operation, retryable: isRetryable, error });
-      throw isRetryable ? error : markNotRetryable(error);
+      throw isRetryable ? error : withOrigin(error, { isFinal: true });
     });
     if (httpStatus === 200) return decodeCbor<never>(body);
     const { status, detail, id, details } = decodeCbor<MuonError>(body);

@@ -182,10 +182,10 @@ export class MuonError extends Error {
       cause: this.cause,
       ...(this.details === undefined ? {} : { details: this.details }),
     });
-    withReason(copy, errorReason(this));
     if (Object.hasOwn(this, "header")) setMetadata(copy, this);
     stackFrom(copy, () => this.stack?.replace(this.message, () => copy.message));
-    return isOfCall(this) ? ofCall(copy) : copy;
+    const { reason, isOfCall } = originOf(this);
+    return withOrigin(copy, { reason, isOfCall });
   }
 
   /** Returns Go Micro's JSON form of an error, plus `details`. Stack and cause are not included. */
@@ -244,30 +244,65 @@ function stackFrom(error: MuonError, write: () => string | undefined): void {
   });
 }
 
-const OF_CALL = Symbol.for("muon.ofCall");
+/** What muon knows about an error besides its public fields. Comparisons, JSON and logs of the error leave it out. */
+export interface ErrorOrigin {
+  /** Why muon has created the error. It is the only part that is sent to other processes. */
+  readonly reason?: ErrorReason | undefined;
+  /** The error comes from a call or publication by this process, and no handler has created it. */
+  readonly isOfCall?: boolean | undefined;
+  /** The name of the value that a schema has refused, such as `input of Greeter.Hello`. */
+  readonly refusedValue?: string;
+  /** A bucket or an outbox has refused a value that the program itself has computed, so the log shows the stack. */
+  readonly isProgramsValue?: boolean;
+  /** The field of a request that cannot be converted into the method's input. */
+  readonly issue?: { readonly path: string; readonly message: string };
+  /** Repeating the operation within the same request is useless, for example at a limit of the platform. */
+  readonly isFinal?: boolean;
+  /** Its cause is in the log already. A host reports the error a second time if it cuts off a response. */
+  readonly isLogged?: boolean;
+}
+
+/** Any error may have the field, also a `TypeError`. Its name lets other copies of muon read it. */
+interface HasOrigin {
+  readonly muonOrigin?: ErrorOrigin;
+}
+
+const UNKNOWN_ORIGIN: ErrorOrigin = {};
+
+/** Returns what muon knows about a thrown value. Never throws. */
+export function originOf(thrown: unknown): ErrorOrigin {
+  try {
+    return (thrown as HasOrigin | undefined)?.muonOrigin ?? UNKNOWN_ORIGIN;
+  } catch {
+    return UNKNOWN_ORIGIN; // A revoked proxy, for example.
+  }
+}
+
+/** Adds to what muon knows about an error, and returns the same error. A frozen error stays as it is. */
+export function withOrigin<E extends Error>(error: E, origin: ErrorOrigin): E {
+  Reflect.defineProperty(error, "muonOrigin", {
+    value: { ...originOf(error), ...origin },
+    configurable: true,
+  });
+  return error;
+}
 
 /** Marks the error of a call or publication by this process, to distinguish it from an error that a handler creates. */
 export function ofCall(error: MuonError): MuonError {
-  if (!isOfCall(error) && Object.isExtensible(error)) Object.defineProperty(error, OF_CALL, { value: true });
-  return error;
+  return withOrigin(error, { isOfCall: true });
 }
 
 /** Whether a thrown value is the error of a call or publication by this process. */
 export function isOfCall(thrown: unknown): thrown is MuonError {
-  try {
-    return typeof thrown === "object" && thrown !== null && OF_CALL in thrown;
-  } catch {
-    return false; // A revoked proxy, for example.
-  }
+  return originOf(thrown).isOfCall === true;
 }
 
 /** A received reason may be passed on, also in a header. */
 const REASON_NAME = /^[a-z_]{1,64}$/;
-const REASON = Symbol.for("muon.reason");
 
-/** Gives a new error a reason, if there is one. Comparisons, JSON and logs of the error stay the same. */
+/** Gives a new error a reason, if there is one. */
 export function withReason<E extends Error>(error: E, reason: ErrorReason | undefined): E {
-  return reason === undefined ? error : Object.defineProperty(error, REASON, { value: reason });
+  return reason === undefined ? error : withOrigin(error, { reason });
 }
 
 /** Gives a new error the reason that a peer has sent. A later release may know more reasons: these match no decision. */
@@ -277,7 +312,7 @@ export function withReceivedReason<E extends Error>(error: E, sent: unknown): E 
 
 /** Returns the reason of a thrown value, to decide by it, to copy it or to send it. */
 export function errorReason(thrown: unknown): ErrorReason | undefined {
-  return Object(thrown)[REASON];
+  return originOf(thrown).reason;
 }
 
 /**

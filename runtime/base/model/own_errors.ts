@@ -80,9 +80,3 @@ function isRefusedRepeat(thrown: Error): boolean {
   // Fall back to the id and the status, because the journals of old runs have errors without a reason.
   return thrown instanceof MuonError && thrown.id === "muon.once" && thrown.status === "aborted";
 }
-
-/**
- * The errors with which a bucket has rejected a value, or an outbox has rejected an event. They are logged with their
- * stack, because the program itself has computed the rejected value.
- */
-export const REJECTED_VALUE_ERRORS: WeakSet<object> = new WeakSet();

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { messageOf, MuonError, textOf } from "../model/errors.ts";
+import { messageOf, MuonError, textOf, withOrigin } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 import { isPromise } from "../util/async.ts";
 import { messageWithoutSecret } from "./internal/issue_messages.ts";
@@ -190,15 +190,7 @@ export function valueOfResult(
       details: [{ type: "muon.Issues", value: issues }],
     },
   );
-  refusedValues.set(error, what);
-  throw error;
-}
-
-const refusedValues = new WeakMap<MuonError, string>();
-
-/** Returns the name of the value that {@link validate} has refused with an error; `undefined` for any other error. */
-export function refusedValueOf(error: MuonError): string | undefined {
-  return refusedValues.get(error);
+  throw withOrigin(error, { refusedValue: what });
 }
 
 /** A validation without a result must fail, or unchecked values would pass. */

@@ -7,8 +7,8 @@
 
 import { ACCOUNT } from "../../base/model/authorization.ts";
 import { CallStats } from "../../base/model/call_stats.ts";
-import { isError, isOfCall, MuonError, type Status } from "../../base/model/errors.ts";
-import { isDeliberateRefusal, REJECTED_VALUE_ERRORS } from "../../base/model/own_errors.ts";
+import { isError, isOfCall, MuonError, originOf, type Status } from "../../base/model/errors.ts";
+import { isDeliberateRefusal } from "../../base/model/own_errors.ts";
 import type { SpanEnd, SpanRecorder } from "../../base/model/span.ts";
 import { TRACEPARENT } from "../../base/model/trace.ts";
 import { withCauses } from "../../base/log/causes.ts";
@@ -146,7 +146,7 @@ export class CallOutcomes {
     if (hasEndedEarly && !isFault) return;
     // If muon has refused a value that the handler supplied, the caller gets `invalid_argument`, but the mistake is the
     // handler's. Log its stack in the field `stack`, because the field `error` would trigger `onError`.
-    const isHandlerValueRefused = REJECTED_VALUE_ERRORS.has(error as object);
+    const isHandlerValueRefused = originOf(error).isProgramsValue === true;
     // Rate-limit the log for each error class separately, so that a flood of one error does not hide an error of
     // another class.
     const errorClass = (isFault || isHandlerValueRefused) && isError(error) ? ` ${classOf(error)}` : "";

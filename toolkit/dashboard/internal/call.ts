@@ -13,7 +13,7 @@ import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
 import { pinToNodeOptions } from "../../cli/nodes.ts";
 import { findNode, findService } from "../../cli/services.ts";
 import { jsonLine, jsonText } from "../../cli/view/json.ts";
-import { redactedError } from "../../../web/gateway/outside_error.ts";
+import { redactedError } from "../../../runtime/base/model/outside_error.ts";
 import { objectOrEmpty } from "../stats.ts";
 import { toHex } from "../../../runtime/base/util/bytes.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../../../plugin.ts";
-import { redactedError } from "../../../web/gateway/outside_error.ts";
+import { redactedError } from "../../../runtime/base/model/outside_error.ts";
 import { type Check, CHECKS } from "../../cli/checks.ts";
 import type { DashboardState, Finding, MeshSnapshot } from "../../cli/findings.ts";
 import type { NodeStatistics } from "../stats.ts";

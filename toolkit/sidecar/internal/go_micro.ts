@@ -27,7 +27,7 @@ import type { EventPublisher } from "../../cli/command.ts";
 import { checkedRecord } from "../../cli/record.ts";
 import { allServices, findService } from "../../cli/services.ts";
 import { forwardableHeadersOf } from "../../../web/handlers/go_micro_request.ts";
-import { redactedError } from "../../../web/gateway/outside_error.ts";
+import { redactedError } from "../../../runtime/base/model/outside_error.ts";
 import { publishOptionsFor } from "../../../web/access/publishing.ts";
 
 const READ_BODY_OPTIONS = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;

@@ -6,7 +6,7 @@
  */
 
 import { ENDLESS_ID } from "../../../runtime/base/model/call.ts";
-import { CallError, SITE_ERROR_HINTS } from "./response.ts";
+import { CallError, hintsOf } from "./response.ts";
 import type { CallToken } from "./tokens.ts";
 
 /** The delay before each new call, in ms. */
@@ -53,7 +53,7 @@ export async function openWithReconnect(
     isQuiet?: boolean,
   ): Promise<OpenedResponse["first"]> => {
     const token = reconnectToken();
-    const { id = "", repeat } = SITE_ERROR_HINTS.get(error as object) ?? {};
+    const { id = "", repeat } = hintsOf(error) ?? {};
     // Judge the error by its cause if it has one, because the user's token function may also fail for lack of a
     // network.
     const { cause } = error as Error;

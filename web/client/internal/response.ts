@@ -68,11 +68,15 @@ export interface SiteErrorHints {
   readonly repeat?: RepeatHint;
 }
 
-/**
- * Maps each error that a site has sent to its hints for a retry. Errors that are not in the map come from a proxy, the
- * network or the client itself.
- */
-export const SITE_ERROR_HINTS: WeakMap<object, SiteErrorHints> = new WeakMap();
+/** Gives an error the hints of the site that has sent it. They are not enumerable, so that copies and JSON leave them out. */
+export function withHints(error: CallError, hints: SiteErrorHints): CallError {
+  return Object.defineProperty(error, "siteHints", { value: hints, configurable: true });
+}
+
+/** Returns the hints of a site's error; `undefined` for an error of a proxy, the network or the client itself. */
+export function hintsOf(error: unknown): SiteErrorHints | undefined {
+  return Object(error).siteHints;
+}
 
 /** Creates the error for a connection on which nothing arrives. */
 export function silenceError(): CallError {
@@ -228,9 +232,7 @@ export function parseCallError(text: string): CallError | undefined {
   try {
     const errorBody = JSON.parse(text);
     if (!STATUSES.includes(errorBody.status) || typeof errorBody.detail !== "string") return undefined;
-    const error = new CallError(errorBody.status, errorBody.detail, errorBody);
-    SITE_ERROR_HINTS.set(error, errorBody);
-    return error;
+    return withHints(new CallError(errorBody.status, errorBody.detail, errorBody), errorBody);
   } catch {
     return undefined;
   }

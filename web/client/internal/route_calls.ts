@@ -11,10 +11,10 @@ import {
   buildOrRefuse,
   CallError,
   headerOf,
+  hintsOf,
   isStream,
   readResponseValues,
   silenceError,
-  SITE_ERROR_HINTS,
 } from "./response.ts";
 import { type MethodRoute, ROUTES_PATH, STALE_ROUTE, TAGGED_OUTPUT } from "../route_protocol.ts";
 import { type RequestSpec, type RouteCall, routeRequest } from "./route_request.ts";
@@ -97,7 +97,7 @@ export function createRouteCaller(contractRoutes: RouteList, base: string): Atte
       try {
         return await openResponse(response, typedCallHeader !== TAGGED_OUTPUT, onId);
       } catch (error) {
-        const repeatHint = SITE_ERROR_HINTS.get(error as object)?.repeat;
+        const repeatHint = hintsOf(error)?.repeat;
         // Discard the fetched routes even if the response has no `muon-call` header, because a proxy may have refused a
         // path that the method no longer has.
         if (typedCallHeader !== TAGGED_OUTPUT) fetchedRoutes = undefined;

@@ -14,7 +14,7 @@ import {
   CallError,
   readResponseValues,
   silenceError,
-  SITE_ERROR_HINTS,
+  withHints,
 } from "./response.ts";
 import type { RouteList } from "./route_calls.ts";
 import { ROUTES_PATH } from "../route_protocol.ts";
@@ -147,8 +147,7 @@ export class SocketCall implements Stream<unknown> {
     if (this.#outputsSize >= MAX_BUFFER_SIZE) {
       const error = new CallError("resource_exhausted", "64 MiB of items wait for the loop: read faster");
       // Give the error an id. Without an id it would count as an interruption, and items would be lost silently.
-      SITE_ERROR_HINTS.set(error, { id: "socket" });
-      throw error;
+      throw withHints(error, { id: "socket" });
     }
     const size = length + MESSAGE_OVERHEAD;
     this.#outputsSize += size;
@@ -237,7 +236,7 @@ export class SocketCall implements Stream<unknown> {
       const error = thrown as CallError;
       if (this.#socket === undefined) {
         // Let `not_found` be retried, because a gateway knows no routes of a service whose nodes are all unreachable.
-        if (error.status === "not_found") SITE_ERROR_HINTS.set(error, { repeat: "later" });
+        if (error.status === "not_found") withHints(error, { repeat: "later" });
         return error;
       }
       if (!error.notProcessed || this.#unconfirmedMessages === undefined) throw error;

@@ -17,8 +17,8 @@ import {
   parseCallError,
   parseTaggedOutput,
   silenceError,
-  SITE_ERROR_HINTS,
   unreadableResponseError,
+  withHints,
 } from "./response.ts";
 import type { MethodName } from "./route_request.ts";
 import { withSilenceTimeout } from "../silence.ts";
@@ -118,8 +118,7 @@ function closeError(code: number, url: string): CallError {
       "an item is larger than the site takes (limit maxMessage)",
     );
     // Give the error an id. Without an id it would count as an interruption, and the item would be lost silently.
-    SITE_ERROR_HINTS.set(error, { id: "socket" });
-    return error;
+    return withHints(error, { id: "socket" });
   }
   return new CallError(
     "unavailable",
