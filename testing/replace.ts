@@ -4,7 +4,7 @@
  * @module
  */
 
-import { REPLACES, type Resource, resourceProblem } from "../runtime/base/model/resource.ts";
+import { type Resource, resourceProblem } from "../runtime/base/model/resource.ts";
 
 /** The type of a fake for a `T`: an object with some of the public members of `T`. */
 export type Fake<T> = T extends Promise<infer Opened> ? Promise<Fake<Opened>>
@@ -26,5 +26,5 @@ export function replace<T>(resource: Resource<T>, fake: NoInfer<Fake<T>>): Resou
   const problem = resourceProblem(resource);
   if (problem !== undefined) throw new TypeError(`replace: ${problem}`);
   const replacement: Resource<T> = { name: resource.name, open: () => fake as T, close() {} };
-  return Object.assign(replacement, { [REPLACES]: resource });
+  return Object.assign(replacement, { replaces: resource });
 }

@@ -10,7 +10,7 @@ import type { Context } from "../../runtime/base/model/context.ts";
 import { asRequestPeer, createServer, type Server } from "../../runtime/server/server.ts";
 import { limitsOf } from "../../runtime/base/model/policy.ts";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
-import { type AnyResource, RELAY_DUE } from "../../runtime/base/model/resource.ts";
+import type { AnyResource, OwnResource } from "../../runtime/base/model/resource.ts";
 import { checkGuards, guardResourcesOf, prepareInterceptors } from "../../runtime/server/guard.ts";
 import type { MeshCore } from "../../runtime/mesh/mesh_core.ts";
 import { createOps, type OpsOptions, unready } from "../../runtime/server/ops.ts";
@@ -37,7 +37,7 @@ import { defaultSiteOf } from "./site.ts";
 import type { EdgeSystemClient } from "./internal/system_client.ts";
 import { EdgeInvocation, keepMeshOpenInterceptor, outgoingOf, type WaitUntil } from "./invocation.ts";
 import { checkWorkflows } from "./internal/workflows.ts";
-import { OPEN_DOOR, type SiteEntryPointOptions } from "../../runtime/service/web.ts";
+import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
 import type { Outgoing } from "../../runtime/server/server_call.ts";
 
 /** The key of the method with which a platform's entry module gets the {@link EdgeCore} from the result of `edge`. */
@@ -209,9 +209,9 @@ export class EdgeCore {
     const relayOutbox = (resource: AnyResource): Promise<void> =>
       this.#runInInvocation(waitUntil, async (invocation) => {
         const { resources } = invocation.mesh;
-        await Reflect.get(resources.actual(resource), RELAY_DUE)?.(resources.use(resource));
+        await (resources.actual(resource) as OwnResource).relayDue?.(resources.use(resource));
       }).catch((error) => this.parts.log.error("a cron trigger cannot open an outbox", { error }));
-    await Promise.all(this.#resources.filter((resource) => RELAY_DUE in resource).map(relayOutbox));
+    await Promise.all(this.#resources.filter((resource) => "relayDue" in resource).map(relayOutbox));
   }
 
   /** Creates the state for one invocation by the platform, such as a request or a timer. */
@@ -360,7 +360,7 @@ export class EdgeCore {
     };
     const web = options.web ??
       await defaultSiteOf(services, { platform: system.platform, loaders: this.#coreOptions.loaders });
-    const site = this.#dispatcher.site = web?.[OPEN_DOOR](services, siteOptions);
+    const site = this.#dispatcher.site = web?.open(services, siteOptions);
     if (site?.hasApp && options.public === "all") {
       throw new TypeError('With public: "all", calls would bypass the middleware of web');
     }

@@ -5,11 +5,11 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import {
-  type AnyResource,
-  type BuiltInResource,
-  IGNORED_CHANGES,
-  type Resource,
+import type {
+  AnyResource,
+  BuiltInResource,
+  OwnResource,
+  Resource,
 } from "../../runtime/base/model/resource.ts";
 import { schemaProblem, type StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
@@ -72,16 +72,14 @@ export function config<S extends StandardSchemaV1>(
   checkName("config", name);
   const problem = schemaProblem({ schema }, "schema");
   if (problem !== undefined) throw new TypeError(`config("${name}"): ${problem}`);
-  const resource: AnyResource & BuiltInResource = {
+  const resource: AnyResource & BuiltInResource & Pick<OwnResource, "ignoredChanges"> = {
     name: `config ${name}`,
     isBuiltIn: true,
     open: (context) => new LiveConfig(context, { name, schema, secrets }),
     ready: (live: LiveConfig) => live.ready(),
     report: (live: LiveConfig) => live.report(),
-    ...{
-      [IGNORED_CHANGES]: (opened: unknown) =>
-        opened instanceof LiveConfig ? { config: name, count: opened.ignoredChanges.length } : undefined,
-    },
+    ignoredChanges: (opened: unknown) =>
+      opened instanceof LiveConfig ? { config: name, count: opened.ignoredChanges.length } : undefined,
     bind: (live: LiveConfig, call): Config<unknown> =>
       withTrackedCalls({
         get: () => live.get(),

@@ -18,12 +18,12 @@ import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import { checkEventId } from "../../runtime/base/model/event.ts";
 import { valueText } from "../../runtime/base/model/errors.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
-import {
-  type AnyResource,
-  type BuiltInResource,
-  RELAY_DUE,
-  type Resource,
-  type ResourceContext,
+import type {
+  AnyResource,
+  BuiltInResource,
+  OwnResource,
+  Resource,
+  ResourceContext,
 } from "../../runtime/base/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
@@ -193,7 +193,7 @@ export function outbox(
 ): Resource<unknown> {
   checkOptionNames(options, { names: ["lane", "run", "orm"], of: "outbox" });
   const settings = settingsOf(options);
-  const resource: Resource<DatabaseOutboxImpl> & BuiltInResource = {
+  const resource: Resource<DatabaseOutboxImpl> & BuiltInResource & Pick<OwnResource, "relayDue"> = {
     name: "outbox",
     isBuiltIn: true,
     holdsTimers: true,
@@ -202,9 +202,7 @@ export function outbox(
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
     bind: (events, context) => withTrackedCalls(events.forCall(context as ServerCall), context),
-    ...{
-      [RELAY_DUE]: (opened: unknown) => opened instanceof DatabaseOutboxImpl ? opened.caughtUp() : undefined,
-    },
+    relayDue: (opened: unknown) => opened instanceof DatabaseOutboxImpl ? opened.caughtUp() : undefined,
   };
   return resource;
 }

@@ -186,13 +186,10 @@ export const CALLER_ACCOUNT_HEADER = "muon-account";
 /** The metadata key that holds {@link RunOptions.account}. */
 export const RUN_ACCOUNT_HEADER = "muon-run-account";
 
-/** The property of a step's context that holds the step's key. That key is the cause of any run that the step starts. */
-export const STEP_KEY_PROPERTY: unique symbol = Symbol.for("muon.workflow.cause");
-
 /** The context of a step. */
 export interface HasStepKey {
-  /** The key of the step. */
-  readonly [STEP_KEY_PROPERTY]?: string | undefined;
+  /** The key of the step. It is the cause of any run that the step starts. */
+  readonly stepKey?: string | undefined;
 }
 
 /**
@@ -375,7 +372,7 @@ function withCause(
   caller: Caller & HasStepKey & Partial<Pick<Context, "uniqueEventId" | "metadata">>,
   options: CallOptions | undefined,
 ): CallOptions | undefined {
-  const cause = caller[STEP_KEY_PROPERTY] ?? caller.uniqueEventId ?? caller.metadata?.get?.(IDEMPOTENCY_KEY);
+  const cause = caller.stepKey ?? caller.uniqueEventId ?? caller.metadata?.get?.(IDEMPOTENCY_KEY);
   if (cause === undefined || options?.idempotencyKey !== undefined) return options;
   const metadata = Metadata.from(options?.metadata);
   return metadata.has(IDEMPOTENCY_KEY)

@@ -30,8 +30,8 @@ type OperationsLoader = (ctx: Context) => Promise<{
   starterOf(run: Pick<WorkflowCall, "id">, ctx: Context): Promise<string | undefined>;
 }>;
 
-/** Maps the handler of each endpoint to its workflow's operations, so that {@link starterOf} can find them for a guard. */
-const operationsByHandler = new WeakMap<AddedMethod["handle"], OperationsLoader>();
+/** The handler of an endpoint, with its workflow's operations, so that {@link starterOf} can find them for a guard. */
+type WorkflowHandler = AddedMethod["handle"] & { readonly loadOperations?: OperationsLoader };
 
 const OPERATION_DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
   start: "Starts a run under an id. A second start with the same input does nothing.",
@@ -80,7 +80,7 @@ export function workflowCallOf({ definition, input }: Invocation): WorkflowCall 
  */
 export async function starterOf(call: Invocation): Promise<string | undefined> {
   const { addedHandler } = (call.definition ?? {}) as Partial<EndpointDefinition>;
-  const loadOperations = addedHandler && operationsByHandler.get(addedHandler);
+  const loadOperations = (addedHandler as WorkflowHandler | undefined)?.loadOperations;
   if (loadOperations === undefined) return undefined;
   return await (await loadOperations(call.context!)).starterOf(workflowCallOf(call)!, call.context!);
 }
@@ -145,8 +145,7 @@ export function declaredMethodsOf(
 function handlerOf(operation: WorkflowOperation, loadOperations: OperationsLoader): AddedMethod["handle"] {
   const handle: AddedMethod["handle"] = async (input, ctx) =>
     await (await loadOperations(ctx)).serve(operation, input as never, ctx);
-  operationsByHandler.set(handle, loadOperations);
-  return handle;
+  return Object.assign(handle, { loadOperations });
 }
 
 /**

@@ -165,13 +165,10 @@ export interface Flow<S extends Signals = Record<never, never>> {
 /** A second name of {@link Flow}. */
 export type FullFlow<S extends Signals = Record<never, never>> = Flow<S>;
 
-/** The key of the method that implements {@link race} on a flow. */
-export const RACE_METHOD: unique symbol = Symbol.for("muon.workflow.race");
-
 /** A flow that muon has created, which unlike a fake implements {@link race}. */
 export interface RacingFlow {
   /** Implements {@link race}. */
-  [RACE_METHOD](tasks: readonly Promise<unknown>[]): Promise<unknown>;
+  race(tasks: readonly Promise<unknown>[]): Promise<unknown>;
 }
 
 /**
@@ -192,7 +189,7 @@ export function race<T extends readonly Promise<unknown>[]>(
   flow: Pick<Flow, "step">,
   tasks: T,
 ): Promise<Awaited<T[number]>> {
-  return ((flow as Partial<RacingFlow>)[RACE_METHOD]?.(tasks) ?? Promise.race(tasks)) as Promise<
+  return ((flow as Partial<RacingFlow>).race?.(tasks) ?? Promise.race(tasks)) as Promise<
     Awaited<T[number]>
   >;
 }

@@ -38,8 +38,10 @@ import type { NamedWorkflow } from "./replay/replay.ts";
 /** The name and settings of a workflow, as its decorator has declared them. */
 type WorkflowDeclaration = Omit<NamedWorkflow, "service">;
 
-/** Maps each scheduler to the declaration of its workflow. */
-const declarationsByScheduler = new WeakMap<object, WorkflowDeclaration>();
+/** The resource that runs a workflow. */
+interface SchedulerResource extends Resource<WorkflowScheduler> {
+  readonly declaration: WorkflowDeclaration;
+}
 
 /** The engines of a process, by workflow and by service name. A parent and its child find each other's engines here. */
 const engines: Resource<Map<WorkflowDeclaration, Map<string, Engine>>> = {
@@ -149,8 +151,7 @@ function schedulerOf(declaration: WorkflowDeclaration): Resource<WorkflowSchedul
     open: (context) => new WorkflowScheduler(context, declaration),
     ready: (opened) => opened.ready(),
   };
-  declarationsByScheduler.set(scheduler, declaration);
-  return scheduler;
+  return Object.assign(scheduler, { declaration });
 }
 
 function partsOf(
@@ -158,7 +159,7 @@ function partsOf(
   member: string,
   { jobs }: WorkflowOwner,
 ): WorkflowParts {
-  const { settings } = declarationsByScheduler.get(scheduler)!;
+  const { settings } = (scheduler as SchedulerResource).declaration;
   const { name: storedName, version, input, output, signals } = settings;
   return {
     scheduler,
@@ -213,7 +214,7 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
     const { createEngine } = await this.#loadEngineModule();
     const findSibling = (name: string): Engine | undefined => {
       const job = findWorkflow(jobs, name);
-      return job && engineFor(declarationsByScheduler.get(job.scheduler)!);
+      return job && engineFor((job.scheduler as SchedulerResource).declaration);
     };
     const engineFor = (declaration: WorkflowDeclaration): Engine => {
       const byService = this.#engines.get(declaration) ?? new Map<string, Engine>();

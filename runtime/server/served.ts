@@ -29,15 +29,12 @@ export interface Subscribed extends Omit<SubscriptionDefinition, "member"> {
   readonly handler: unknown;
 }
 
-/** Key of the name that {@link lastingNameOf} returns for a function. */
-const FUNCTION_NAME = Symbol("name of a subscribed function");
-
 /**
  * Returns a name for the handler of a subscription that can be stored. The `member` of a function cannot, because it
  * changes when a subscription to any topic is added before it.
  */
 export function lastingNameOf(subscription: SubscriptionDefinition): string {
-  return (subscription as { readonly [FUNCTION_NAME]?: string })[FUNCTION_NAME] ?? subscription.member;
+  return subscription.functionName ?? subscription.member;
 }
 
 /** Warning for a definition that {@link servesNothing}. */
@@ -114,7 +111,7 @@ function withSubscriptions(
   const subscriptions = subscribed.map(({ handler, ...subscription }, index) => {
     const member = `on${index + 1}`;
     members[member] = handler;
-    return { ...subscription, member, [FUNCTION_NAME]: nameOfFunction(subscribed[index]!, subscribed) };
+    return { ...subscription, member, functionName: nameOfFunction(subscribed[index]!, subscribed) };
   });
   const name = options.name ?? `${first!.definition.name}.events`;
   const owner = handled.find(({ definition }) => definition.name === name);

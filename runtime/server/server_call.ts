@@ -94,9 +94,6 @@ export interface ServerCallHost {
   readonly stopping: AbortSignal;
 }
 
-/** The calls that have read `stopping`. Few do, so the others need no field. */
-const STOP_WATCHERS = new WeakSet<ServerCall>();
-
 /** What identifies the event that a handler gets. */
 export interface EventIdentity {
   /** As {@link Context.eventId}. */
@@ -178,6 +175,7 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   #traceparent: string | undefined;
   readonly #host: ServerCallHost;
   readonly #carrier: Carrier;
+  #watchesStop = false;
   readonly #service: ServiceDefinition;
   /** Whether an interceptor has set another trace or span. The handler's calls then belong to that. */
   #retraced = false;
@@ -281,13 +279,13 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   }
 
   get stopping(): AbortSignal {
-    STOP_WATCHERS.add(this);
+    this.#watchesStop = true;
     return this.#host.stopping;
   }
 
   /** Whether the service stops, and the handler has asked for the signal that says so. */
   get hasSeenStop(): boolean {
-    return STOP_WATCHERS.has(this) && this.#host.stopping.aborted;
+    return this.#watchesStop && this.#host.stopping.aborted;
   }
 
   get eventId(): string | undefined {

@@ -33,11 +33,29 @@ const SECRET_LIKE_SEGMENT = /(?<=\/)(?=[^/]*\d)\w[\w:-]{19,}/g;
 /** The same constant as in `hono/utils/constants`. It is copied because early versions of Hono 4 lack that module. */
 const COMPOSED_HANDLER = "__COMPOSED_HANDLER";
 
-/**
- * The key in Hono's `c.env` under which a request carries its logger. The logger comes with each request because
- * several services may share an application.
- */
-export const LOG: unique symbol = Symbol("muon.log");
+/** What muon knows about a request to a Hono application. A site adds its own facts. */
+export interface AppRequestState {
+  /** Comes with each request, because several services may share an application. */
+  readonly log: Logger;
+}
+
+/** `c.env` belongs to the user, and a copy of muon other than the server's may read it. */
+const REQUEST_STATE = Symbol.for("muon.web.request");
+
+/** Adds the state of a request to its `c.env`. It is behind a function, so that logging `c.env` shows no headers. */
+export function setRequestState(env: object, state: AppRequestState): void {
+  // Assign the function to a variable first. V8 allocates a function that is assigned directly to a property in its
+  // old space, where the function would keep the whole request alive.
+  const read = (): AppRequestState => state;
+  (env as Record<symbol, unknown>)[REQUEST_STATE] = read;
+}
+
+/** Returns the state of a request; `undefined` if the request does not come through muon. */
+export function requestStateOf<S extends AppRequestState>(
+  context: { readonly env: unknown },
+): Partial<S> | undefined {
+  return (context?.env as Record<symbol, () => S> | undefined)?.[REQUEST_STATE]?.();
+}
 
 /**
  * Replaces Hono's default error handler, which prints only a stack trace to stderr. Keeps a handler that the user has set.
@@ -49,7 +67,7 @@ export function logErrors(app: object, defaultApp: object): void {
   const { errorHandler } = defaultApp as HandlesErrors;
   if (errorHandler === undefined || (app as HandlesErrors).errorHandler !== errorHandler) return;
   (app as HandlesErrors).onError?.((error, context) => {
-    const log = "getResponse" in error ? undefined : (context.env as { [LOG]?: Logger } | undefined)?.[LOG];
+    const log = "getResponse" in error ? undefined : requestStateOf(context)?.log;
     if (log === undefined) return errorHandler(error, context);
     log.error("a route failed", { method: context.req.method, path: context.req.path, error });
     return context.text("Internal Server Error", 500);

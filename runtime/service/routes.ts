@@ -78,7 +78,7 @@ export async function createRoutes(
   },
 ): Promise<RoutesProtocol> {
   const { Hono } = await import("hono");
-  const { logErrors, LOG, middlewareFor, pathsOf } = await import("./hono_app.ts");
+  const { logErrors, middlewareFor, pathsOf, setRequestState } = await import("./hono_app.ts");
   const own: App = new Hono<RouteEnv>();
   logErrors(own, new Hono());
   /** The handlers that stand for an application which lists its routes itself. */
@@ -133,7 +133,8 @@ export async function createRoutes(
           ?.some(([[, { method, path }]]) => method !== "ALL" || !path.endsWith("*"))
       ),
     fetch: scoped(inScope, async (request: Request, peer: Peer) => {
-      const env = { peer, stopping, [LOG]: log };
+      const env = { peer, stopping };
+      setRequestState(env, { log });
       let response: Response | undefined;
       try {
         response = await own.fetch(request, env);

@@ -20,20 +20,15 @@ import type { SiteProtocol } from "../base/http/protocol_router.ts";
 import type { RequestRecorder } from "../tracing/requests.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 
-/** The key of the function with which a {@link Web} creates its entry point. */
-export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
-/** The key under which a {@link Web} says whether it has the option `hosts`. */
-export const NAMES_HOSTS: unique symbol = Symbol.for("muon.web.namesHosts");
-
 /**
  * The settings of a site, for any entry point: a public port, a gateway or the edge. `defineWeb` of `@muon/muon/web`
  * creates them.
  */
 export interface Web {
   /** Creates an entry point for the services of this process. */
-  [OPEN_DOOR](services: readonly ServiceDefinition[], options: SiteEntryPointOptions): SiteEntryPoint;
+  open(services: readonly ServiceDefinition[], options: SiteEntryPointOptions): SiteEntryPoint;
   /** Whether the site has the option `hosts`. */
-  readonly [NAMES_HOSTS]: boolean;
+  readonly namesHosts: boolean;
   /** Whether the site serves a method of this process, at its route or because of the option `expose`. */
   exposes(service: ServiceDefinition, endpoint: EndpointDefinition): boolean;
 }
@@ -141,7 +136,7 @@ export type SiteEntryPoint = SiteProtocol & LocalDoor;
 
 /** @throws {TypeError} If the option `web` is set, and does not come from `defineWeb`. */
 export function checkWeb(web: Web | undefined): void {
-  if (web === undefined || typeof web[OPEN_DOOR] === "function") return;
+  if (web === undefined || typeof web.open === "function") return;
   throw new TypeError('web must be the result of defineWeb({ … }) from "@muon/muon/web"');
 }
 
@@ -157,7 +152,7 @@ export function missingWebMessage(user: string): string {
  */
 export function hostsProblemOf(web: Web | undefined, user: string): string | undefined {
   if (web === undefined) return missingWebMessage(user);
-  if (web[NAMES_HOSTS]) return undefined;
+  if (web.namesHosts) return undefined;
   return `${user} needs the host names of its site. Add to defineWeb: hosts: ["shop.example"], ` +
     "or hosts: [] if clients use only localhost and IP addresses";
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { errorReason, MuonError, originOf, withReason } from "../../runtime/base/model/errors.ts";
+import { errorReason, originOf, withReason } from "../../runtime/base/model/errors.ts";
 import { listenTls } from "../../runtime/service/tls.ts";
 import { isLoopback, parseAddress } from "../../runtime/base/system/host_port.ts";
 import { StartError } from "../../runtime/base/system/start_error.ts";

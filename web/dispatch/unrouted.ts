@@ -4,6 +4,7 @@
  * @module
  */
 
+import { concat } from "../../runtime/base/util/bytes.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import { responseToHead } from "../rest/empty_response.ts";
 import { type AdmittedRequest, methodNotAllowedResponse } from "../rest/entry_checks.ts";
@@ -14,7 +15,7 @@ import { refuseMisroutedCall } from "../calls/typed_call.ts";
 import { methodsWithoutRoutes } from "../handlers/methods_by_name.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { isFromTypedClient, isTaggedCallByName } from "../routing/by_name.ts";
-import { type GatewayHandler, type Unrouted, WHOLE_BODY_READERS } from "../routing/handler.ts";
+import type { GatewayHandler, HandlerBody, Unrouted } from "../routing/handler.ts";
 import { withoutPrefix } from "../routing/prefix.ts";
 import type { DispatchContext, DispatchSettings } from "./settings.ts";
 
@@ -62,8 +63,8 @@ async function tryHandlers(
   }
   if (response === undefined) return undefined;
   if (request.method === "HEAD") response = { ...response, ...responseToHead(response) };
-  const readWhole = WHOLE_BODY_READERS.get(response.body as object);
-  if (readWhole) response = { ...response, body: await readWhole() };
+  const body = response.body as HandlerBody | null;
+  if (body?.isSentWhole) response = { ...response, body: concat(await Array.fromAsync(body)) };
   // If the handler has set CORS headers itself, do not add ours. A mix of two policies could allow what neither allows,
   // or give headers that browsers refuse.
   const hasOwnCors = response.headers["access-control-allow-origin"] !== undefined;

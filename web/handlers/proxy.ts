@@ -17,7 +17,7 @@ import type { Exposure } from "../routing/exposure.ts";
 import { isReady, preferReady } from "../../runtime/base/model/record/readiness.ts";
 import { repeatCheck } from "../../runtime/server/guard.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
-import { type GatewayHandler, type Passed, TUNNELING_HANDLERS, type Unrouted } from "../routing/handler.ts";
+import type { GatewayHandler, Passed, Unrouted } from "../routing/handler.ts";
 import { goMicroServiceOf } from "./seed_paths.ts";
 import { forwardableHeadersOf } from "./go_micro_request.ts";
 
@@ -102,8 +102,7 @@ export function proxy(
     if (!upstreamAbort.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
     throw serviceUnavailableError(service, cause);
   };
-  TUNNELING_HANDLERS.add(handler);
-  return handler;
+  return Object.assign(handler, { tunnels: true });
 }
 
 /** Returns the headers to send to the service. `Host` is kept, as in Go Micro, because servers compare it with `Origin`. */

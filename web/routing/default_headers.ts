@@ -7,14 +7,6 @@
 
 import type { BareAnswer } from "../../runtime/base/http/host.ts";
 
-/**
- * The key under which a response records its default headers. Unlike an entry in a `WeakMap`, a property survives the
- * copies that handlers make of a response.
- */
-const DEFAULT_HEADERS = Symbol("muon.defaultHeaders");
-
-type ResponseWithDefaults = BareAnswer & { readonly [DEFAULT_HEADERS]?: BareAnswer["headers"] };
-
 /** Adds the headers that a response lacks, and records them as defaults. */
 export function withDefaultHeaders<T extends BareAnswer>(response: T, headers: BareAnswer["headers"]): T {
   const missingHeaders = Object.fromEntries(
@@ -23,11 +15,11 @@ export function withDefaultHeaders<T extends BareAnswer>(response: T, headers: B
   return {
     ...response,
     headers: { ...missingHeaders, ...response.headers },
-    [DEFAULT_HEADERS]: missingHeaders,
+    defaultHeaders: missingHeaders,
   };
 }
 
 /** Whether a header of a response still has the value that {@link withDefaultHeaders} has given it. */
-export function isDefaultHeader(response: ResponseWithDefaults, name: string): boolean {
-  return response[DEFAULT_HEADERS]?.[name] === response.headers[name];
+export function isDefaultHeader(response: BareAnswer, name: string): boolean {
+  return response.defaultHeaders?.[name] === response.headers[name];
 }

@@ -128,6 +128,20 @@ export type GatewayHandler = (
 /** Returns the paths that a handler serves, in the format `GET /openapi.json`. */
 export type HandlerPaths = (routes: Routes, prefix?: string) => readonly string[];
 
+/** A handler with what muon's own handlers say about themselves. */
+export interface DescribedHandler extends GatewayHandler {
+  /** The paths that it serves. @default {any path} */
+  readonly paths?: HandlerPaths | readonly string[];
+  /** Whether it takes over connections, which the runtimes' own servers cannot hand over. @default {false} */
+  readonly tunnels?: boolean;
+}
+
+/** The body of a handler's response. */
+export interface HandlerBody extends ReadableStream<Uint8Array> {
+  /** Whether its bytes replace it once all handlers have seen the response. @default {false} */
+  readonly isSentWhole?: boolean;
+}
+
 /** Attaches to a handler the paths that it serves, so that the entry point can list them. Returns the same handler. */
 export function withPaths(paths: HandlerPaths | readonly string[], handler: GatewayHandler): GatewayHandler {
   return Object.assign(handler, { paths });
@@ -149,7 +163,7 @@ export function createGetHandler(
 
 /** Returns the paths that a handler serves. A handler that declares no paths may serve any path. */
 export function pathsOfHandler(
-  { paths, name }: GatewayHandler & { readonly paths?: HandlerPaths | readonly string[] },
+  { paths, name }: DescribedHandler,
   routes: Routes,
   prefix?: string,
 ): readonly string[] {
@@ -157,12 +171,3 @@ export function pathsOfHandler(
     ? paths(routes, prefix)
     : paths ?? [`ALL /* (handler ${name || "without a name"})`];
 }
-
-/**
- * Maps a response stream to a function that reads its whole content. Such a stream is replaced by its bytes once all
- * handlers have seen the response.
- */
-export const WHOLE_BODY_READERS: WeakMap<object, () => Promise<Uint8Array>> = new WeakMap();
-
-/** The handlers that take over connections. The runtimes' own servers cannot hand a connection over to them. */
-export const TUNNELING_HANDLERS: WeakSet<GatewayHandler> = new WeakSet();

@@ -5,11 +5,9 @@
  */
 
 import type { Context } from "hono";
-import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../../runtime/base/model/definition.ts";
 import {
   checkWeb,
-  NAMES_HOSTS,
-  OPEN_DOOR,
   type SiteEntryPoint,
   type SiteEntryPointOptions,
   type Web,
@@ -18,18 +16,16 @@ import { asRequestPeer } from "../../runtime/server/server.ts";
 import type { Peer } from "../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import type { SiteNeeds } from "../../runtime/base/http/protocol_router.ts";
-import { exposureOf, patternMatchesAnyRecord, patternsIn } from "../routing/exposure.ts";
+import { type Exposure, exposureOf, patternMatchesAnyRecord, patternsIn } from "../routing/exposure.ts";
 import { limitsOf } from "../../runtime/base/model/policy.ts";
 import { Admission } from "../access/admission.ts";
 import { PROXY_HEADERS, unknownAddressOf } from "../access/unknown_address.ts";
 import { refuseUpgrade, wantsSocket } from "../calls/sockets.ts";
-import { type Passed, TUNNELING_HANDLERS } from "../routing/handler.ts";
+import type { DescribedHandler, Passed } from "../routing/handler.ts";
 import { addLastRoute } from "./internal/last_route.ts";
 import { localBackend, localRecordOf } from "./internal/local_backend.ts";
 import { checkWebOptions, WEB_TIMEOUT, type WebOptions } from "./options.ts";
 import { Site } from "./site.ts";
-
-const OPTIONS_BY_WEB = new WeakMap<Web, WebOptions>();
 
 /**
  * The admission result for a site without trusted proxies and without a rate limit. It is the same for all requests,
@@ -54,17 +50,34 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   const settings = { ...options } as WebOptions;
   checkWebOptions(settings);
   if (settings.app !== undefined) addLastRoute(settings.app);
-  const web = {} as Web;
-  // Make the property non-enumerable, so that a copy such as `{ ...web, hosts }` is refused instead of silently
-  // ignoring `hosts`.
-  Object.defineProperty(web, OPEN_DOOR, { value: openEntryPoint.bind(undefined, settings) });
-  Object.defineProperty(web, NAMES_HOSTS, { value: settings.hosts !== undefined });
-  const exposure = exposureOf(settings.expose);
-  const exposes: Web["exposes"] = (service, endpoint) =>
-    exposure.allows({ name: service.name }, localRecordOf(endpoint, service));
-  Object.defineProperty(web, "exposes", { value: exposes });
-  OPTIONS_BY_WEB.set(web, settings);
-  return web;
+  return new DefinedWeb(settings);
+}
+
+/** Its members are inherited, so that a copy such as `{ ...web, hosts }` is refused instead of silently ignoring `hosts`. */
+class DefinedWeb implements Web {
+  readonly #options: WebOptions;
+  readonly #exposure: Exposure;
+
+  constructor(options: WebOptions) {
+    this.#options = options;
+    this.#exposure = exposureOf(options.expose);
+  }
+
+  get options(): WebOptions {
+    return this.#options;
+  }
+
+  get namesHosts(): boolean {
+    return this.#options.hosts !== undefined;
+  }
+
+  open(services: readonly ServiceDefinition[], options: SiteEntryPointOptions): SiteEntryPoint {
+    return openEntryPoint(this.#options, services, options);
+  }
+
+  exposes(service: ServiceDefinition, endpoint: EndpointDefinition): boolean {
+    return this.#exposure.allows({ name: service.name }, localRecordOf(endpoint, service));
+  }
 }
 
 /**
@@ -74,8 +87,7 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
  */
 export function webOptionsOf(web: Web): WebOptions {
   checkWeb(web);
-  const settings = OPTIONS_BY_WEB.get(web);
-  if (settings !== undefined) return settings;
+  if (web instanceof DefinedWeb) return web.options;
   throw new TypeError(
     "web comes from another copy of muon: run the project's own command, as with npx muon or deno task muon",
   );
@@ -83,7 +95,7 @@ export function webOptionsOf(web: Web): WebOptions {
 
 /** Returns what a site requires from the server of its port. */
 export function serverNeedsOf({ app, server, websocket, bun, handlers = [] }: WebOptions): SiteNeeds {
-  const hasProxy = handlers.some((handler) => TUNNELING_HANDLERS.has(handler));
+  const hasProxy = handlers.some((handler: DescribedHandler) => handler.tunnels);
   return {
     hasApp: app !== undefined,
     upgradesOnlySockets: true,

@@ -61,12 +61,6 @@ const NO_SUCH_TABLE = 1146;
 const CANNOT_BE_PREPARED = 1295;
 
 /**
- * The outboxes that cannot use savepoints, because their ORM prepares every statement (as Prisma does) and their server
- * cannot prepare `SAVEPOINT`.
- */
-const hostsWithoutSavepoints = new WeakSet<MysqlWriterHost>();
-
-/**
  * The promise of the last outbox call in each transaction. Calls run one after another, because each call consists of
  * several statements.
  */
@@ -74,6 +68,8 @@ const lastCallByTransaction = new WeakMap<object, Promise<unknown>>();
 
 /** What a {@link MysqlWriter} needs from its outbox. */
 export interface MysqlWriterHost {
+  /** Whether the ORM prepares every statement (as Prisma does), and the server cannot prepare `SAVEPOINT`. @default {false} */
+  lacksSavepoints?: boolean;
   /** The namespace of the process. */
   readonly namespace: string | undefined;
   /** Whether the relay has checked the tables. */
@@ -211,10 +207,10 @@ export class MysqlWriter implements OutboxWriter {
   async #hasTransaction(): Promise<boolean> {
     if (this.#connection.hasTransaction === undefined) return true;
     try {
-      if (!hostsWithoutSavepoints.has(this.#owningOutbox)) return await this.#connection.hasTransaction();
+      if (!this.#owningOutbox.lacksSavepoints) return await this.#connection.hasTransaction();
     } catch (error) {
       if (errorNumberOf(error) !== CANNOT_BE_PREPARED) throw error;
-      hostsWithoutSavepoints.add(this.#owningOutbox);
+      this.#owningOutbox.lacksSavepoints = true;
     }
     // Without savepoints, check from another connection whether the token was committed, which means that no
     // transaction is open. Prisma has its own connections, so this query cannot be blocked by a pool that the program's

@@ -12,15 +12,7 @@ import { declaredError } from "../../../runtime/server/server.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isKey } from "../../store/names.ts";
-import {
-  type Flow,
-  RACE_METHOD,
-  type RacingFlow,
-  type Restart,
-  type Signals,
-  type StepOptions,
-  type TaskType,
-} from "../flow.ts";
+import type { Flow, RacingFlow, Restart, Signals, StepOptions, TaskType } from "../flow.ts";
 import type { WorkflowSettings } from "../options.ts";
 import {
   decode,
@@ -350,7 +342,7 @@ export class Replay {
           const tag = digest(service, member, id, seed ?? time, isCaused ? [] : metadata, name).slice(0, 32);
           return createCallTask({ name, tag }, { method, input }, options);
         }),
-      [RACE_METHOD]: (promises) => this.#race(promises),
+      race: (promises) => this.#race(promises),
       restart: (input) => this.#createRestartResult(input),
       error: (type: string, data?: unknown) => declaredError({ type, data }, { service, endpoint }),
     };

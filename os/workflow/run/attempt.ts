@@ -23,7 +23,7 @@ import type { Logger } from "../../../runtime/base/log/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { MAX_TTL } from "../../store/kv.ts";
-import { type HasStepKey, STEP_KEY_PROPERTY } from "../client.ts";
+import type { HasStepKey } from "../client.ts";
 import type { EngineDependencies } from "../internal/dependencies.ts";
 import type { ReportsProgress } from "../progress.ts";
 import {
@@ -77,7 +77,7 @@ const MIN_KEY_RESERVE = 30 * 86_400_000;
  * adds.
  */
 class StepContext extends ServerCall implements HasStepKey, ReportsProgress {
-  [STEP_KEY_PROPERTY]: string | undefined;
+  stepKey: string | undefined;
   onProgress: ReportsProgress["onProgress"];
   readonly #log: () => Logger;
 
@@ -263,7 +263,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
       return digest(workflow.service, workflow.member, id, start.seed ?? start.time, ...taskIdentity);
     };
     const attempt = { key: stepKeyOf(type), attempt: failedAttemptCount + 1 };
-    ctx[STEP_KEY_PROPERTY] = attempt.key;
+    ctx.stepKey = attempt.key;
     return await (type === "step"
       ? work(ctx, attempt)
       : undo!(ctx, decode(output), { ...attempt, stepKey: stepKeyOf("step") }));

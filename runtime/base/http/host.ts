@@ -213,6 +213,8 @@ export interface BareAnswer {
   readonly status: number;
   /** Response headers, without the length of the body. */
   readonly headers: Readonly<Record<string, string>>;
+  /** Those of `headers` that are only muon's defaults, which a middleware may replace. Hosts ignore it. @default {none} */
+  readonly defaultHeaders?: Readonly<Record<string, string>>;
   /** Values of `Set-Cookie` besides the one in `headers`: they cannot be joined into one header. @default {[]} */
   readonly cookies?: readonly string[];
   /** Response body; `null` if there is none. */

@@ -6,7 +6,6 @@
  */
 
 import type { Context, Resource } from "./context.ts";
-import { ONLY_BOUND } from "./resource.ts";
 
 /**
  * Declares a resource whose object is built anew by each `ctx.use`. The tables and clients that the object uses
@@ -48,5 +47,5 @@ export function bind<T>(name: string, create: (context: Context) => T): Resource
       }
     },
   };
-  return Object.assign(resource, { [ONLY_BOUND]: true });
+  return Object.assign(resource, { isOnlyBound: true });
 }

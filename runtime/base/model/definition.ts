@@ -32,6 +32,8 @@ export interface EndpointDefinition extends Endpoint {
 export interface SubscriptionDefinition extends RecordOptions {
   /** Name of the topic. */
   readonly topic: string;
+  /** For a handler that is no method: a name that stays when other subscriptions are added. @default {it is a method} */
+  readonly functionName?: string;
   /** Name of the method that handles the events. */
   readonly member: string;
   /** Schema of an event. */

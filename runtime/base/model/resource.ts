@@ -41,28 +41,24 @@ export interface BuiltInResource {
   readonly holdsTimers?: true;
 }
 
-/** Marks a resource that has nothing to open: its `bind` builds the whole value. */
-export const ONLY_BOUND: unique symbol = Symbol.for("muon.resource.onlyBound");
-
-/** The key under which an entry of `uses` refers to the resource that it replaces. */
-export const REPLACES: unique symbol = Symbol.for("muon.resource.replaces");
-
 /**
- * The key under which the resource of an SQL outbox has a function that publishes the due events. The function receives
- * the opened value of the resource, which can be anything, because a program may copy a resource and replace its
- * `open`.
+ * What only muon's own resources say about themselves. The functions receive the opened value, which can be anything,
+ * because a program may copy a resource and replace its `open`.
  */
-export const RELAY_DUE: unique symbol = Symbol.for("muon.resource.relayDue");
+export interface OwnResource extends AnyResource {
+  /** Whether it has nothing to open, because its `bind` builds the whole value. @default {false} */
+  readonly isOnlyBound?: true;
+  /** Of an entry of `uses`: the resource that it replaces. @default {none} */
+  readonly replaces?: AnyResource;
+  /** Of an SQL outbox: publishes the due events. */
+  relayDue?(opened: unknown): Promise<void> | undefined;
+  /** Of a config: counts its sources whose change was ignored. */
+  ignoredChanges?(opened: unknown): { readonly config: string; readonly count: number } | undefined;
+}
 
-/**
- * The key of a function on a config resource. The function counts the config's sources whose change was ignored. Like
- * the function under {@link RELAY_DUE}, it receives the opened value.
- */
-export const IGNORED_CHANGES: unique symbol = /* @__PURE__ */ Symbol.for("muon.resource.ignoredChanges");
-
-/** Whether a resource has the mark {@link ONLY_BOUND}. */
-export function isOnlyBound(resource: AnyResource): boolean {
-  return ONLY_BOUND in Object(resource);
+/** Whether a resource has nothing to open. */
+export function isOnlyBound(resource: OwnResource): boolean {
+  return resource?.isOnlyBound === true;
 }
 
 /** Returns what is wrong with a resource, or `undefined` if it is valid. */

@@ -9,12 +9,13 @@ import type { Caller, Context } from "../../base/model/context.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";
 import type {
   AnyResource,
+  OwnResource,
   PluginChoice,
   Resource,
   ResourceContext,
   ResourcePluginKind,
 } from "../../base/model/resource.ts";
-import { IGNORED_CHANGES, isOnlyBound, REPLACES, resourceProblem } from "../../base/model/resource.ts";
+import { isOnlyBound, resourceProblem } from "../../base/model/resource.ts";
 import type { PluginLoader } from "../../config/plugin_catalog.ts";
 import { captureContext, type RunInContext } from "../../base/system/async_context.ts";
 import { neverConnected } from "../../base/http/fetch.ts";
@@ -78,7 +79,8 @@ export class Resources implements AsyncDisposable {
   constructor(options: ResourcesOptions) {
     this.#options = options;
     for (const listedResource of options.uses ?? []) {
-      if (REPLACES in listedResource) this.#replacements.set(listedResource[REPLACES], listedResource);
+      const { replaces }: OwnResource = listedResource;
+      if (replaces !== undefined) this.#replacements.set(replaces, listedResource);
     }
     const { settings, caller, plugins: { system, log } } = options;
     // muon's built-in resources request a setting as `--NAME`. That form is ignored if the program has its own flag
@@ -201,7 +203,7 @@ export class Resources implements AsyncDisposable {
   /** The open configurations, each with the number of its sources whose last change was ignored. */
   get ignoredChanges(): readonly { readonly config: string; readonly count: number }[] {
     return [...this.#instancesByResource].flatMap(([resource, opened]) =>
-      Object(resource)[IGNORED_CHANGES]?.(opened) ?? []
+      (resource as OwnResource).ignoredChanges?.(opened) ?? []
     );
   }
 

@@ -23,7 +23,7 @@ import { forPrivatePeers } from "./private_port.ts";
 import { servePublic } from "./public_port.ts";
 import { createRoutes, routesFirst } from "../routes.ts";
 import type { ServiceDefinition } from "../../base/model/definition.ts";
-import { OPEN_DOOR, type SiteEntryPoint, type SiteEntryPointOptions } from "../web.ts";
+import type { SiteEntryPoint, SiteEntryPointOptions } from "../web.ts";
 import { withSharedTimers } from "../../base/util/timer_wheel.ts";
 import { StartError } from "../../base/system/start_error.ts";
 import { scoped } from "../../base/system/scopes.ts";
@@ -250,7 +250,7 @@ export class Ports {
     const { accept, mesh, stopping, how: { system, onlySite, open, options, components } } = this.#options;
     const { log, recorder } = components;
     const { web, cors = [], limits, interceptors } = options;
-    return this.#site = web![OPEN_DOOR](this.#services, {
+    return this.#site = web!.open(this.#services, {
       // Share timers, because each request has a deadline and each body has a timeout.
       clock: withSharedTimers(system.clock),
       log,

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { type AppRequestState, requestStateOf } from "../../../runtime/service/hono_app.ts";
 import type { Peer } from "../../../runtime/base/http/host.ts";
 import { UNKNOWN_ADDRESS_TEXTS } from "../../../runtime/base/http/peer_address.ts";
 import { ipOf } from "../../access/client_address.ts";
@@ -19,10 +20,11 @@ export interface ConnInfo {
   };
 }
 
-/** The key in `c.env` of the client's address. Behind trusted proxies, this is the address that they report. It is `null` if an unknown proxy has forwarded the request. */
-const CLIENT_ADDRESS_KEY = Symbol.for("muon.web.client");
-
-type SiteEnv = { readonly [CLIENT_ADDRESS_KEY]?: string | null; readonly peer?: Peer } | undefined;
+/** What a site knows about the client of a request. */
+export interface ClientState extends AppRequestState {
+  /** The client's address: behind trusted proxies, the one that they report. `null` if an unknown proxy has forwarded the request. */
+  readonly clientAddress: string | null;
+}
 
 /**
  * Returns the client of a request to a site, on every runtime and at every entry point. With `trustedProxies`, that is
@@ -36,7 +38,7 @@ type SiteEnv = { readonly [CLIENT_ADDRESS_KEY]?: string | null; readonly peer?: 
  * ```
  */
 export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
-  if ((context.env as SiteEnv)?.[CLIENT_ADDRESS_KEY] === null) {
+  if (requestStateOf<ClientState>(context)?.clientAddress === null) {
     throw new TypeError(`The address of the client is not known, because ${UNKNOWN_ADDRESS_TEXTS.forwarded}`);
   }
   const address = nearestAddressOf(context);
@@ -45,20 +47,8 @@ export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
 
 /** Returns the address that trusted proxies report, or else that of the connection, which may be a proxy's. */
 export function nearestAddressOf(context: { readonly env: unknown }): string | undefined {
-  const env = context.env as SiteEnv;
-  return ipOf(env?.[CLIENT_ADDRESS_KEY] ?? "") ?? ipOf(env?.peer?.address ?? "");
-}
-
-/**
- * Returns the `c.env` of a request, with the values for {@link getConnInfo}. `forwarded` is the client address that
- * trusted proxies report, or `null` if an unknown proxy has forwarded the request.
- */
-export function siteBindings(
-  peer: Peer,
-  stopping: AbortSignal,
-  forwarded: string | null | undefined,
-): Record<string | symbol, unknown> {
-  return { peer, stopping, [CLIENT_ADDRESS_KEY]: forwarded === undefined ? peer.address : forwarded };
+  const peer = (context.env as { readonly peer?: Peer } | undefined)?.peer;
+  return ipOf(requestStateOf<ClientState>(context)?.clientAddress ?? "") ?? ipOf(peer?.address ?? "");
 }
 
 /**

@@ -10,14 +10,14 @@
 
 import type { Context, ExecutionContext, Hono, MiddlewareHandler, Next } from "hono";
 import {
+  type AppRequestState,
   type AppRoute,
   isFinalRoute,
   isMiddleware,
-  LOG,
   logErrors,
   originalHandlerOf,
+  requestStateOf,
 } from "../../../runtime/service/hono_app.ts";
-import type { Logger } from "../../../runtime/base/log/log.ts";
 import { appNotFoundResponse } from "./hono.ts";
 import type { HonoApp } from "../options.ts";
 import type { Matches } from "./route_checks.ts";
@@ -43,11 +43,14 @@ export interface MatchedRoute {
   readonly parameters: Readonly<Record<string, string>>;
 }
 
-/**
- * Returns the {@link HonoDispatch} for a request. It is called for each context before its first middleware, also for the
- * requests that the application itself makes with `c.env`.
- */
-type DispatchFactory = (request: Request) => HonoDispatch;
+/** What the last route needs to know about a request. */
+export interface DispatchState extends AppRequestState {
+  /**
+   * Returns the {@link HonoDispatch} for a request. It is called for each context before its first middleware, also for the
+   * requests that the application itself makes with `c.env`.
+   */
+  readonly dispatchFor: (request: Request) => HonoDispatch;
+}
 
 /** Hono's description of a route. */
 type Route = { -readonly [K in keyof AppRoute]: AppRoute[K] } & { basePath: string };
@@ -57,9 +60,6 @@ type RouterEntry = [MiddlewareHandler, Route];
  * is an index into that list.
  */
 type RouterResult = [[RouterEntry, Record<string, string | number>][], string[]?];
-
-/** The key in `c.env` of the entry point's {@link DispatchFactory}. */
-const DISPATCH_FACTORY_KEY = Symbol("muon.web.enter");
 
 /** How many routes each application had when it got its last route. */
 const routeCounts = new WeakMap<HonoApp, number>();
@@ -91,41 +91,27 @@ export function checkLastRoute(app: HonoApp): void {
 
 /** Options of {@link runApp}. */
 export interface RunAppOptions {
-  /** Becomes `c.env`. Each request needs its own object. */
+  /** Becomes `c.env`. It has the {@link DispatchState}, so each request needs its own object. */
   readonly bindings: object;
   /** Becomes `c.executionCtx`. */
   readonly context: ExecutionContext;
-  /** Logs the errors that the application does not handle. */
-  readonly log: Logger;
-  /** The entry point's callbacks for this request. */
-  readonly dispatch: HonoDispatch;
   /**
    * The route pattern of the request's method, for tracers such as Sentry, which name a request before the first
    * middleware runs.
    */
   readonly pattern: string | undefined;
-  /** Returns the callbacks for a request that the application itself makes with `c.env`. */
-  readonly createInnerDispatch: DispatchFactory;
 }
 
 /** Runs a Hono application for a request, and returns its response. */
 export function runApp(
   app: HonoApp,
   request: Request,
-  { bindings, context, log, dispatch, pattern, createInnerDispatch }: RunAppOptions,
+  { bindings, context, pattern }: RunAppOptions,
 ): Response | Promise<Response> {
   checkLastRoute(app);
-  // The first context is always the client's request, because no code can make a request with `c.env` before that
-  // context exists.
-  let contextCount = 0;
-  const dispatchFor: DispatchFactory = (enteringRequest) =>
-    contextCount++ === 0 ? dispatch : createInnerDispatch(enteringRequest);
-  const env = bindings as Record<symbol, unknown>;
-  env[DISPATCH_FACTORY_KEY] = dispatchFor;
-  env[LOG] = log;
   nextPattern = pattern;
   try {
-    return (app as Hono).fetch(request, env, context);
+    return (app as Hono).fetch(request, bindings, context);
   } finally {
     nextPattern = undefined;
   }
@@ -209,8 +195,8 @@ function isOwnRoute(match: RouterResult[0][number]): boolean {
   return route.handler !== lastRoute && isFinalRoute(route);
 }
 
-function dispatchFactoryOf(context: Context): DispatchFactory | undefined {
-  return context.env?.[DISPATCH_FACTORY_KEY];
+function dispatchFactoryOf(context: Context): DispatchState["dispatchFor"] | undefined {
+  return requestStateOf<DispatchState>(context)?.dispatchFor;
 }
 
 /** The default handler of the last route. It runs only for a request whose copy of that route has not been bound. */

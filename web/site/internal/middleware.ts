@@ -4,16 +4,17 @@
  * @module
  */
 
+import type { OpenSpan } from "../../../runtime/base/model/span.ts";
 import type { ExecutionContext } from "hono";
 import { TYPED_CALL_HEADER } from "../../../runtime/base/model/call.ts";
 import { isGetOrHead } from "../../rest/body.ts";
-import { middlewareFor } from "../../../runtime/service/hono_app.ts";
+import { middlewareFor, setRequestState } from "../../../runtime/service/hono_app.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { NativeConnection } from "../../../runtime/base/http/native_server.ts";
 import { pathOf } from "../../rest/entry_checks.ts";
 import { refuseRestRequest } from "../../rest/rest_server.ts";
 import type { SiteEntryPointOptions } from "../../../runtime/service/web.ts";
-import type { BareRequest, ProxyAnswer } from "../../../runtime/base/http/host.ts";
+import type { BareRequest, Peer, ProxyAnswer } from "../../../runtime/base/http/host.ts";
 import { responseOf } from "../../../runtime/base/http/response.ts";
 import { isPromise } from "../../../runtime/base/util/async.ts";
 import type { RouteFinder } from "../../calls/router.ts";
@@ -25,10 +26,10 @@ import { unknownAddressOf } from "../../access/unknown_address.ts";
 import { RouteChecks, type RouteCheckSettings } from "./route_checks.ts";
 import { canonicalPathOf } from "../../static/canonical_path.ts";
 import { hasStaleRoute, refuseMisroutedCall } from "../../calls/typed_call.ts";
-import { connectionBindings, siteBindings } from "./conn_info.ts";
+import { type ClientState, connectionBindings } from "./conn_info.ts";
 import { executionContextOf } from "./execution_context.ts";
 import { LastHandler, type LastHandlerSettings, type SiteRequestContext } from "./last_handler.ts";
-import { type HonoDispatch, runApp } from "./last_route.ts";
+import { type DispatchState, type HonoDispatch, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "../options.ts";
 import { type MiddlewareView, socketMiddlewareView } from "../../routing/middleware_view.ts";
 import { withFinalHeaders } from "./final_headers.ts";
@@ -70,18 +71,14 @@ export interface SiteResponse {
   readonly bufferedBody?: Uint8Array | string | undefined;
 }
 
-/**
- * The key in `c.env` of a function that returns the {@link RouteRequestState}. It is a function so that logging `c.env` does
- * not show the request's headers.
- */
-export const ROUTE_REQUEST_KEY: unique symbol = Symbol("muon.web.request");
-
-/** What `contextOf` needs to know about the client's request. */
-export interface RouteRequestState {
+/** All that a site knows about the client's request while its application runs. */
+export interface RouteRequestState extends ClientState, DispatchState {
   readonly site: MiddlewareRunnerOptions;
   readonly handler: LastHandler;
   readonly execution: ExecutionContext;
   hasResponded: boolean;
+  /** The trace that all contexts of the request share. @default {the request has no context yet} */
+  trace?: { readonly traceparent: string; readonly span: OpenSpan | undefined };
   /** Is called with the status of the application's response. */
   onResponse?: (status: number) => void;
 }
@@ -154,7 +151,13 @@ export class MiddlewareRunner {
       requestContext.waitUntil ?? this.#waitUntil,
       requestContext.context,
     );
+    // The first context is always the client's request, because no code can make a request with `c.env` before that
+    // context exists.
+    let contextCount = 0;
     const routeRequestState: RouteRequestState = {
+      log,
+      clientAddress: this.#clientAddressOf(request, requestContext.peer),
+      dispatchFor: (entering) => contextCount++ === 0 ? handler : this.#innerDispatch(entering, handler),
       site: this.#options,
       handler,
       execution: executionContext,
@@ -166,10 +169,7 @@ export class MiddlewareRunner {
       let appResponse = await runApp(app, request, {
         bindings: this.#bindingsOf(request, requestContext, routeRequestState),
         context: executionContext,
-        log,
-        dispatch: handler,
         pattern: route?.path,
-        createInnerDispatch: (inner) => this.#innerDispatch(inner, handler),
       });
       if (!handler.isDispatched) {
         const checked = checks.afterApp(appResponse);
@@ -203,21 +203,19 @@ export class MiddlewareRunner {
     return { response, upgrade, bufferedBody: handler.wholeBodyOf(response) };
   }
 
+  #clientAddressOf({ headers }: Request, peer: Peer): string | null {
+    const { trustedProxies } = this.#options;
+    if (unknownAddressOf(headers, peer, trustedProxies) === "forwarded") return null;
+    return forwardedAddress(headers, trustedProxies ?? 0) ?? peer.address;
+  }
+
   #bindingsOf(
     request: Request,
     { peer, environment, connection }: SiteRequestContext,
     routeRequestState: RouteRequestState,
   ): object {
-    const [{ trustedProxies }, { headers }] = [this.#options, request];
-    const stopSignal = this.#stoppingFor(connection);
-    const forwarded = unknownAddressOf(headers, peer, trustedProxies) === "forwarded"
-      ? null
-      : forwardedAddress(headers, trustedProxies ?? 0);
-    const bindings = siteBindings(peer, stopSignal, forwarded);
-    // Assign the function to a variable first. V8 allocates a function that is assigned directly to a property in its
-    // old space, where the function would keep the whole request alive.
-    const routeRequest = (): RouteRequestState => routeRequestState;
-    bindings[ROUTE_REQUEST_KEY] = routeRequest;
+    const bindings = { peer, stopping: this.#stoppingFor(connection) };
+    setRequestState(bindings, routeRequestState);
     if (connection === undefined) return Object.assign(bindings, connectionBindings(peer), environment);
     connection.addBindings(bindings, request);
     return bindings;

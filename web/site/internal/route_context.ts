@@ -4,6 +4,7 @@
  * @module
  */
 
+import { requestStateOf } from "../../../runtime/service/hono_app.ts";
 import type { Context as HonoContext } from "hono";
 import { isCredential } from "../../../runtime/events/credentials.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
@@ -16,7 +17,6 @@ import {
   SET_COOKIE,
   withHeaders,
 } from "../../../runtime/base/model/metadata.ts";
-import type { OpenSpan } from "../../../runtime/base/model/span.ts";
 import {
   isSampled,
   newTraceparent,
@@ -35,17 +35,9 @@ import { PROXY_HEADERS, unknownAddressOf } from "../../access/unknown_address.ts
 import { nearestAddressOf } from "./conn_info.ts";
 import { middlewareCorsOf } from "./hono.ts";
 import { appPatternOf } from "./last_route.ts";
-import { ROUTE_REQUEST_KEY, type RouteRequestState } from "./middleware.ts";
+import type { RouteRequestState } from "./middleware.ts";
 
 const CLIENT_ADDRESS = "muon-client-address";
-
-/** The trace that all contexts of a request share. */
-interface RequestTrace {
-  readonly traceparent: string;
-  readonly span: OpenSpan | undefined;
-}
-
-const tracesByRequest = /* @__PURE__ */ new WeakMap<RouteRequestState, RequestTrace>();
 
 /**
  * Returns the context for a route or a middleware of a site. It has the settings of the process, and the trace and the signal
@@ -61,13 +53,14 @@ const tracesByRequest = /* @__PURE__ */ new WeakMap<RouteRequestState, RequestTr
  */
 export function contextOf(c: { readonly env: unknown; readonly req: object }): Context {
   const honoContext = c as HonoContext;
-  const request: RouteRequestState | undefined = honoContext?.env?.[ROUTE_REQUEST_KEY]?.();
-  if (request?.site.process === undefined) {
+  const request = requestStateOf(honoContext) as RouteRequestState | undefined;
+  // A route of `service.app` has a state without a site.
+  if (request?.site?.process === undefined) {
     throw new TypeError(
       "contextOf needs a request to a site: pass the application to defineWeb({ app }), and c.env to app.request",
     );
   }
-  const existingTrace = tracesByRequest.get(request);
+  const existingTrace = request.trace;
   if (existingTrace === undefined && request.hasResponded) {
     throw new TypeError("Call contextOf before the route returns its response, and keep the result");
   }
@@ -164,7 +157,7 @@ function beginTrace(
   { metadata, hono: honoContext, ...route }: Pick<Context, "service" | "endpoint" | "metadata"> & {
     readonly hono: HonoContext;
   },
-): RequestTrace {
+): NonNullable<RouteRequestState["trace"]> {
   const { peer } = request.handler.appRequest.requestContext;
   const sentTraceparent = validTraceparent(
     request.handler.appRequest.request.headers.get(TRACEPARENT) ?? undefined,
@@ -181,9 +174,10 @@ function beginTrace(
     : undefined;
   request.onResponse = (status) =>
     span?.end(status < 500 ? {} : { status: "internal", detail: `HTTP ${status}` }, honoContext.error);
-  const trace = { span, traceparent: parentTrace ?? span?.traceparent ?? newTraceparent(system.entropy) };
-  tracesByRequest.set(request, trace);
-  return trace;
+  return request.trace = {
+    span,
+    traceparent: parentTrace ?? span?.traceparent ?? newTraceparent(system.entropy),
+  };
 }
 
 /**

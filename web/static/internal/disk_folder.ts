@@ -10,8 +10,7 @@ import type { Stats } from "node:fs";
 import { applyConditionalHeaders } from "../../rest/conditional.ts";
 import { applyRangeHeader, type ByteRange } from "../../rest/ranges.ts";
 import { UNDER_DEV } from "../../../runtime/base/system/under_dev.ts";
-import { concat } from "../../../runtime/base/util/bytes.ts";
-import { WHOLE_BODY_READERS } from "../../routing/handler.ts";
+import type { HandlerBody } from "../../routing/handler.ts";
 import { type FileSource, FORBIDDEN_NAME } from "./folder.ts";
 import { canonicalPathOf, redirectTo } from "../canonical_path.ts";
 
@@ -194,7 +193,7 @@ async function etagOf(file: FileEntry): Promise<string> {
   return `"${hash.digest("base64url").slice(0, 27)}"`;
 }
 
-function contentOf(file: FileEntry, { start, end }: ByteRange): ReadableStream<Uint8Array> {
+function contentOf(file: FileEntry, { start, end }: ByteRange): HandlerBody {
   let position = start;
   const content = new ReadableStream<Uint8Array>({
     async pull(controller) {
@@ -204,10 +203,7 @@ function contentOf(file: FileEntry, { start, end }: ByteRange): ReadableStream<U
       controller.enqueue(chunk);
     },
   }, { highWaterMark: 0 });
-  if (bun !== undefined && end - start <= MAX_BUFFERED_SIZE) {
-    WHOLE_BODY_READERS.set(content, async () => concat(await Array.fromAsync(content)));
-  }
-  return content;
+  return Object.assign(content, { isSentWhole: bun !== undefined && end - start <= MAX_BUFFERED_SIZE });
 }
 
 /**
