@@ -44,3 +44,4 @@ export type { Status } from "../runtime/base/model/status.ts";
 export type { Clock, Timer } from "../runtime/base/system/clock.ts";
 export type { LogFields, Logger } from "../runtime/base/log/logger.ts";
 export type { System } from "../runtime/base/system/platform.ts";
+export type { WithBlobs } from "../runtime/base/schema/input.ts";

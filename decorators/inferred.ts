@@ -154,3 +154,6 @@ export type {
 } from "../runtime/base/http/native_server.ts";
 export type { System } from "../runtime/base/system/platform.ts";
 export type { SiteNeeds, SiteProtocol } from "../runtime/base/http/protocol_router.ts";
+export type { WithBlobs } from "../runtime/base/schema/input.ts";
+export type { QueueControl, WaitingMessage, WaitingState } from "../runtime/broker/queue_control.ts";
+export type { Queue, WaitingEvents, WaitingQuery } from "../runtime/mesh/queue.ts";
