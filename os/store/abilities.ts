@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import { unsharedFilesOf } from "../../runtime/base/system/unshared_files.ts";
-import { type Db, DB_METHODS } from "./db.ts";
+import type { Db } from "./db.ts";
 import type { Kv, KvAbilities } from "./kv.ts";
 
 /**
@@ -26,8 +26,30 @@ export function sqliteSuggestionFor(kv: object | undefined): string {
   return kv !== undefined && unsharedFilesOf(kv) === undefined ? "sqlite, " : "";
 }
 
-/** The methods that only some stores have. */
-const OPTIONAL_METHODS = ["dump", "migrate", "ready", "addUnique", "listUnique", "dropUnique", ...DB_METHODS];
+/** The members that only some stores have. The type check fails if `Db` gets a member that is not listed here. */
+const OPTIONAL_MEMBERS: Record<
+  Exclude<keyof Db, symbol | "name" | "can" | "get" | "commit" | "list" | "watch">,
+  true
+> = {
+  dump: true,
+  isCreated: true,
+  migrate: true,
+  ready: true,
+  format: true,
+  writtenSince: true,
+  followAnnouncements: true,
+  readChanges: true,
+  readOrigin: true,
+  live: true,
+  queryOptions: true,
+  hasCompoundIndexes: true,
+  find: true,
+  count: true,
+  index: true,
+  addUnique: true,
+  listUnique: true,
+  dropUnique: true,
+};
 
 const MISSING_ABILITY_TEXTS = {
   list: "cannot list its keys",
@@ -127,12 +149,13 @@ export function withAbilityChecks(kv: Kv): Kv {
   // be fast.
   return {
     ...Object.fromEntries(
-      OPTIONAL_METHODS.filter((name) => name in kv).map((name) => [name, Reflect.get(kv, name)?.bind(kv)]),
+      Object.keys(OPTIONAL_MEMBERS).filter((name) => name in kv).map((name) => {
+        const member: unknown = Reflect.get(kv, name);
+        return [name, typeof member === "function" ? member.bind(kv) : member];
+      }),
     ),
-    ...{ queryOptions: (kv as Partial<Db>).queryOptions },
     name: kv.name,
     can: kv.can,
-    format: kv.format,
     get: (key, options) => isMuonKey({ key }) ? checkedGet(key, options) : kv.get(key, options),
     commit: (steps, options) =>
       steps.some(isMuonKey) ? checkedCommit(steps, options) : kv.commit(steps, options),

@@ -10,13 +10,13 @@ import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { harnessOf, manualWall, withStore } from "../../tests/support/stores.ts";
 import { storeSource, transfer } from "../../toolkit/store/transfer.ts";
 import { authenticatorWithRules } from "../auth/authenticator.ts";
-import { checkStoreSupportsQuery } from "./internal/query_abilities.ts";
+import { addIndex, checkStoreSupportsQuery } from "./internal/query_abilities.ts";
 import { databases } from "../db/databases.ts";
 import type { Db, DbAbilities, DbQuery } from "./db.ts";
 import { config, kv, lock, routed } from "../mod.ts";
 import { serveOs } from "../services.ts";
 import { Schedule } from "../sync/schedule.ts";
-import { missingAbilityError, unsupportedIterable } from "./abilities.ts";
+import { missingAbilityError, unsupportedIterable, withAbilityChecks } from "./abilities.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
 import { stores } from "../kv/stores.ts";
 
@@ -199,4 +199,24 @@ test("a program's own store wins over a built-in one that is newer than the firs
     for (const store of found) assert.equal((await store.open()).name, name === "memory" ? name : "limited");
     await found[1]!.close();
   }
+});
+
+test("the checks around a store that lacks an ability keep its other abilities", async () => {
+  await using made = await setUp({ evicts: true });
+  const indexedFields: string[] = [];
+  const abilities = {
+    hasCompoundIndexes: true,
+    live: { maxKey: 512 },
+    index: (_table, field) => Promise.resolve(void indexedFields.push(field)),
+    isCreated: () => Promise.resolve(false),
+    readOrigin: () => Promise.resolve(7),
+  };
+  const checked = withAbilityChecks(Object.assign(made.store, abilities));
+  await addIndex(checked, { table: "orders", field: "customer,at" });
+  assert.deepEqual(indexedFields, ["customer,at"]);
+  assert.deepEqual(
+    [checked.live, await checked.isCreated(), await checked.readOrigin({ create: false })],
+    [abilities.live, false, 7],
+  );
+  await assert.rejects(checked.get("muon.locks/a"), /is a cache/);
 });
