@@ -11,7 +11,6 @@ import type { DeadLetter } from "../../runtime/broker/broker.ts";
 import { createBroker } from "../../runtime/broker/create_broker.ts";
 import { SILENT } from "../../runtime/base/log/log.ts";
 import { compileQuery } from "../../os/store/internal/query.ts";
-import { rowsReadFor } from "../../os/store/internal/rows_read.ts";
 import { toBase64, utf8 } from "../../runtime/base/util/bytes.ts";
 import { testBuiltInBroker } from "../../tests/support/broker_pins.ts";
 import { testDb } from "../../testing/conformance/db.ts";
@@ -103,10 +102,10 @@ test("an object with many rows gets an index, which follows later writes", async
     limit: 5,
   });
   const page = await here.find(query);
-  assert.ok(rowsReadFor(page) >= 6_000);
+  assert.ok(page.rowsRead >= 6_000);
   await here.index("orders", "owner,at");
   assert.deepEqual(await here.find(query), page);
-  assert.equal(rowsReadFor(await here.find(query)), 0);
+  assert.equal((await here.find(query)).rowsRead, undefined);
 });
 
 test("the largest entries can be written and listed, and larger ones are refused", async () => {

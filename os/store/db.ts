@@ -5,6 +5,7 @@
  */
 
 import type { Kv, KvAbilities, KvEntry, KvOptions } from "./kv.ts";
+import type { Page } from "./internal/rows_read.ts";
 
 /**
  * The value of a field, as stores compare it. The sort order is `null`, then numbers, then strings in the order of
@@ -93,7 +94,7 @@ export interface Db extends Kv {
    * Returns the first `limit` entries that match. A shorter page means that there are no more entries, unless its
    * values reach `bytes`.
    */
-  find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]>;
+  find(query: DbQuery, options?: KvOptions): Promise<Page<KvEntry>>;
   /** Returns the number of entries that match. */
   count(filter: DbFilter, options?: KvOptions): Promise<number>;
   /**

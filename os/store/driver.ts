@@ -26,7 +26,7 @@ export {
 } from "./internal/list_scan.ts";
 export type { LiveStore, SnapshotPage } from "./internal/live_store.ts";
 export { StoreOriginCheck, type WithOrigin } from "./internal/origin.ts";
-export { rowsReadFor, SLOW_QUERY_ROWS, withRowsRead } from "./internal/rows_read.ts";
+export { type Page, SLOW_QUERY_ROWS, withRowsRead } from "./internal/rows_read.ts";
 export { SharedWatches } from "./internal/shared_watches.ts";
 export { isTransientKey } from "./internal/transient_keys.ts";
 export {

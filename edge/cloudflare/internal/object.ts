@@ -13,7 +13,6 @@ import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import type { KvStep } from "../../../os/store/kv.ts";
-import { rowsReadFor } from "../../../os/store/driver.ts";
 import { SqlUniqueFields } from "../../../os/store/sql.ts";
 import type { JobScheduleSpec } from "../../../os/sync/every.ts";
 import { OBJECTS_BINDING, queuesOf } from "./bindings.ts";
@@ -192,7 +191,7 @@ class MuonObject {
     resend: (messages) => this.#wakeAt(this.#unsent.store(messages)),
     find: ({ withRowsRead, ...query }) => {
       const entries = this.#sql.find(query);
-      return withRowsRead ? { entries, rowsRead: rowsReadFor(entries) } : entries;
+      return withRowsRead ? { entries, rowsRead: entries.rowsRead ?? 0 } : entries;
     },
     count: (filter) => this.#sql.count(filter),
     index: (field) => this.#sql.index(field),

@@ -31,6 +31,8 @@ export interface PostgresServer {
    * Never rejects.
    */
   readonly reload: () => Promise<unknown>;
+  /** Set once the server has refused a login with the search path of a namespace, as PgBouncer does. */
+  refusesSearchPath?: true;
 }
 
 /** A parsed address of PostgreSQL. */

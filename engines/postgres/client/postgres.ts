@@ -43,9 +43,6 @@ const CONNECT_TIMEOUT_MARGIN = 500;
 /** The SQL condition that the server accepts no writes. */
 export const IS_READ_ONLY_SQL = "current_setting('transaction_read_only') = 'on'";
 
-/** The servers that have refused a login with the search path of a namespace, as PgBouncer does. */
-const SERVERS_REFUSING_SEARCH_PATH = new WeakSet<PostgresServer>();
-
 /** A server that has accepted a login, with the result of `prepare` on that server. */
 export type PreparedServer<State> = ConnectedServer & { readonly state: State };
 
@@ -343,7 +340,7 @@ export class PostgresClient<State> implements AsyncDisposable {
     const attemptOptions = server.attempts[attemptIndex]!;
     const { search_path: _, ...withoutPath } = attemptOptions.connection as Record<string, unknown>;
     const shouldSendSearchPath = address.schema !== undefined && !address.pooled &&
-      !SERVERS_REFUSING_SEARCH_PATH.has(server);
+      !server.refusesSearchPath;
     const loginOptions = shouldSendSearchPath || address.schema === undefined
       ? attemptOptions
       : { ...attemptOptions, connection: withoutPath };
@@ -366,7 +363,7 @@ export class PostgresClient<State> implements AsyncDisposable {
       const isWanted = pool.opened.delete(client);
       void client.close();
       if (isWanted && shouldSendSearchPath && errorCodeOf(error) === POOLER_ERROR_CODE) {
-        SERVERS_REFUSING_SEARCH_PATH.add(server);
+        server.refusesSearchPath = true;
         return await this.#openSession(pool, server, attemptIndex);
       }
       // After a refused authorization, try the next TLS setting, because pg_hba.conf may allow a user only with TLS, or

@@ -11,7 +11,6 @@ import {
   type FindCandidates,
   type RecentWrites,
   type RecentWritesQuery,
-  rowsReadFor,
   SingleFlight,
   WatchRunner,
   type WithOrigin,
@@ -316,7 +315,7 @@ export class PostgresKv implements Db, WithOrigin {
     // and must not wait behind searches.
     const isSmallQuery = isServedByOneIndex(query, hasIndex) && offset + limit <= MAX_ROWS_OF_SMALL_QUERY;
     const rows = await findRows(this.#createSearchSession(options, isSmallQuery), query, hasIndex);
-    return withRowsRead(rows.map(entryOf), rowsReadFor(rows));
+    return withRowsRead(rows.map(entryOf), rows.rowsRead);
   }
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {

@@ -18,7 +18,6 @@ import {
 import { SqliteKv } from "./sqlite.ts";
 import { searchEntries } from "../../../os/store/internal/memory_search.ts";
 import { compileQuery } from "../../../os/store/internal/query.ts";
-import { rowsReadFor } from "../../../os/store/internal/rows_read.ts";
 import { SqliteSearch } from "./search.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-compound-"));
@@ -83,11 +82,11 @@ test("an index of several fields is built in slices beside writes, and is not us
   for (; !isBuilt; writes++) {
     const value = writes % 3 === 0 ? null : utf8(JSON.stringify({ customer: "large", at: 20_000 + writes }));
     await store.commit([{ key: `orders/${writes * 997 % 12_000}`, value }]);
-    if (writes === 2) assert.ok(rowsReadFor(await check()) > 0);
+    if (writes === 2) assert.ok((await check()).rowsRead > 0);
   }
   await building;
   assert.ok(writes > 2, `${writes} writes`);
-  assert.equal(rowsReadFor(await check()), 0);
+  assert.equal((await check()).rowsRead, undefined);
   assert.equal(
     await store.count(query),
     searchEntries(await Array.fromAsync(store.list("orders/")), { ...query, limit: 1e6 }).length,

@@ -15,7 +15,7 @@ import {
 } from "../../store/search.ts";
 import type { Db, DbCondition, DbQuery } from "../../store/db.ts";
 import type { KvEntry, KvOptions } from "../../store/kv.ts";
-import { rowsReadFor, SLOW_QUERY_ROWS } from "../../store/driver.ts";
+import { SLOW_QUERY_ROWS } from "../../store/driver.ts";
 import { isMultiValueCondition } from "../../store/sql.ts";
 import { type DeclaredIndexes, type QueryAdvice, queryAdviceFor, type QueryOrCount } from "./query_advice.ts";
 
@@ -70,7 +70,7 @@ export class SlowQueryDetector {
   warnIfSlow({ name }: Db, completed: CompletedSearch): void {
     const { query, result, durationMs } = completed;
     const isSlow = typeof result !== "number" &&
-      rowsReadFor(result) - neededRows(completed) >= SLOW_QUERY_ROWS;
+      (result.rowsRead ?? 0) - neededRows(completed) >= SLOW_QUERY_ROWS;
     const needsProbe = ALWAYS_PROBED_STORES.includes(name) ||
       SOMETIMES_PROBED_STORES.includes(name) && (query.order === undefined || query.has !== undefined);
     if (!isSlow && !(durationMs >= PROBE_THRESHOLDS.slow && needsProbe)) return;
