@@ -13,7 +13,6 @@ import type {
   Subscription,
 } from "../../runtime/broker/broker.ts";
 import { brokerOf } from "../../runtime/broker/routes.ts";
-import { MESSAGES_AWAITING_FORWARD } from "../../runtime/broker/create_broker.ts";
 import {
   type AnnouncedSubscription,
   type PushResponse,
@@ -282,7 +281,7 @@ class Pusher implements EdgePusher {
    * the broker would count each failure as an attempt.
    */
   async #deliverEvent(
-    { topic, attempt, message, signal }: Delivery,
+    { topic, attempt, message, signal, setAwaitsForward }: Delivery,
     getDesiredSubscription: () => DesiredSubscription,
   ): Promise<DeliveryResult> {
     const { id, key, header, body } = message;
@@ -301,11 +300,11 @@ class Pusher implements EdgePusher {
         const response = await site.push(event, {
           timeout: announced.timeout,
           signal,
-          sending: () => void MESSAGES_AWAITING_FORWARD.delete(message),
+          sending: () => setAwaitsForward?.(false),
         });
         if (response !== undefined && response.result !== "unknown") return resultOf(response);
       }
-      MESSAGES_AWAITING_FORWARD.add(message);
+      setAwaitsForward?.(true);
       await sleep(this.#context.system.clock, delay, { signal, background: true });
     }
   }

@@ -5,7 +5,6 @@
  * @module
  */
 
-import { ADDITIONAL_QUEUE_METHODS } from "../../runtime/events/events.ts";
 import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { valueText } from "../../runtime/base/model/errors.ts";
 import { checkNames } from "../../runtime/base/model/policy.ts";
@@ -138,9 +137,7 @@ function commonHandlerOf(call: ServerCall | undefined): string {
   if (subscription?.queue === undefined) return `${service}.${subscription?.member ?? ""}`;
   // Only additional methods of a queue have their own name appended. So the first method keeps its records when a
   // second method joins the queue.
-  return `queue ${subscription.queue}${
-    ADDITIONAL_QUEUE_METHODS.has(subscription) ? ` ${subscription.member}` : ""
-  }`;
+  return `queue ${subscription.queue}${subscription.isAdditional ? ` ${subscription.member}` : ""}`;
 }
 
 /** Returns the names of the owners under which a key without a scope is stored. */

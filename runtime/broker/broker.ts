@@ -10,10 +10,14 @@ import type { ReadFrom, ReadOptions, ScheduledQuery } from "../base/model/event.
 import type { RetryPolicy } from "../base/model/policy.ts";
 import type { Protocol } from "../base/http/host.ts";
 import type { QueueControl } from "./queue_control.ts";
+import type { Routes } from "./routes.ts";
 
 export type { Receipt } from "../base/model/call.ts";
 export type { ReadFrom, ReadOptions } from "../base/model/event.ts";
 export type { RetryPolicy } from "../base/model/policy.ts";
+
+/** @internal What the drivers of one process's external topics share, under names of their choice. */
+export type ExternalState = Map<string, unknown>;
 
 /** An event as brokers see it: headers and bytes. */
 export interface Message {
@@ -40,6 +44,11 @@ export interface Delivery {
   readonly attempt: number;
   /** Aborted when the subscription or the broker closes before the handler has finished. */
   readonly signal: AbortSignal;
+  /**
+   * @internal Says whether the handler only waits for the service that it forwards the message to. If it is interrupted
+   * then, the delivery does not count as an attempt. @default {it counts}
+   */
+  readonly setAwaitsForward?: (awaits: boolean) => void;
 }
 
 /**
@@ -355,6 +364,8 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
   readonly protocol?: Protocol;
   /** The dead letters. @default {none that this process can read} */
   readonly deadLetters?: DeadLetters;
+  /** @internal The brokers behind the broker of a process with external topics. @default {it has no such topic} */
+  readonly externalRoutes?: Routes;
   /**
    * Reads the stored messages of a topic, oldest first. Needs `can.replay`.
    *

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { PlayedQueue } from "../../tests/support/fakes/played_queue.ts";
 import { track } from "../../tests/support/stepped_time.ts";
-import { MESSAGES_AWAITING_FORWARD } from "./internal/member.ts";
 
 /** In a turn that never ends, only the first handler starts. */
 const ENDLESS_TURN = { endOfTurn() {} };
@@ -148,7 +147,7 @@ describe("a consumer that closes", () => {
   test("counts no attempt for a handler that has only waited for its service", async () => {
     const queue = new PlayedQueue();
     await queue.deliver("a");
-    MESSAGES_AWAITING_FORWARD.add(queue.handlers.get("a").message);
+    queue.handlers.get("a").setAwaitsForward(true);
     await close(queue);
     assert.deepEqual(queue.told, ["release a#1"]);
   });

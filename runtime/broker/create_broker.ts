@@ -38,7 +38,6 @@ import { Inbox } from "./inbox.ts";
 import type { InternalMember } from "./internal/member.ts";
 import { fitHeaders } from "./native.ts";
 import type { QueueControl } from "./queue_control.ts";
-import { isInspectOnly } from "./routes.ts";
 import { Scheduler } from "./internal/scheduler.ts";
 import { PublishSequence } from "./internal/sequence.ts";
 import { StoredDeadLetters } from "./internal/stored_letters.ts";
@@ -53,7 +52,6 @@ export {
   type InternalReserved,
   LEASE_FLAG,
   type Member,
-  MESSAGES_AWAITING_FORWARD,
   type Reserved,
 } from "./internal/member.ts";
 export { OrderedBatches } from "./internal/ordered_batches.ts";
@@ -266,7 +264,7 @@ class DriverBroker implements Broker {
 
   async *#read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     this.#checkTopicAndOpen("read", topic);
-    if (options.follow && !isInspectOnly(options)) this.#scheduler?.start();
+    if (options.follow && !options.inspectOnly) this.#scheduler?.start();
     const closeSignal = this.#closeController.signal;
     const signal = options.signal === undefined
       ? closeSignal

@@ -8,18 +8,6 @@ import type { Logger } from "../base/log/log.ts";
 import type { Platform } from "../base/system/platform.ts";
 import type { Broker, DeadLetters, QueueState, ScheduledState } from "./broker.ts";
 
-/** The property key under which a process's broker has its {@link Routes}, if the process has external topics. */
-export const ROUTES: unique symbol = Symbol.for("muon.broker.routes");
-
-/** The property key under which the options of a broker plugin have the {@link ExternalMarker}. */
-export const EXTERNAL_MARKER_KEY: unique symbol = Symbol("muon.broker.external");
-
-/**
- * The key of a `read` option for a person who only inspects a topic. With this option, the read creates nothing on the
- * server, and does not fail on an unreadable body.
- */
-export const INSPECT_ONLY: unique symbol = Symbol("muon.broker.looks");
-
 /** A queue, as the driver of external topics lists it. */
 export interface ExternalQueueState extends QueueState {
   /**
@@ -60,41 +48,20 @@ export interface Routes {
   warnOfLeftEvents(process: { readonly log: Logger; readonly files: Platform["files"] }): Promise<void>;
 }
 
-/** A marker that tells a driver that all its topics are external. All drivers of one process get the same object. */
-export type ExternalMarker = Readonly<Record<never, never>>;
-
-/**
- * Returns only the {@link ExternalMarker} of a plugin's options, as an object that the plugin spreads into the options
- * of its driver.
- */
-export function pickExternalMarker(options: object): object {
-  return { [EXTERNAL_MARKER_KEY]: externalMarkerOf(options) };
-}
-
-/** Returns the {@link ExternalMarker} in the options of a driver; `undefined` for the process's own broker. */
-export function externalMarkerOf(options: object): ExternalMarker | undefined {
-  return (options as { readonly [EXTERNAL_MARKER_KEY]?: ExternalMarker })[EXTERNAL_MARKER_KEY];
-}
-
-/** Whether the options of `read` contain {@link INSPECT_ONLY}, which marks a read that only inspects the topic. */
-export function isInspectOnly(options: object): boolean {
-  return INSPECT_ONLY in options;
-}
-
 /** Returns the broker of a topic if the topic is external. */
 export function externalBrokerOf(broker: Broker | undefined, topic: string): Broker | undefined {
-  return routesOf(broker)?.find(topic);
+  return broker?.externalRoutes?.find(topic);
 }
 
 /** Returns the broker that carries a topic. Check abilities on the returned broker, because they differ between brokers. */
 export function brokerOf(broker: Broker, topic: string): Broker {
-  const routes = routesOf(broker);
+  const routes = broker.externalRoutes;
   return routes === undefined ? broker : routes.find(topic) ?? routes.own;
 }
 
 /** Returns all brokers of a process, its own first. */
 export function allBrokersOf(broker: Broker): readonly Broker[] {
-  const routes = routesOf(broker);
+  const routes = broker.externalRoutes;
   return routes === undefined ? [broker] : [routes.own, ...routes.external];
 }
 
@@ -113,10 +80,5 @@ export function deadLettersOfBrokers(
   broker: Broker,
   selectedBrokers: readonly Broker[],
 ): DeadLetters | undefined {
-  return routesOf(broker)?.lettersOf(selectedBrokers) ?? selectedBrokers[0]?.deadLetters;
-}
-
-/** Returns the routes of a process's broker; `undefined` if the process has no external topic. */
-export function routesOf(broker: Broker | undefined): Routes | undefined {
-  return (broker as { readonly [ROUTES]?: Routes } | undefined)?.[ROUTES];
+  return broker.externalRoutes?.lettersOf(selectedBrokers) ?? selectedBrokers[0]?.deadLetters;
 }

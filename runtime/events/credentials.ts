@@ -39,7 +39,10 @@ export const CARRIED_ACCOUNT: ValueKey<{ readonly account: string; readonly forw
     undefined,
   );
 
-/** The key of an internal option of `publish`, which only muon's own code sets. Its value is a {@link Vouched}. */
+/**
+ * The key of an internal option of `publish`, whose value is a {@link Vouched}. It is a symbol, so that options that come
+ * from JSON cannot claim an account.
+ */
 export const VOUCHED: unique symbol = Symbol("vouched");
 
 /**

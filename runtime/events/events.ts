@@ -16,7 +16,6 @@ export {
 export { withoutPostponing } from "./internal/postponing.ts";
 export { Publisher } from "./internal/publisher.ts";
 export {
-  ADDITIONAL_QUEUE_METHODS,
   combineHandlers,
   deliveryOptionsOf,
   groupMethodsByQueue,

@@ -7,7 +7,7 @@
 import type { Broker } from "../broker/broker.ts";
 import noBroker from "../broker/no_broker.ts";
 import type { TopicRouteOptions } from "../events/external/routed_broker.ts";
-import { allBrokersOf, EXTERNAL_MARKER_KEY, type ExternalMarker } from "../broker/routes.ts";
+import { allBrokersOf } from "../broker/routes.ts";
 import { BalancedAddresses, Compatibility } from "../client/client.ts";
 import type { Codec } from "../codec/codec.ts";
 import { createCodecs } from "../codec/default_codecs.ts";
@@ -204,14 +204,14 @@ async function withExternalTopics(
   if (Object.keys(urls).length === 0) return ownBroker;
   const { system: { clock, platform }, builtIn, origins = new Origins() } = context;
   const { routeTopics } = await importApart(() => import("../events/external/routed_broker.ts"), clock);
-  const externalMarker: ExternalMarker = {};
+  const external = new Map<string, unknown>();
   // Connect in the mesh's async context, because a connection outlives the call that first needs it.
   const runInMeshContext = captureContext(platform);
   const connect: TopicRouteOptions["connect"] = ({ name, address }, signal) =>
     runInMeshContext(async () => {
       const plugin = await loadPlugin(builtIn.plugins.broker[name]!);
-      const settings = { address, [EXTERNAL_MARKER_KEY]: externalMarker };
-      return await factory.open({ plugin, settings } as ConfiguredPlugin<"broker">, { chosen: true, signal });
+      const configured = { plugin, settings: { address } } as ConfiguredPlugin<"broker">;
+      return await factory.open(configured, { chosen: true, signal, external });
     });
   const loadClient: TopicRouteOptions["loadClient"] = ({ name, address }) =>
     importApart(async () => await builtIn.clientLoaders?.[name]?.({ address, platform }), clock);

@@ -65,6 +65,7 @@ export type PartContext =
       | "service"
       | "connectionTimes"
       | "acceptDataLoss"
+      | "external"
     >
   >
   & {

@@ -20,7 +20,12 @@ import type { Registry } from "../registry/registry.ts";
 import { type Logger, loggerFor, type LogLine } from "../base/log/log.ts";
 import { redactAddress } from "../base/log/redact.ts";
 import type { System } from "../base/system/platform.ts";
-import { checkNamespaceOf, type CreatedPlugin, instantiatePlugin } from "./create_plugin.ts";
+import {
+  checkNamespaceOf,
+  type CreatedPlugin,
+  instantiatePlugin,
+  type PartContext,
+} from "./create_plugin.ts";
 import { ErrorReports } from "../base/log/error_reports.ts";
 import type { WithScope } from "../base/system/scopes.ts";
 
@@ -113,7 +118,7 @@ export class ComponentFactory {
   /** Creates the implementation of a plugin, which the caller must close. `signal` aborts the wait. */
   open<K extends PluginKind>(
     plugin: ConfiguredPlugin<K>,
-    openOptions: { readonly chosen: boolean; readonly signal: AbortSignal | undefined },
+    openOptions: Pick<PartContext, "chosen" | "signal" | "external">,
   ): Promise<CreatedPlugin<K>> {
     const { system, service, advertised } = this.#context;
     return instantiatePlugin(plugin, {

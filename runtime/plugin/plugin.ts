@@ -6,7 +6,7 @@
 
 import { withoutSlashBeforeDrive } from "../base/system/file_path.ts";
 import type { ConnectionTimes } from "../base/http/connection_times.ts";
-import type { Broker, BrokerAbilities } from "../broker/broker.ts";
+import type { Broker, BrokerAbilities, ExternalState } from "../broker/broker.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { Caller } from "../base/model/context.ts";
 import { textOf } from "../base/model/errors.ts";
@@ -103,6 +103,8 @@ export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKi
   readonly codecs: readonly Codec[];
   /** Whether the user chose this plugin. It is `false` if muon uses the plugin as a default. */
   readonly chosen: boolean;
+  /** @internal Set for a broker whose topics are all external. @default {it is the process's own broker} */
+  readonly external?: ExternalState | undefined;
 }
 
 /** The definition of a plugin, which its author passes to `definePlugin`. */

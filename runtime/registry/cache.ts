@@ -12,14 +12,7 @@ import { RecordWatch } from "../base/model/record/record_watch.ts";
 import type { ServiceRecord } from "../base/model/record/record.ts";
 import { checkOptionNames } from "../base/util/unknown_options.ts";
 import { RecordHub } from "./internal/hub.ts";
-import {
-  type ExpiredRecords,
-  type Registry,
-  type RegistryEvent,
-  WAITS_FOR_MISSING,
-  waitsForMissing,
-  type WatchOptions,
-} from "./registry.ts";
+import type { ExpiredRecords, Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 
 /** Options of {@link createCachedRegistry}. */
 export interface CachedRegistryOptions {
@@ -98,8 +91,8 @@ class Cache implements CachedRegistry {
     return this.#watch?.away ?? 0;
   }
 
-  get [WAITS_FOR_MISSING](): boolean {
-    return waitsForMissing(this.#options.registry);
+  get waitsForMissing(): boolean {
+    return this.#options.registry.waitsForMissing === true;
   }
 
   whyMissing(service: string): string | undefined {

@@ -65,6 +65,10 @@ export interface Registry extends AsyncDisposable {
    * continue meanwhile needs this.
    */
   readonly away?: number;
+  /** @internal Whether its lookups have their answer, and only wait for a missing service to appear. @default {false} */
+  readonly waitsForMissing?: boolean;
+  /** @internal The connection of the `muon` registry to `muon os`. @default {it is another registry} */
+  readonly osChannel?: Channel;
   /**
    * The expired records of a service at the last read, for messages; `undefined`: none. A registry that cannot see
    * expired records leaves this out.
@@ -107,12 +111,17 @@ export interface Registry extends AsyncDisposable {
   watch(options?: WatchOptions): AsyncIterable<RegistryEvent>;
 }
 
-/** Key of a property that is `true` while a registry's lookups have their answer, and only wait for a missing service to appear. */
-export const WAITS_FOR_MISSING: unique symbol = Symbol("muon.waitsForMissing");
-
-/** Reads {@link WAITS_FOR_MISSING}, which only muon's own registries have. */
-export function waitsForMissing(registry: Registry): boolean {
-  return (registry as { readonly [WAITS_FOR_MISSING]?: boolean })[WAITS_FOR_MISSING] === true;
+/**
+ * @internal Sends requests to the servers of a `muon` registry, and provides the login token for them. A service on the
+ * edge may have no other way to reach `muon os`.
+ */
+export interface Channel {
+  /** Sends a request to the first server that accepts a connection. */
+  send(path: string, init: RequestInit): Promise<Response>;
+  /** Returns the login token; `undefined` if there is no login. */
+  token(): Promise<string | undefined>;
+  /** Reports that the token was refused. */
+  refused(): void;
 }
 
 /**

@@ -13,7 +13,7 @@ import { type Logger, SILENT } from "../base/log/log.ts";
 import type { Platform, RunInContext, System } from "../base/system/platform.ts";
 import { below } from "../base/system/random.ts";
 import { BROKER_SERVICE } from "../base/model/record/record.ts";
-import { type Registry, waitsForMissing } from "../registry/registry.ts";
+import type { Registry } from "../registry/registry.ts";
 import { checkOptionNames } from "../base/util/unknown_options.ts";
 import { ejectionOf, type EjectionPolicy } from "./ejection.ts";
 import {
@@ -184,7 +184,7 @@ class RegistrySelector implements Selector {
   }
 
   awaitsMissing(service: string): boolean {
-    return waitsForMissing(this.#options.registry) && this.candidates(service).length === 0;
+    return this.#options.registry.waitsForMissing === true && this.candidates(service).length === 0;
   }
 
   pick(call: PickContext): Picked {

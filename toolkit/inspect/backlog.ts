@@ -10,7 +10,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { lacksEndpoint } from "../../os/shared/registered_nodes.ts";
 import type { NodeReadFailure } from "../../os/shared/recordings.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
-import { allBrokersOf, brokerOf, brokersForTopic, routesOf } from "../../runtime/broker/routes.ts";
+import { allBrokersOf, brokerOf, brokersForTopic } from "../../runtime/broker/routes.ts";
 import {
   type LaneState,
   type ListedQueue,
@@ -78,7 +78,7 @@ export async function readBacklog(
     can.durable && queues !== undefined
   );
   const countOnBroker = async (candidate: Broker) => {
-    const routes = routesOf(broker);
+    const routes = broker.externalRoutes;
     const [queues = [], scheduled = [], stranded] = await Promise.all([
       durableBrokers.includes(candidate) ? candidate.queues!() : undefined,
       candidate.scheduled?.(),

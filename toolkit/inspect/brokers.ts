@@ -5,7 +5,6 @@
  */
 
 import type { Broker } from "../../runtime/broker/broker.ts";
-import { routesOf } from "../../runtime/broker/routes.ts";
 import { normalizedServerName } from "../../runtime/events/operator.ts";
 import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
@@ -42,7 +41,7 @@ export async function queryBrokers<T>(
   brokers: readonly Broker[],
   { queryBroker, signal, timeout }: BrokerQueryOptions<T>,
 ): Promise<{ readonly results: readonly T[]; readonly unreadBrokers: readonly UnreadBroker[] }> {
-  const isOnlyBroker = routesOf(await line.broker()) === undefined;
+  const isOnlyBroker = (await line.broker()).externalRoutes === undefined;
   using deadline = timeout === undefined ? undefined : deadlineIn(line.system.clock, timeout);
   const unreadBrokers: UnreadBroker[] = [];
   const results = await Promise.all(brokers.map(async (broker) => {

@@ -7,7 +7,6 @@
 
 import type { BrokerAbilities, Delivery, DeliveryResult } from "../../../runtime/broker/broker.ts";
 import {
-  ADDITIONAL_QUEUE_METHODS,
   combineHandlers,
   deliveryOptionsOf,
   EVENT_TIMEOUT,
@@ -76,8 +75,7 @@ export function subscriptionsOf(
         stopping: new AbortController().signal,
       };
       const handlers = methods.map((method, index) => {
-        const subscription = { ...method.subscription };
-        if (index > 0) ADDITIONAL_QUEUE_METHODS.add(subscription);
+        const subscription = { ...method.subscription, ...index > 0 && { isAdditional: true } };
         return eventHandler({ ...method, subscription, codecs, host, recorder, stats, interceptors });
       });
       return combineHandlers(handlers, captureContext(dependencies.system.platform));

@@ -10,8 +10,7 @@ import type { CallOptions, Credentials } from "../../../runtime/base/model/call.
 import type { Caller } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
-import { type Channel, channelOf } from "../../../runtime/registry/muon/channel.ts";
-import type { Registry } from "../../../runtime/registry/registry.ts";
+import type { Channel, Registry } from "../../../runtime/registry/registry.ts";
 import type { OsBroker } from "../../bridge/wire.ts";
 import { abortAfter, type Clock } from "../../../runtime/base/system/clock.ts";
 
@@ -57,7 +56,7 @@ export class EdgeOsClient {
   #cachedBroker: { readonly found: OsBroker | MuonError; readonly until: number } | undefined;
 
   constructor({ registry, token: fallbackToken, publishes, clock, advice = "" }: EdgeOsClientOptions) {
-    const channel = this.channel = channelOf(registry);
+    const channel = this.channel = registry?.osChannel;
     this.publishes = publishes;
     this.#clock = clock;
     this.#advice = advice;

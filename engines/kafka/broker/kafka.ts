@@ -8,6 +8,7 @@ import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import {
   type Broker,
   type DeadLetters,
+  type ExternalState,
   type RetryPolicy,
   TOMBSTONE_HEADER,
 } from "../../../runtime/broker/broker.ts";
@@ -20,7 +21,6 @@ import {
 } from "../../../runtime/broker/create_broker.ts";
 import type { InternalJoinOptions, QueueDriver } from "../../../runtime/broker/driver.ts";
 import { createPipelinedPublishers, writeNative } from "../../../runtime/broker/native.ts";
-import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
@@ -98,6 +98,8 @@ export interface KafkaBrokerOptions extends DataLossOptions {
    * @default {10000}
    */
   readonly lease?: number | undefined;
+  /** @internal Set if all topics of this broker are external. @default {they are not} */
+  readonly external?: ExternalState | undefined;
 }
 
 /** A broker that stores events in Kafka. */
@@ -138,12 +140,13 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
       "maxMessage",
       "lease",
       "acceptDataLoss",
+      "external",
     ],
     of: "createKafkaBroker",
     takesMore: true,
   });
   const { tls, system, log = SILENT, retry, maxMessage } = options;
-  const isExternal = externalMarkerOf(options) !== undefined;
+  const isExternal = options.external !== undefined;
   const address = parseKafkaAddress(options.address ?? DEFAULT_ADDRESS, { isExternal });
   const clientId = address.clientId ?? options.clientId ?? "muon";
   const token = createTokenSource(address, options);
@@ -364,7 +367,7 @@ export default definePlugin({
     broker_retention: RETENTION_FLAG,
     broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace(/5s$/, "10s") },
   },
-  create: ({ address, namespace, service, options, system, log, limits, tls, acceptDataLoss }) =>
+  create: ({ address, namespace, service, options, system, log, limits, tls, acceptDataLoss, external }) =>
     createKafkaBroker({
       address,
       tls,
@@ -376,7 +379,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       acceptDataLoss,
-      ...pickExternalMarker(options),
+      external,
     }),
 }) as Plugin<
   "broker",

@@ -11,11 +11,10 @@ import {
   occurrenceOf,
   withOccurrence,
 } from "../../../runtime/broker/rules.ts";
-import type { Broker } from "../../../runtime/broker/broker.ts";
+import type { Broker, ExternalState } from "../../../runtime/broker/broker.ts";
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import type { MemoryDeadLetters } from "../../../runtime/broker/inbox.ts";
 import type { ListenDriver } from "../../../runtime/broker/driver.ts";
-import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
@@ -47,6 +46,8 @@ export interface NatsBrokerOptions {
   readonly log?: Logger;
   /** The policy for queueing and retrying events in this process. @default {DELIVERY_POLICY} */
   readonly policy?: Partial<DeliveryPolicy>;
+  /** @internal Set if all topics of this broker are external. @default {they are not} */
+  readonly external?: ExternalState | undefined;
 }
 
 /** A broker over a NATS server. */
@@ -71,7 +72,7 @@ export interface NatsBroker extends Broker {
  */
 export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
   checkOptionNames(options, {
-    names: ["nats", "namespace", "system", "log", "policy"],
+    names: ["nats", "namespace", "system", "log", "policy", "external"],
     of: "createNatsBroker",
     takesMore: true,
   });
@@ -80,7 +81,7 @@ export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
 
 function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
   const { nats, system: { clock, platform }, log = SILENT } = options;
-  const isExternal = externalMarkerOf(options) !== undefined;
+  const isExternal = options.external !== undefined;
   const prefix = isExternal ? "" : subjectPrefixOf(options.namespace);
   const { connection } = nats;
   const waitForEndOfTick = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
@@ -180,13 +181,13 @@ export default definePlugin({
   kind: "broker",
   name: "nats",
   namespaces: true,
-  create: async ({ address, namespace, system, log, tls, options }) =>
+  create: async ({ address, namespace, system, log, tls, external }) =>
     createNatsBroker({
       nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
       namespace,
       system,
       log,
-      ...pickExternalMarker(options),
+      external,
     }),
 }) as Plugin<"broker", Record<never, never>>;
 

@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connect, createService } from "../../../mod.ts";
-import { INSPECT_ONLY } from "../../../runtime/broker/routes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { runMuon } from "../../../tests/support/command.ts";
 import { shopOptions, unusedName } from "../../../tests/support/company.ts";
@@ -22,7 +21,7 @@ describe("other teams on NATS", { skip }, () => {
     assert.equal(await runMuon("events price.get", { code: own }), "No stored event matches.\n");
     await using mesh = await connect(own);
     assert.deepEqual(await Array.fromAsync(mesh.read("price.get")), []);
-    const events = mesh.read("price.get", { from: "new", follow: true, [INSPECT_ONLY]: true })
+    const events = mesh.read("price.get", { from: "new", follow: true, inspectOnly: true })
       [Symbol.asyncIterator]();
     const first = events.next();
     await Array.fromAsync(mesh.read("price.get"));

@@ -5,7 +5,7 @@
  */
 
 import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
-import type { Broker, DeadLetters, RetryPolicy } from "../../../runtime/broker/broker.ts";
+import type { Broker, DeadLetters, ExternalState, RetryPolicy } from "../../../runtime/broker/broker.ts";
 import { checkLease, createBroker, LEASE_FLAG } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import {
@@ -15,7 +15,6 @@ import {
   MESSAGE_FORMAT_PATTERN,
   type MessageFormat,
 } from "../../../runtime/broker/native.ts";
-import { type ExternalMarker, externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { TEXT_VALUE } from "../../../runtime/base/system/server_address.ts";
 import { LIMITS } from "../../../runtime/base/model/policy.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
@@ -76,6 +75,8 @@ export interface RabbitMqBrokerOptions {
   readonly maxMessage?: number;
   /** How long events stay reserved for a process that has stopped responding, in ms. @default {two heartbeats: 10_000} */
   readonly lease?: number | undefined;
+  /** @internal Set if all topics of this broker are external. @default {they are not} */
+  readonly external?: ExternalState | undefined;
 }
 
 /** A broker that stores events in RabbitMQ. */
@@ -98,7 +99,7 @@ export interface RabbitMqBroker extends Broker {
  */
 export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Promise<RabbitMqBroker> {
   checkOptionNames(options, {
-    names: ["address", "namespace", "tls", "system", "log", "retry", "maxMessage", "lease"],
+    names: ["address", "namespace", "tls", "system", "log", "retry", "maxMessage", "lease", "external"],
     of: "createRabbitMqBroker",
     takesMore: true,
   });
@@ -112,13 +113,13 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   const [exchange, queue, bind, format = "native"] = ["exchange", "queue", "bind", "format"].map((name) =>
     address.options.get(name)
   );
-  const externalMarker = externalMarkerOf(options);
-  if (externalMarker !== undefined && exchange === undefined) {
+  const { external } = options;
+  if (external !== undefined && exchange === undefined) {
     throw new TypeError(
       "The URL of an external topic on RabbitMQ must name its exchange: add ?exchange=NAME",
     );
   }
-  const names = new RabbitNames({ namespace, exchange, queue, isExternal: externalMarker !== undefined });
+  const names = new RabbitNames({ namespace, exchange, queue, isExternal: external !== undefined });
   const publishingConnection = await connectRabbitMq({ address, clock, log, tls, heartbeatTimeout: lease });
   const defaultExchangeSender = new ExchangeSender(publishingConnection, { exchange: "", clock });
   const rabbit = publishingConnection.createSecondConnection();
@@ -129,16 +130,16 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     writer: new QueueWriter({ rabbit, direct: defaultExchangeSender, clock }),
     management: managementApi,
     maxMessage: maxMessage ?? LIMITS.maxMessage,
-    envelope: externalMarker === undefined ? envelopeRuleOf(address.options) : "external",
+    envelope: external === undefined ? envelopeRuleOf(address.options) : "external",
     rejects: address.options.get("dead_letters") === "reject",
-    leavesBindings: bind === undefined && externalMarker !== undefined ? undefined : bind === "false",
+    leavesBindings: bind === undefined && external !== undefined ? undefined : bind === "false",
     names,
     clock,
     entropy,
     platform,
     log,
   };
-  const dispatchers = dispatchersOf(externalMarker, `${address.text}/${address.path.replace(/^\/$/, "")}`);
+  const dispatchers = dispatchersOf(external, `${address.text}/${address.path.replace(/^\/$/, "")}`);
   const driver: QueueDriver = {
     ...createRabbitDriver(context, { lease, format: format as MessageFormat, dispatchers }),
     namespace,
@@ -153,20 +154,17 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as RabbitMqBroker;
 }
 
-/**
- * The dispatchers of a process's external topics, by virtual host. They are shared because one queue may be bound to
- * the exchanges of several external topics.
- */
-const EXTERNAL_DISPATCHERS = new WeakMap<ExternalMarker, Map<string, DispatchersByQueue>>();
-
 /** The dispatcher of each queue, by the server's name of the queue. */
 type DispatchersByQueue = Map<string, QueueDispatcher>;
 
-function dispatchersOf(external: ExternalMarker | undefined, vhost: string): DispatchersByQueue {
-  if (external === undefined) return new Map();
-  const byHost = EXTERNAL_DISPATCHERS.get(external) ?? new Map<string, DispatchersByQueue>();
-  const dispatchers = byHost.get(vhost) ?? new Map();
-  EXTERNAL_DISPATCHERS.set(external, byHost.set(vhost, dispatchers));
+/**
+ * Returns the dispatchers of a broker. The external brokers of a process share those of a virtual host, because one queue
+ * may be bound to the exchanges of several external topics.
+ */
+function dispatchersOf(external: ExternalState | undefined, vhost: string): DispatchersByQueue {
+  const name = `rabbitmq ${vhost}`;
+  const dispatchers = external?.get(name) as DispatchersByQueue | undefined ?? new Map();
+  external?.set(name, dispatchers);
   return dispatchers;
 }
 
@@ -269,7 +267,7 @@ export default definePlugin({
   name: "rabbitmq",
   namespaces: true,
   flags: { broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace("Default: 5s", "Default: 10s") } },
-  create: ({ address, namespace, options, system, log, limits, tls }) =>
+  create: ({ address, namespace, options, system, log, limits, tls, external }) =>
     createRabbitMqBroker({
       address,
       tls,
@@ -278,6 +276,6 @@ export default definePlugin({
       log,
       maxMessage: limits.maxMessage,
       lease: options.broker_lease,
-      ...pickExternalMarker(options),
+      external,
     }),
 }) as Plugin<"broker", { readonly broker_lease: { readonly type: "period"; readonly help: string } }>;

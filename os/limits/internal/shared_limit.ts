@@ -47,11 +47,16 @@ export const LIMIT_ERROR_ID = "muon.limit";
 /** How long an event waits while the store fails, in ms: as long as the outage has lasted, within these bounds. */
 const OUTAGE_RETRY_DELAY = { least: 1_000, most: 30_000 } as const;
 
-/**
- * Maps each postponement that a limit has returned to the time at which the event is due. An outer limit uses it to
- * tell these from a handler's own postponement, after which the time slot counts as used.
- */
-const dueTimesOfPostponements = new WeakMap<object, number>();
+/** The result with which a limit postpones an event. */
+interface LimitPostponement {
+  readonly retry: number;
+  readonly counted: false;
+  /**
+   * When the event is due. By this field, an outer limit tells the result from a handler's own postponement, after which
+   * the time slot counts as used.
+   */
+  readonly dueAtLimit: number;
+}
 
 /** Creates the interceptor that enforces a limit across all nodes that share a store. */
 export function sharedLimit({ by, name, numbers }: SharedLimitOptions): Interceptor {
@@ -150,12 +155,18 @@ async function handleEvent(limitedCall: LimitedCall, entry: WaitEntry, next: Han
     },
   );
   if (redeliverAt !== undefined) {
-    const postponement = { retry: Math.ceil(redeliverAt - clock.wall()), counted: false };
-    dueTimesOfPostponements.set(postponement, dueAt === Infinity ? redeliverAt : dueAt!);
-    return postponement;
+    const retry = Math.ceil(redeliverAt - clock.wall());
+    return {
+      retry,
+      counted: false,
+      dueAtLimit: dueAt === Infinity ? redeliverAt : dueAt!,
+    } satisfies LimitPostponement;
   }
   const result = await runAdmitted(limitedCall, next);
-  const [{ pace }, innerLimitDueAt] = [limits, dueTimesOfPostponements.get(result as object)];
+  const [{ pace }, innerLimitDueAt] = [
+    limits,
+    (result as Partial<LimitPostponement> | undefined)?.dueAtLimit,
+  ];
   if (pace !== undefined && innerLimitDueAt !== undefined) {
     await limiterStore.change(name, (limiter, _, bookings) => {
       freeUnusedTimeSlot(limiter, pace);

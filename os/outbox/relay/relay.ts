@@ -4,7 +4,6 @@
  * @module
  */
 
-import { routesOf } from "../../../runtime/broker/routes.ts";
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
 import {
@@ -91,7 +90,7 @@ export class Relay implements AsyncDisposable {
     this.#leases = new LaneLeases(store, clock);
     this.#stallDetector = new StallDetector(clock);
     const dependencies = { codecs, context, stall: this.#stallDetector };
-    const routes = routesOf(meshInternalsOf(context).broker);
+    const routes = meshInternalsOf(context).broker?.externalRoutes;
     this.#publisher = new PagePublisher(dependencies);
     this.#brokerPublishers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
     this.#cleanUp = new OutboxCleanUp(store, {

@@ -58,6 +58,8 @@ export interface SubscriptionDefinition extends RecordOptions {
   readonly from?: ReadFrom | undefined;
   /** Interceptors for the handler, outermost first. The interceptors of the service do not run for events. */
   readonly interceptors?: readonly Interceptor[];
+  /** @internal Whether an earlier subscription of the same service has the same queue. @default {false} */
+  readonly isAdditional?: boolean;
 }
 
 /**

@@ -32,6 +32,11 @@ export interface ReadOptions {
   readonly follow?: boolean;
   /** Ends the iteration, without an error. */
   readonly signal?: AbortSignal;
+  /**
+   * @internal Whether a person only inspects the topic. The read then creates nothing on the server, and does not fail on
+   * an unreadable body. @default {false}
+   */
+  readonly inspectOnly?: boolean;
 }
 
 /** An event that a broker has stored. */

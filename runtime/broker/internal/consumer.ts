@@ -59,7 +59,6 @@ import {
   type InternalMember,
   type InternalReserved,
   type Member,
-  MESSAGES_AWAITING_FORWARD,
   type Reserved,
 } from "./member.ts";
 import { Pacer } from "./pacer.ts";
@@ -144,6 +143,8 @@ interface HeldMessage {
   hasRetrySlot?: boolean;
   /** The message's node in the linked list of held messages. */
   link?: ListNode<HeldMessage>;
+  /** See {@link Delivery.setAwaitsForward}. */
+  awaitsForward?: boolean;
 }
 
 /**
@@ -393,9 +394,9 @@ export class Consumer implements Subscription {
     if (held.state !== "running") return;
     let verdict: ReturnType<typeof verdictOf> | { readonly failure: string };
     try {
-      verdict = verdictOf(
-        await handle({ topic, message, attempt, signal: this.#cancelHandlersController.signal }),
-      );
+      const { signal } = this.#cancelHandlersController;
+      const setAwaitsForward = (awaits: boolean): void => void (held.awaitsForward = awaits);
+      verdict = verdictOf(await handle({ topic, message, attempt, signal, setAwaitsForward }));
     } catch (error) {
       verdict = { failure: isError(error) ? messageOf(error) : MuonError.from(error).detail };
     }
@@ -447,7 +448,7 @@ export class Consumer implements Subscription {
   }
 
   #releaseMessage(held: HeldMessage): Promise<void> {
-    const hasBegun = held.state === "running" && !MESSAGES_AWAITING_FORWARD.has(held.reserved.message);
+    const hasBegun = held.state === "running" && !held.awaitsForward;
     return this.#reportAndRemove(held, "returning", () => held.reserved.release({ begun: hasBegun }));
   }
 

@@ -48,7 +48,10 @@ export function uniqueIdOf(
   return toHex(hash.subarray(0, UNIQUE_ID_BYTES));
 }
 
-/** For each dead letter that this process has read, a key that is unique within the dead letter's store. */
+/**
+ * For each dead letter that this process has read, a key that is unique within the dead letter's store. It is no field,
+ * because a plugin's store may have created the dead letter, and gets it back.
+ */
 export const LETTER_KEYS: WeakMap<DeadLetter, string> = new WeakMap();
 
 /** Returns a time before which a message cannot have been handled, in ms since the epoch; `undefined` if unknown. */

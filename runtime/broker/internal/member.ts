@@ -156,9 +156,3 @@ export interface InternalMember<R extends Reserved = Reserved> extends Member<R>
   /** Limits the retries that `take` returns. @default {the server chooses the next event} */
   readonly retryShare?: RetryShare;
 }
-
-/**
- * Messages whose handler is only waiting for the service that it forwards them to. If such a handler is interrupted,
- * the delivery does not count as an attempt.
- */
-export const MESSAGES_AWAITING_FORWARD: WeakSet<Message> = new WeakSet();

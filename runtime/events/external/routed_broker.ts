@@ -7,7 +7,7 @@
 import type { Clock } from "../../base/system/clock.ts";
 import { BROKER_ABILITIES } from "../../broker/rules.ts";
 import type { Broker } from "../../broker/broker.ts";
-import { ROUTES, type Routes } from "../../broker/routes.ts";
+import type { Routes } from "../../broker/routes.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";
 import { type ConnectedBroker, ExternalBroker } from "./external_broker.ts";
 import { CombinedDeadLetters } from "./combined_dead_letters.ts";
@@ -88,7 +88,7 @@ export function routeTopics(
   };
   return {
     ...defaultBroker,
-    ...{ [ROUTES]: routes },
+    externalRoutes: routes,
     deadLetters: routes.lettersOf(allBrokers),
     publish: (topic, message, options) => brokerOf(topic).publish(topic, message, options),
     async subscribe(topic, handle, options) {

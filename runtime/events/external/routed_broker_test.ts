@@ -2,7 +2,6 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { routesOf } from "../../broker/routes.ts";
 import { QueueOperator } from "../queue_operator.ts";
 import { routeTopics } from "./routed_broker.ts";
 
@@ -33,7 +32,7 @@ test("on the server of the external topics, only the own broker's other queues c
       server("rabbitmq", address, { queues }),
       server("rabbitmq", "mq:5672", { queues: current }),
     );
-    return (await routesOf(broker).findLeftEvents()).queues;
+    return (await broker.externalRoutes.findLeftEvents()).queues;
   };
   assert.deepEqual(await leftAt("mq:5672/?exchange=muon"), old);
   assert.deepEqual(await leftAt("mq:5672/shop?exchange=muon"), [...current, ...old]);
@@ -47,7 +46,7 @@ test("a queue that a driver marks as the own broker's counts only as left, and o
       server("rabbitmq", address, { queues }),
       server("rabbitmq", "mq:5672", { queues: [{ ...old, hasDefaultName: true }, current] }),
     );
-    return [await broker.queues(), (await routesOf(broker).findLeftEvents()).queues];
+    return [await broker.queues(), (await broker.externalRoutes.findLeftEvents()).queues];
   };
   assert.deepEqual(await listedAt("mq:5672", [old, current]), [[current], [old]]);
   assert.deepEqual(await listedAt("other:5672", []), [[old, current], []]);

@@ -30,9 +30,6 @@ type MethodResults = readonly PromiseSettledResult<DeliveryResult>[];
 /** The maximum number of unfinished events for which a process remembers which methods have already completed. */
 const MAX_REMEMBERED_EVENTS = 10_000;
 
-/** The subscriptions that have the same queue as an earlier subscription of the same service. */
-export const ADDITIONAL_QUEUE_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
-
 /**
  * Returns a handler that runs several handlers concurrently, each with its own context. If any handler fails, the
  * delivery fails. A redelivery to this process skips the handlers that have already completed. In another process, all

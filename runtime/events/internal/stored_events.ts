@@ -7,7 +7,7 @@
 import { brokersInsteadOf, uniqueIdOf } from "../../broker/rules.ts";
 import { type Broker, type Message, type StoredMessage, TOMBSTONE_HEADER } from "../../broker/broker.ts";
 import { noBrokerError } from "../../broker/no_broker.ts";
-import { brokerOf, isInspectOnly } from "../../broker/routes.ts";
+import { brokerOf } from "../../broker/routes.ts";
 import type { Codecs } from "../../codec/codecs.ts";
 import type { Topic } from "../../base/model/context.ts";
 import { checkTopicName, deliveryProblem } from "../../base/model/definition.ts";
@@ -49,10 +49,13 @@ export function readEvents(
   rawOptions: ReadOptions & RecordOptions,
   dependencies: Pick<ReadContext, "broker" | "codecs">,
 ): AsyncIterable<StoredEvent<never>> {
-  checkOptionNames(rawOptions, {
-    names: ["from", "until", "follow", "signal", "tombstones", "raw"],
-    of: "read",
-  });
+  // Only muon's tools pass `inspectOnly`, so the error for an unknown option does not offer it.
+  if (!rawOptions.inspectOnly) {
+    checkOptionNames(rawOptions as Omit<typeof rawOptions, "inspectOnly">, {
+      names: ["from", "until", "follow", "signal", "tombstones", "raw"],
+      of: "read",
+    });
+  }
   const options = withoutNull(rawOptions);
   const name = typeof topic === "string" ? topic : topic?.name;
   checkTopicName(name);
@@ -81,7 +84,7 @@ export function readEvents(
     name,
     schema,
     options: { until, tombstones, raw },
-    isInspection: isInspectOnly(options),
+    isInspection: options.inspectOnly === true,
   });
 }
 

@@ -17,7 +17,7 @@ import { toHex } from "../../base/util/bytes.ts";
 import { counter, gauge } from "../../base/util/metrics_text.ts";
 import { RecordHub } from "../internal/hub.ts";
 import { byNode, checkDeregistration, checkRegistration, keyOf } from "../internal/registration.ts";
-import { type Registry, type RegistryEvent, WAITS_FOR_MISSING, type WatchOptions } from "../registry.ts";
+import type { Registry, RegistryEvent, WatchOptions } from "../registry.ts";
 import { MissingServiceExplainer } from "./missing_services.ts";
 import { Catalogue } from "./catalogue.ts";
 import { encodeMemberMeta, revisionOf } from "./record_messages.ts";
@@ -164,7 +164,7 @@ export class RingRegistry implements GossipRegistry {
     return this.#seeds.outage?.ms ?? 0;
   }
 
-  get [WAITS_FOR_MISSING](): boolean {
+  get waitsForMissing(): boolean {
     return this.#isAwaitingRing;
   }
 

@@ -13,7 +13,6 @@ import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { createPolledRegistry, type PolledBackend } from "../internal/polled.ts";
 import type { Registry } from "../registry.ts";
-import { CHANNEL } from "./channel.ts";
 import { DiscoveryServers, type ServerOptions } from "./servers.ts";
 import { DISCOVERY_SERVICE, MAX_SNAPSHOT_SERVICES, type Snapshot, type SnapshotRequest } from "./snapshot.ts";
 
@@ -47,7 +46,7 @@ export function createMuonRegistry(options: MuonRegistryOptions): Registry {
     poll,
     log,
   });
-  return Object.assign(registry, { [CHANNEL]: servers });
+  return Object.assign(registry, { osChannel: servers });
 }
 
 class DiscoveryBackend implements PolledBackend {

@@ -16,7 +16,7 @@ import { untilAborted } from "../../base/util/async.ts";
 import { readBody } from "../../base/http/body.ts";
 import { text, toBase64, utf8 } from "../../base/util/bytes.ts";
 import { Ending } from "../internal/ending.ts";
-import type { Channel } from "./channel.ts";
+import type { Channel } from "../registry.ts";
 import { DISCOVERY_SERVICE } from "./snapshot.ts";
 
 /** How long one server has to respond, in ms. */

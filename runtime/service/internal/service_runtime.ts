@@ -5,7 +5,6 @@
  * @module
  */
 
-import { routesOf } from "../../broker/routes.ts";
 import { namedNamespace, realmsOf } from "../../base/model/peer_namespace.ts";
 import { uuid } from "../../base/system/entropy.ts";
 import type { ModuleLoading } from "../../base/system/platform.ts";
@@ -245,7 +244,7 @@ export class ServiceRuntime implements ServiceParts {
         this.how.handled.map(({ definition }) => definition),
       );
     }
-    const routes = routesOf(this.components.broker);
+    const routes = this.components.broker.externalRoutes;
     // The broker of an external topic connects only after the port has opened. A missing package must fail before.
     const topics = this.how.handled.flatMap(({ definition }) =>
       definition.subscriptions.map(({ topic }) => topic)

@@ -14,7 +14,6 @@ import { type ListedQueue, sumOfQueues } from "../../base/model/event.ts";
 import type { Timer } from "../../base/system/clock.ts";
 import { redactCredentials } from "../../base/log/redact.ts";
 import {
-  ADDITIONAL_QUEUE_METHODS,
   combineHandlers,
   deliveryOptionsOf,
   eventHandler,
@@ -182,8 +181,7 @@ export class Subscriptions {
           ? (): Promise<boolean> => Promise.resolve(true)
           : otherVersionsOf(definition, { registry, clock: system.clock, handled });
         const handlers = methods.map((method, index) => {
-          const subscription = { ...method.subscription };
-          if (index > 0) ADDITIONAL_QUEUE_METHODS.add(subscription);
+          const subscription = { ...method.subscription, ...index > 0 && { isAdditional: true } };
           const interceptors = options.interceptors ?? [];
           const handler = eventHandler({
             ...method,

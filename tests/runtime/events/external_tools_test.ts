@@ -7,7 +7,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect, createService, SILENT } from "../../../mod.ts";
-import { routesOf } from "../../../runtime/broker/routes.ts";
 import { ExternalBroker } from "../../../runtime/events/external/external_broker.ts";
 import { system } from "../../../preset.ts";
 import { lineLogger } from "../../../runtime/base/log/log.ts";
@@ -126,7 +125,7 @@ test("the start, the list and the doctor name the events that a topic has left o
 test("the search for such events creates no file of the own broker", async () => {
   await using world = await setUp();
   await using mesh = await connect({ ...world.own, externalTopics: { bell: "nats://company.invalid" } });
-  await routesOf(mesh.broker).warnOfLeftEvents({ log: SILENT, files: (await system()).platform.files });
+  await mesh.broker.externalRoutes.warnOfLeftEvents({ log: SILENT, files: (await system()).platform.files });
   assert.equal(existsSync(world.own.brokerAddress), false);
 });
 

@@ -4,7 +4,6 @@
  * @module
  */
 
-import { INSPECT_ONLY } from "../../../runtime/broker/routes.ts";
 import { parseValue } from "../../../runtime/config/values.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ReadOptions } from "../../../runtime/base/model/event.ts";
@@ -15,8 +14,6 @@ import { dateOf } from "../../../runtime/base/schema/json_input.ts";
 import { CommandError, type Io, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
-
-const INSPECTION_OPTIONS = { [INSPECT_ONLY]: true };
 
 /** Prints the events of the topics that the command line names. */
 export async function printEvents(
@@ -56,7 +53,7 @@ export async function printEvents(
   const configuredHistory = mesh.use(eventHistory);
   const readTopic =
     ((topic: string, options: ReadOptions) =>
-      mesh.read(topic, { ...options, ...INSPECTION_OPTIONS })) as typeof mesh.read;
+      mesh.read(topic, { ...options, inspectOnly: true })) as typeof mesh.read;
   const inspectionHistory = configuredHistory instanceof BrokerHistory
     ? new BrokerHistory({ publish: mesh.publish.bind(mesh), read: readTopic }, commandLine.system.clock)
     : configuredHistory;

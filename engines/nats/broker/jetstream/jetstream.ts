@@ -8,6 +8,7 @@ import { BROKER_ABILITIES } from "../../../../runtime/broker/rules.ts";
 import {
   type Broker,
   type DeadLetters,
+  type ExternalState,
   type Message,
   type ReadFrom,
   RefusedMessage,
@@ -23,7 +24,6 @@ import {
   RETENTION_FLAG,
 } from "../../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../../runtime/broker/driver.ts";
-import { externalMarkerOf, isInspectOnly, pickExternalMarker } from "../../../../runtime/broker/routes.ts";
 import { DataLossCheck, type DataLossOptions } from "../../../shared/data_loss.ts";
 import { timeToSend } from "../../../../runtime/base/system/silence.ts";
 import { isPattern } from "../../../../runtime/base/model/definition.ts";
@@ -97,6 +97,8 @@ export interface JetStreamBrokerOptions extends DataLossOptions {
   readonly lease?: number | undefined;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
   readonly retry?: Partial<RetryPolicy>;
+  /** @internal Set if all topics of this broker are external. @default {they are not} */
+  readonly external?: ExternalState | undefined;
 }
 
 /** A broker whose server stores the events. */
@@ -139,12 +141,13 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
       "lease",
       "retry",
       "acceptDataLoss",
+      "external",
     ],
     of: "createJetStreamBroker",
     takesMore: true,
   });
   try {
-    const isExternal = externalMarkerOf(options) !== undefined;
+    const isExternal = options.external !== undefined;
     const jetstream = await openJetStream(options.nats, options.namespace, { isExternal });
     await checkStreamFormat(jetstream, options.nats);
     const driver = createJetStreamDriver(jetstream, options);
@@ -325,7 +328,7 @@ function createJetStreamDriver(
       // Create a missing stream only for a program that follows the topic, because it needs a stream to get the events
       // of other clients. A reader that only inspects must not create one, because a stream responds to the requests on
       // its subject.
-      let stream = await (follow && !isInspectOnly(options) ? streams.of(topic) : streams.find(topic));
+      let stream = await (follow && !options.inspectOnly ? streams.of(topic) : streams.find(topic));
       const startPosition = stream === undefined ? "first" : options.from ?? "first";
       while (stream === undefined && follow && !signal.aborted) {
         await sleep(clock, STREAM_POLL_INTERVAL, { signal }).catch(() => {});
@@ -350,7 +353,7 @@ function createJetStreamDriver(
             storedMessage.timestampNanos,
           ));
         } catch (error) {
-          if (!isInspectOnly(options)) throw error;
+          if (!options.inspectOnly) throw error;
           message = { id, header: {}, body: storedMessage.data };
         }
         yield { position, time: storedTimeOf(storedMessage), message };
@@ -436,7 +439,7 @@ export default definePlugin({
   name: "jetstream",
   namespaces: true,
   flags: FLAGS,
-  create: async ({ address, namespace, system, log, tls, options, acceptDataLoss }) =>
+  create: async ({ address, namespace, system, log, tls, options, acceptDataLoss, external }) =>
     await createJetStreamBroker({
       nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
       namespace,
@@ -446,7 +449,7 @@ export default definePlugin({
       lease: options.broker_lease,
       replicas: options.jetstream_replicas || undefined,
       acceptDataLoss,
-      ...pickExternalMarker(options),
+      external,
     }),
 }) as Plugin<"broker", typeof FLAGS>;
 
