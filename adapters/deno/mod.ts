@@ -5,7 +5,7 @@
  */
 
 import { messageOf } from "../../runtime/base/model/errors.ts";
-import { type Clock, leftoversOf } from "../../runtime/base/system/clock.ts";
+import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { Host } from "../../runtime/base/http/host.ts";
 import type { SiteHostOptions } from "../../runtime/base/http/native_server.ts";
 import type { System } from "../../runtime/base/system/platform.ts";
@@ -45,7 +45,7 @@ const endOfTurn = createEndOfTurn(machineClock, () => openHosts.size > 0);
  */
 export function createSystem(options: SystemOptions = {}): System {
   const clock = options.clock ?? machineClock;
-  leftoversOf(clock)?.add(dropIdleConnections);
+  clock.leftovers?.add(dropIdleConnections);
   return machineSystem({
     runtime: "deno",
     version: Deno.version.deno,

@@ -9,7 +9,6 @@ import type { Cluster } from "node:cluster";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/base/model/endless.ts";
 import { supportTransactions } from "../../runtime/base/model/open_transaction.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
@@ -128,7 +127,7 @@ export function hasParentTerminal(env: Platform["env"]): boolean {
 function machinePlatform(
   { hangupIgnored = () => false, importMapped, onStopSignal, procFiles, ...own }: Own,
   options: SystemOptions,
-): Platform & IgnoresCutStreams & Inodes & ModuleLoading {
+): Platform & Inodes & ModuleLoading {
   const env = own.env ?? ((name: string) => process.env[name]);
   let outlivesTerminal: boolean | undefined;
   const writeError = own.writeError ?? outputWriter(2);
@@ -209,7 +208,7 @@ function machinePlatform(
       return own.serve(host);
     },
     containRejections,
-    [IGNORE_CUT_STREAMS]: ignoreCutStreams,
+    ignoreCutStreams,
     onSignal(signal, callback) {
       // Check this before the first listener is added: from then on, Deno catches all signals.
       outlivesTerminal ??= /(?:^|\/)nohup$/.test(env("_") ?? "") || hangupIgnored();

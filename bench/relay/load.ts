@@ -8,7 +8,7 @@ import { setTimeout } from "node:timers/promises";
 import postgres from "postgres";
 import { createService, SILENT } from "../../mod.ts";
 import { event, outbox } from "../../os/mod.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { loop, measure, settings } from "../load.ts";
 
 const { address, calls, inflight } = settings();
@@ -33,7 +33,7 @@ await service.start();
 service.use({
   name: "counter",
   open(context) {
-    const counted = meshInternalsOf(context).broker!;
+    const counted = processOf(context).broker!;
     const publish = counted.publish.bind(counted);
     counted.publish = async (...args) => {
       const receipt = await publish(...args);

@@ -22,7 +22,7 @@ import {
 import { messageOf } from "../../runtime/base/model/errors.ts";
 import { RecordWatch } from "../../runtime/base/model/record/record_watch.ts";
 import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { deadlineIn } from "../../runtime/base/system/phases.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { EDGE_SECRET, EdgeKey } from "../../runtime/base/system/edge_key.ts";
@@ -119,7 +119,7 @@ class Pusher implements EdgePusher {
 
   constructor(context: ResourceContext, key: EdgeKey) {
     const { registry, log, system: { clock, random, platform } } = this.#context = context;
-    const { broker, tls } = meshInternalsOf(context);
+    const { broker, tls } = processOf(context);
     const directory = this.#directory = new EdgeDirectory(context, key);
     this.#broker = broker!;
     this.#siteContext = {

@@ -13,7 +13,7 @@ import { ownError } from "../../runtime/base/model/own_errors.ts";
 import { checkEventId } from "../../runtime/base/model/event.ts";
 import type { Resource } from "../../runtime/base/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { checkedHeader } from "../../os/auth/reserved_keys.ts";
 import {
   ANY_TEXT,
@@ -72,7 +72,7 @@ export const RAW_MESSAGE: StandardSchemaV1<RawMessage> = fields<RawMessage>({
 
 const ownBroker: Resource<{ readonly broker: Broker; readonly place: string }> = {
   name: "broker",
-  open: (context) => ({ broker: meshInternalsOf(context).broker!, place: context.brokerName() }),
+  open: (context) => ({ broker: processOf(context).broker!, place: context.brokerName() }),
 };
 
 /** Describes the broker of this process. */

@@ -8,7 +8,7 @@ import type { Credentials } from "../../runtime/base/model/call.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
 import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { createOwnerProver, OWNER_PROOF } from "../../runtime/base/system/owner_proof.ts";
 import { TokenSource } from "../../runtime/base/system/token_source.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
@@ -30,7 +30,7 @@ export const osCredentials: Resource<Credentials> = {
   name: "credentials",
   open(context) {
     const requestToken = configuredToken(context, []);
-    const { os } = meshInternalsOf(context);
+    const { os } = processOf(context);
     if (requestToken === undefined && os !== undefined) return os.credentials;
     const tokenSource = requestToken && new TokenSource(context, requestToken, osCredentials);
     const proofFor = createOwnerProver(context);

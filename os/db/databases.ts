@@ -17,7 +17,6 @@ import type { StoreKind } from "../kv/kinds.ts";
 import { type Store, type Stores, stores } from "../kv/stores.ts";
 import { parseStoreUrls } from "../kv/urls.ts";
 import { type Db, DB_METHODS } from "../store/db.ts";
-import { unsharedFilesOf } from "../../runtime/base/system/unshared_files.ts";
 
 const asDbPlugin = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({
   default: definePlugin({ ...plugin, name: plugin.name, kind: "db" }),
@@ -93,7 +92,7 @@ export function asSearchableDb(kv: Kv): Db {
   throw new MuonError(
     "unimplemented",
     `The store ${kv.name} cannot search tables. Choose one that can: --db postgres://HOST/DATABASE` +
-      (unsharedFilesOf(kv) === undefined ? ", or --db sqlite:" : "") +
+      (kv.unsharedFiles === undefined ? ", or --db sqlite:" : "") +
       (kv.name === "deno" ? ' (on Deno Deploy, use denoDeploy of "@muon/muon/deno")' : ""),
     { id: "muon.db" },
   );

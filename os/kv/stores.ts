@@ -7,7 +7,7 @@
 import { PackageLoads } from "../../runtime/base/system/package_loads.ts";
 import { FairLoop } from "../../runtime/base/util/fair_loop.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { endedContext } from "../../runtime/base/model/ended_context.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
@@ -154,6 +154,8 @@ export class Store {
   readonly loop: FairLoop;
   /** Whether each call to the store is billed, and this store is open for only one request. */
   readonly isBilled: boolean;
+  /** For each bucket, the time of the last warning about conflicts of transactions, in ms on the monotonic clock. */
+  readonly conflictWarningTimes: Map<string, number> = new Map();
   readonly #context: ResourceContext;
   readonly #urlWithPassword: string;
   readonly #kind: StoreKind;
@@ -221,7 +223,7 @@ export class Store {
    * and bindings of a billed store are checked.
    */
   get defersChecks(): boolean {
-    return this.isBilled && meshInternalsOf(this.#context).isStarting?.() === true;
+    return this.isBilled && processOf(this.#context).isStarting?.() === true;
   }
 
   /**
@@ -301,7 +303,7 @@ export class Store {
 
   async #openKv(): Promise<Kv> {
     const { kind, ...choice } = this.#kind;
-    const { unsharedFiles } = meshInternalsOf(this.#context);
+    const { unsharedFiles } = processOf(this.#context);
     using _loads = this.#timeoutState.loads = new PackageLoads(this.#context.system.clock);
     if (/^sqlite:?$/.test(this.#urlWithPassword)) {
       unsharedFiles?.check("store");
@@ -314,6 +316,7 @@ export class Store {
         throw isUnavailable(error?.cause) ? error.cause : error;
       },
     );
+    unsharedFiles?.attachTo(openedKv);
     const { clock } = this.#context.system;
     // Check for lost entries only in a long-lived process. On the edge, a store is open for only one request.
     if (openedKv.readOrigin !== undefined && this.#context.isolate === undefined) {
@@ -335,7 +338,6 @@ export class Store {
       })
       : openedKv;
     const kv = withAbilityChecks(formatCheckedKv);
-    for (const layer of [openedKv, formatCheckedKv, kv]) unsharedFiles?.attachTo(layer);
     this.#outbox.opened(kv);
     return this.#kv = kv;
   }

@@ -55,8 +55,6 @@ interface SharedByAttempts {
 const CONFLICT_WARNING = { conflicts: 5, pause: 60_000 } as const;
 
 const attemptsByTx = new WeakMap<object, TransactionAttempt>();
-/** For each store and bucket, the time of the last warning about conflicts, in ms on the monotonic clock. */
-const lastWarnings = new WeakMap<Store, Map<string, number>>();
 
 /**
  * Reads and writes entries in the buckets and tables of one store atomically: all writes take effect, or none. Returns
@@ -128,13 +126,11 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Transact
  * secrets.
  */
 function warnOfConflicts(store: Store, keys: ReadonlySet<string>, conflicts: number): void {
-  const [warnedAtByBucket, now] = [
-    lastWarnings.get(store) ?? new Map<string, number>(),
-    store.system.clock.now(),
-  ];
+  const { conflictWarningTimes } = store;
+  const now = store.system.clock.now();
   for (const bucket of Array.from(keys, bucketOf)) {
-    if (now < (warnedAtByBucket.get(bucket) ?? -Infinity) + CONFLICT_WARNING.pause) continue;
-    lastWarnings.set(store, warnedAtByBucket.set(bucket, now));
+    if (now < (conflictWarningTimes.get(bucket) ?? -Infinity) + CONFLICT_WARNING.pause) continue;
+    conflictWarningTimes.set(bucket, now);
     store.log.warn(
       "a transaction keeps losing to other writes. Make its function shorter, or keep such rows in SQL",
       { bucket, conflicts },

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { valueText } from "../../runtime/base/model/errors.ts";
 import { checkNames } from "../../runtime/base/model/policy.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
@@ -81,7 +81,7 @@ function checkOnlyMethodOfQueue({ call, context }: FirstCaller): void {
   if (call?.subscription === undefined) return;
   const { topic, queue } = call.subscription;
   if (queue === undefined) throw new TypeError(`first(tx) needs a queue: write ${EVENT_USAGE_HINT}`);
-  const methods = (meshInternalsOf(context).services ?? []).filter(({ name }) => name === call.service)
+  const methods = (processOf(context).services ?? []).filter(({ name }) => name === call.service)
     .flatMap(({ subscriptions }) => subscriptions).filter((subscription) =>
       subscription.topic === topic && subscription.queue === queue
     );
@@ -145,7 +145,7 @@ function keyOwnerNamesOf({ call, context }: FirstCaller): readonly string[] {
   if (call === undefined) {
     // Record the key for every service of the process. Any of them may be the caller, and may later move to its own
     // process.
-    const services = new Set(meshInternalsOf(context).services?.map(({ name }) => `service ${name}`));
+    const services = new Set(processOf(context).services?.map(({ name }) => `service ${name}`));
     return services.size === 0 ? ["client"] : [...services].sort();
   }
   const { service, endpoint, subscription } = call;

@@ -6,7 +6,7 @@
 
 import { PAGE_BYTES, type ScheduledMessage, type ScheduledQuery } from "../../runtime/broker/rules.ts";
 import { ANY_BROKER } from "../../runtime/base/model/event.ts";
-import { savesStatements, SLOW_POLL_INTERVAL } from "../../runtime/base/system/poll_tick.ts";
+import { SLOW_POLL_INTERVAL } from "../../runtime/base/system/poll_tick.ts";
 import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 import { type Logger, SILENT } from "../../runtime/base/log/log.ts";
 import { EMPTY, text, utf8 } from "../../runtime/base/util/bytes.ts";
@@ -263,7 +263,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     const nextSlowPollAt = this.#clock.wall() + SLOW_POLL_INTERVAL;
     const isBusy = this.#mayHaveEventsToTakeBack || this.#brokerAliases.names.length > 0 ||
       this.#timerSchedule.next <= nextSlowPollAt;
-    if (isBusy || !savesStatements(this.#clock)) return false;
+    if (isBusy || !this.#clock.savesStatements) return false;
     const pollResults = await Promise.all([
       ...[ANY_BROKER, broker].map((lane) => hasEntries(kv, outboxPrefixOf("lanes", lane), { poll: true })),
       hasEntries(kv, outboxPrefixOf("due", broker), {
@@ -401,7 +401,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     const { signal } = this.#closing;
     const backlogCounter = new BacklogCounter();
     const prefixes = [OUTBOX_PREFIXES.shared, OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later];
-    if (savesStatements(this.#clock)) {
+    if (this.#clock.savesStatements) {
       const polls = [...prefixes, OUTBOX_PREFIXES.refused].map((prefix) =>
         hasEntries(kv, prefix, { signal, poll: true })
       );

@@ -12,7 +12,7 @@ import { NO_BROKER } from "../../runtime/base/model/event.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import type { Topic } from "../../runtime/base/model/context.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import { checkEventId } from "../../runtime/base/model/event.ts";
@@ -219,7 +219,7 @@ interface OutboxSettings {
  * where each request opens its own resources, nor in a test, whose process is not restarted.
  */
 function isOpenedLate(resource: AnyResource, context: ResourceContext): boolean {
-  const { broker, isStarting, isListed } = meshInternalsOf(context);
+  const { broker, isStarting, isListed } = processOf(context);
   return serviceNamesOf(context).length > 0 && context.isolate === undefined && !isStarting?.() &&
     !isListed?.(resource) && !broker?.can?.simulatesDurable;
 }
@@ -250,7 +250,7 @@ function openDatabaseOutbox(
   context: ResourceContext,
 ): DatabaseOutboxImpl {
   const { system: { clock, entropy, platform }, log, namespace, brokerName } = context;
-  if (meshInternalsOf(context).broker?.name === NO_BROKER) {
+  if (processOf(context).broker?.name === NO_BROKER) {
     throw noBrokerError(`The outbox of ${resource.name}`);
   }
   const codecs = createCodecs([], LIMITS);
@@ -462,7 +462,7 @@ class DatabaseOutboxImpl {
   #encodeEvent(event: CapturedEvent): NewEvent {
     const encodeOptions = { ...this.#dependencies, parent: this.#serverCall };
     const waitingEvent = withWriterHeader(encodeWaitingEvent(event, encodeOptions), encodeOptions);
-    meshInternalsOf(encodeOptions.context).countWritten?.(
+    processOf(encodeOptions.context).countWritten?.(
       waitingEvent.topic,
       encodeOptions.parent?.invocation?.service,
     );

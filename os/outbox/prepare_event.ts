@@ -12,7 +12,7 @@ import {
   type InterceptedEvent,
   interceptStoredEvent,
 } from "../../runtime/events/preparation.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import { MuonError, withOrigin } from "../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
@@ -55,7 +55,7 @@ function interceptAndCheck(
 ): PreparedEvent | Promise<PreparedEvent> {
   const { topic, passed } = event;
   const { context: { system: { entropy, platform }, log, use }, parent } = writer;
-  const { callInterceptors: interceptors = [] } = meshInternalsOf(writer.context);
+  const { callInterceptors: interceptors = [] } = processOf(writer.context);
   checkTopicName(topic?.name);
   const metadata = initialMetadataOf(event.options, parent);
   if (interceptors.length === 0) return check({ ...event, metadata }, writer);
@@ -109,7 +109,7 @@ function check(
     if (validation === undefined) return event;
     throw cannotWaitError(validation, `The schema of ${name} is asynchronous`);
   }
-  const { broker } = meshInternalsOf(context);
+  const { broker } = processOf(context);
   // Ignore a broker that cannot be reached: an outbox must take events during an outage.
   const abilities = options?.key === undefined || broker === undefined
     ? undefined

@@ -12,7 +12,7 @@ import { LIMITS } from "../../runtime/base/model/policy.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
 import { idlePollInterval, timeUntilPollTick } from "../../runtime/base/system/poll_tick.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
@@ -98,8 +98,8 @@ export class StoreOutbox implements AsyncDisposable {
     // On the edge, leave publishing to the process that serves the store. A relay here would also take events of other
     // writers, which its account may not be allowed to publish.
     this.#isPublishedByServer = kv.name === "muon" &&
-      meshInternalsOf(this.#context).os?.sharesBroker === true;
-    const isUnordered = meshInternalsOf(this.#context).broker?.can?.ordered === false;
+      processOf(this.#context).os?.sharesBroker === true;
+    const isUnordered = processOf(this.#context).broker?.can?.ordered === false;
     if (kv.can.relays && isUnordered && this.#context.isolate !== undefined) this.#directPublishStore = kv;
     if (this.leavesEvents || kv.can.relays || this.#isPublishedByServer || this.#hasNoBroker()) return;
     void this.#watchForOrphans(kv);
@@ -133,7 +133,7 @@ export class StoreOutbox implements AsyncDisposable {
   }
 
   #hasNoBroker(): boolean {
-    return meshInternalsOf(this.#context).broker?.name === NO_BROKER;
+    return processOf(this.#context).broker?.name === NO_BROKER;
   }
 
   #kvStepFor(waitingEvent: WaitingEvent, parent: Parent | undefined): KvStep {
@@ -154,7 +154,7 @@ export class StoreOutbox implements AsyncDisposable {
 
   /** Starts to publish the event of a step that was just committed. `revision` is the revision of that commit. */
   committed({ key, value }: KvStep, revision: number): void {
-    meshInternalsOf(this.#context).countWritten?.(...this.#uncountedEvents.get(value!)!);
+    processOf(this.#context).countWritten?.(...this.#uncountedEvents.get(value!)!);
     this.#kvOutbox.recordWrite();
     if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;

@@ -26,7 +26,7 @@ import {
   type Sealed,
   stripCredentials,
 } from "../../runtime/events/credentials.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
@@ -133,7 +133,7 @@ export function captureEvent(
   },
 ): CapturedEvent {
   const recordFormat = recordFormOf(event, options ?? {});
-  const isExternal = externalBrokerOf(meshInternalsOf(context).broker, topic?.name) !== undefined;
+  const isExternal = externalBrokerOf(processOf(context).broker, topic?.name) !== undefined;
   const passedEvent = new PassedEvent(event, {
     topic,
     codecs,
@@ -228,7 +228,7 @@ export function encodeWaitingEvent(
     time: dueAt ?? now,
     at: dueAt,
   };
-  const { broker } = meshInternalsOf(writer.context);
+  const { broker } = processOf(writer.context);
   if (broker !== undefined) checkGuarantees(brokerOf(broker, topic.name), topic.name, options);
   checkSize(waitingEvent, broker && brokerOf(broker, topic.name).can?.maxEvent);
   return dueAt === undefined
@@ -238,7 +238,7 @@ export function encodeWaitingEvent(
 
 /** Returns the names of the services that a process runs. */
 export function serviceNamesOf(context: Partial<ResourceContext>): readonly string[] {
-  return meshInternalsOf(context).services?.map(({ name }) => name) ?? [];
+  return processOf(context).services?.map(({ name }) => name) ?? [];
 }
 
 /**

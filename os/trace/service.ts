@@ -8,7 +8,7 @@ import { MAX_SPANS_PER_CALL, type SentSpan } from "../../runtime/base/model/span
 import type { Context } from "../../runtime/base/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
 import type { Resource } from "../../runtime/base/model/resource.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import type { Recorder } from "../../runtime/tracing/recorder.ts";
 import { BOOLEAN, fields, listOf, matching, numberIn, OBJECT, oneOf, optional } from "../shared/fields.ts";
 import { clientOf, defineService, usesService } from "../shared/service.ts";
@@ -46,7 +46,7 @@ const SPAN_SCHEMA = fields<SentSpan>({
 
 const ownRecorder: Resource<Recorder | undefined> = {
   name: "recorder",
-  open: (context) => meshInternalsOf(context).recorder,
+  open: (context) => processOf(context).recorder,
 };
 
 const directTraces: Resource<Traces> = { name: "traces", open: (context) => new NodeTraces(context) };

@@ -11,6 +11,7 @@ import type { RetryPolicy } from "../base/model/policy.ts";
 import type { Protocol } from "../base/http/host.ts";
 import type { QueueControl } from "./queue_control.ts";
 import type { Routes } from "./routes.ts";
+import type { UnsharedFiles } from "../base/system/unshared_files.ts";
 
 export type { Receipt } from "../base/model/call.ts";
 export type { ReadFrom, ReadOptions } from "../base/model/event.ts";
@@ -412,4 +413,6 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
     handle: (delivery: Delivery) => Promise<DeliveryResult> | DeliveryResult,
     options?: SubscribeOptions,
   ): Promise<Subscription>;
+  /** @internal muon sets it if the process is meant for several hosts. @default {it is meant for one} */
+  readonly unsharedFiles?: UnsharedFiles;
 }

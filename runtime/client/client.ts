@@ -7,7 +7,7 @@
 
 import { captureContext, clockInContext, type RunInContext } from "../base/system/async_context.ts";
 import type { CallOptions } from "../base/model/call.ts";
-import { cutStream, IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../base/model/endless.ts";
+import { cutStream } from "../base/model/endless.ts";
 import { MuonError } from "../base/model/errors.ts";
 import type { Candidate, PickContext } from "../base/model/selection.ts";
 import type { Interceptor, Invocation } from "../base/model/interceptor.ts";
@@ -227,7 +227,7 @@ export class RpcClient implements AsyncDisposable {
     if (!this.hasWaitingLoops) return;
     const { endless, system } = this.#core;
     // A background loop often has no `catch`. Its error must not end the process before the rest of the stop.
-    (system.platform as IgnoresCutStreams)[IGNORE_CUT_STREAMS]?.();
+    system.platform.ignoreCutStreams?.();
     for (const call of endless) call.cancel(cutStream());
   }
 

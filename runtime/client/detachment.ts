@@ -6,7 +6,7 @@
 
 import type { Context } from "../base/model/context.ts";
 import { MuonError, valueText } from "../base/model/errors.ts";
-import { LEFTOVERS, leftoversOf, MAX_DELAY, type Timer, type TimerOptions } from "../base/system/clock.ts";
+import { MAX_DELAY, type Timer } from "../base/system/clock.ts";
 import type { System } from "../base/system/platform.ts";
 import { isPromise } from "../base/util/async.ts";
 import { SignalCalls } from "./internal/signal_calls.ts";
@@ -74,9 +74,9 @@ export class Detachment extends SignalCalls {
       this.#timer.cancel();
       // Still abort the signal at the deadline, with a timer that outlasts the mesh, because the program's own work may
       // wait for that signal.
-      clock.after(Math.max(0, this.deadline - clock.now()), expire, { [LEFTOVERS]: true } as TimerOptions);
+      clock.after(Math.max(0, this.deadline - clock.now()), expire, { outlastsMesh: true });
     };
-    const leftovers = leftoversOf(clock)?.add(replaceTimerIfOrphaned);
+    const leftovers = clock.leftovers?.add(replaceTimerIfOrphaned);
     const timer = clock.after(timeout, expire);
     this.#timer = { cancel: () => (leftovers?.delete(replaceTimerIfOrphaned), timer.cancel()) };
   }

@@ -117,7 +117,7 @@ export async function assembleComponents(
     const unsharedFiles = isUnshared || spansHosts(registry)
       ? new UnsharedFiles(isUnshared, system.platform)
       : undefined;
-    for (const part of [registry, ownBroker, routedBroker, ...allBrokersOf(routedBroker)]) {
+    for (const part of [ownBroker, routedBroker, ...allBrokersOf(routedBroker)]) {
       unsharedFiles?.attachTo(part);
     }
     // The key has a version, because another copy of muon in the process may store an object with other members.

@@ -37,7 +37,6 @@ import type { ReadOptions, StoredEvent } from "../base/model/event.ts";
 import { namedNamespace } from "../base/model/peer_namespace.ts";
 import type { Candidate, Decision, Filter } from "../base/model/selection.ts";
 import type { ExplainRequest } from "../base/model/span.ts";
-import { leftoversOf } from "../base/system/clock.ts";
 import { EDGE_SECRET } from "../base/system/edge_key.ts";
 import type { Logger } from "../base/log/log.ts";
 import { limitsOf } from "../base/model/policy.ts";
@@ -160,7 +159,7 @@ export class MeshCore implements Mesh, Outgoing {
     this.resources = new Resources({
       settings,
       uses: [...services ?? [], options].flatMap(({ uses = [] }) => uses),
-      parts: {
+      process: {
         broker,
         findElsewhere,
         recorder,
@@ -371,7 +370,7 @@ export class MeshCore implements Mesh, Outgoing {
     }
     cut?.cancel();
     this.#isClosed = true;
-    for (const free of leftoversOf(this.#components.system.clock) ?? []) free();
+    for (const free of this.#components.system.clock.leftovers ?? []) free();
     if (failures.length === 1) throw failures[0];
     if (failures.length > 1) throw new AggregateError(failures, "Parts of the mesh failed to close");
   }

@@ -10,7 +10,7 @@ import { pathToFileURL } from "node:url";
 import { Redis } from "ioredis";
 import postgres from "postgres";
 import { connect, SILENT } from "../../mod.ts";
-import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { inMemory } from "../../testing.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
@@ -44,7 +44,7 @@ async function nodeOf(root, { database, heard, ...options }) {
 
 async function storedIdAt(broker, brokerAddress, options = {}) {
   await using mesh = await connect({ ...inMemory(), broker, brokerAddress, log: SILENT, ...options });
-  return await mesh.use({ name: "id", open: (context) => meshInternalsOf(context).broker.storedId() });
+  return await mesh.use({ name: "id", open: (context) => processOf(context).broker.storedId() });
 }
 
 /** @param move Moves the broker, and returns its new address. */

@@ -13,7 +13,7 @@ import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
-import { routeProcess } from "../../runtime/mesh/mesh_internals.ts";
+import { routeProcess } from "../../runtime/mesh/process.ts";
 import { BackgroundWork } from "../../runtime/base/system/phases.ts";
 import type { Exposure } from "../routing/exposure.ts";
 import { gatewayExposureOf } from "./internal/gateway_exposure.ts";

@@ -22,7 +22,6 @@ import { createSelector, type ProbeResults } from "../../../runtime/selector/reg
 import { normalizedServerName } from "../../../runtime/events/operator.ts";
 import { instantiatePlugin } from "../../../runtime/mesh/create_plugin.ts";
 import { MeshCore } from "../../../runtime/mesh/mesh_core.ts";
-import { MESH_INTERNALS } from "../../../runtime/mesh/mesh_internals.ts";
 import type { Recorder } from "../../../runtime/tracing/recorder.ts";
 import { fetchOf } from "../../../runtime/base/http/fetch.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
@@ -135,7 +134,7 @@ export class EdgeMeshFactory {
         tls: undefined,
         acceptDataLoss: options.acceptDataLoss,
         caller,
-        [MESH_INTERNALS]: { os: this.os },
+        os: this.os,
       };
       const createdPlugin = await instantiatePlugin(await chosen.load(), context);
       this.#brokerAbilities = createdPlugin.part.can;

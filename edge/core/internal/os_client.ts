@@ -49,6 +49,8 @@ export class EdgeOsClient {
   readonly credentials: Credentials;
   /** Whether the edge publishes through `muon os`. */
   readonly publishes: boolean;
+  /** Whether the registry had subscribers of the `http` broker, and until when that result is cached. */
+  readonly httpSubscribers = { exist: false, until: -Infinity };
   readonly #clock: Clock;
   readonly #registry: Registry | undefined;
   readonly #advice: string;

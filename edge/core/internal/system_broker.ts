@@ -21,16 +21,12 @@ import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { BROKER_SERVICE } from "../../../runtime/base/model/record/record.ts";
 import { definePlugin, type PluginContext } from "../../../runtime/plugin/plugin.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
-import { MESH_INTERNALS } from "../../../runtime/mesh/mesh_internals.ts";
 import { LOOKUP_REFRESH_INTERVAL } from "./lookups.ts";
 import { type EdgeOsClient, EVENT_SERVICE } from "./os_client.ts";
 import type { EventPublishOutput, OsBroker } from "../../bridge/wire.ts";
 
 /** The maximum number of registered services that are sampled to find out which brokers are in use. */
 const MAX_SAMPLED_SERVICES = 16;
-
-/** For each isolate: whether the registry had subscribers of the `http` broker, and until when that result is cached. */
-const HTTP_SUBSCRIBER_CACHE = new WeakMap<EdgeOsClient, { exist: boolean; until: number }>();
 
 /**
  * The dependencies of the broker. It gets the caller directly and uses no resource, because an outbox publishes its
@@ -39,7 +35,7 @@ const HTTP_SUBSCRIBER_CACHE = new WeakMap<EdgeOsClient, { exist: boolean; until:
 type BrokerContext = Pick<PluginContext, "system" | "log" | "limits"> & {
   readonly registry: Registry;
   readonly caller: Caller;
-  readonly [MESH_INTERNALS]: { readonly os: EdgeOsClient };
+  readonly os: EdgeOsClient;
 };
 
 class SystemBroker implements Broker {
@@ -122,7 +118,7 @@ class SystemBroker implements Broker {
   }
 
   #callOs<T>(endpoint: string, input: object, signal?: AbortSignal): Promise<T> {
-    const { caller, [MESH_INTERNALS]: { os } } = this.#context;
+    const { caller, os } = this.#context;
     return os.call<T>(caller, [EVENT_SERVICE, endpoint], input, signal && { signal });
   }
 
@@ -136,9 +132,8 @@ class SystemBroker implements Broker {
   }
 
   async #hasHttpSubscribers(): Promise<boolean> {
-    const { registry, log, system: { clock }, [MESH_INTERNALS]: { os } } = this.#context;
-    const cacheEntry = HTTP_SUBSCRIBER_CACHE.get(os) ?? { exist: false, until: -Infinity };
-    HTTP_SUBSCRIBER_CACHE.set(os, cacheEntry);
+    const { registry, log, system: { clock }, os } = this.#context;
+    const cacheEntry = os.httpSubscribers;
     if (clock.now() < cacheEntry.until) return cacheEntry.exist;
     try {
       cacheEntry.exist = (await registry.getService(BROKER_SERVICE)).length > 0;
@@ -183,7 +178,7 @@ export default definePlugin({
   async create(pluginContext): Promise<Broker> {
     // The cast is safe, because the edge adds the caller of the request to the context of a broker plugin.
     const context = pluginContext as unknown as BrokerContext;
-    const { caller, registry, [MESH_INTERNALS]: { os } } = context;
+    const { caller, registry, os } = context;
     if (registry.name === "none") {
       const errorMessage =
         "An event would reach nobody: set MUON_REGISTRY to the address of muon os, or MUON_BROKER";

@@ -6,11 +6,10 @@
 
 import { assembler } from "../../../assembler.ts";
 import type { ServiceOptions } from "../../../runtime/config/options.ts";
-import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../../runtime/mesh/process.ts";
 import type { Resource } from "../../../runtime/base/model/resource.ts";
 import { splitUrl } from "../../../runtime/plugin/plugin.ts";
 import { ServiceCore, type ServiceParts } from "../../../runtime/service/service_core.ts";
-import { saveStatements } from "../../../runtime/base/system/poll_tick.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { StartError } from "../../../runtime/base/system/start_error.ts";
 import { isOnDenoDeploy } from "../../../runtime/base/system/unshared_files.ts";
@@ -46,7 +45,7 @@ export async function runInstance(
 ): Promise<void> {
   const { platform, clock } = options.system ?? await assembler.system();
   const isHosted = isOnDenoDeploy(platform);
-  if (isHosted) saveStatements(clock);
+  if (isHosted) clock.savesStatements = true;
   let dueWork: DueWorkMonitor;
   const prepareService = async (): Promise<void> => {
     const dependencies = ServiceCore.partsOf(service);
@@ -90,7 +89,7 @@ function platformCheck(lacksCron: boolean): Resource<void> {
     open(context): void {
       const [kv, db] = [parseStoreUrls(context, "kv"), parseStoreUrls(context, "db")];
       const usesSqliteFile = [...kv.values(), ...db.values()].some((url) => splitUrl(url).name === "sqlite");
-      if (!kv.has("") || usesSqliteFile || meshInternalsOf(context).broker?.name === "sqlite") {
+      if (!kv.has("") || usesSqliteFile || processOf(context).broker?.name === "sqlite") {
         throw new StartError(
           "Each instance has its own disk, and loses it when it stops. Assign a PostgreSQL database to the app, which " +
             "sets DATABASE_URL. If you set MUON_KV, MUON_DB or MUON_BROKER, name a server for all buckets and for the events",

@@ -13,11 +13,7 @@ import {
 } from "../../../runtime/broker/create_broker.ts";
 import { FIRST_PAUSABLE_CONSUMER_ID } from "../../../runtime/broker/queue_control.ts";
 import type { MuonError } from "../../../runtime/base/model/errors.ts";
-import {
-  savesStatements,
-  SLOW_POLL_INTERVAL,
-  timeUntilPollTick,
-} from "../../../runtime/base/system/poll_tick.ts";
+import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { Platform, System } from "../../../runtime/base/system/platform.ts";
@@ -44,7 +40,7 @@ const YIELD_DELAY = 2;
 const MAX_COUNTED_EVENTS = 50_000;
 /**
  * How long an idle subscription counts as alive without a renewal, if its process minimizes SQL statements (see
- * `savesStatements`), in ms.
+ * `Clock.savesStatements`), in ms.
  */
 const LOW_TRAFFIC_CONSUMER_TTL = 180_000;
 
@@ -131,8 +127,8 @@ export async function joinQueue(
   const runPrepared = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
     server.consumerClient.run((session) => session.prepared<Row>(statement, parameters));
   // Pass a longer lease while idle, because the SQL functions count a consumer as alive for as long as its lease.
-  const idleLeaseDuration = savesStatements(clock) ? Math.max(lease, LOW_TRAFFIC_CONSUMER_TTL) : lease;
-  const idleTtl = savesStatements(clock) ? LOW_TRAFFIC_CONSUMER_TTL : CONSUMER_TTL;
+  const idleLeaseDuration = clock.savesStatements ? Math.max(lease, LOW_TRAFFIC_CONSUMER_TTL) : lease;
+  const idleTtl = clock.savesStatements ? LOW_TRAFFIC_CONSUMER_TTL : CONSUMER_TTL;
   const retryShare = new RetryShare(() => changeNotifier.wake());
   let membership = await join(undefined);
   let pendingJoin: Promise<void> | undefined;
@@ -272,7 +268,7 @@ export async function joinQueue(
     const pollIntervalWhileHeld = isPooled ? POOLER_POLL_INTERVAL : FALLBACK_POLL_INTERVAL;
     // Poll slowly only if a lease lasts until the next poll. Another consumer may die while it holds an event that this
     // consumer does not know about.
-    const pollIntervalWhileIdle = savesStatements(clock) && !isPooled && lease >= SLOW_POLL_INTERVAL
+    const pollIntervalWhileIdle = clock.savesStatements && !isPooled && lease >= SLOW_POLL_INTERVAL
       ? SLOW_POLL_INTERVAL
       : FALLBACK_POLL_INTERVAL;
     const pollInterval = within <= lease ? pollIntervalWhileHeld : pollIntervalWhileIdle;

@@ -11,7 +11,6 @@ import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/tables_location.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { importApart } from "../../../runtime/base/system/async_context.ts";
-import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/base/system/platform.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
@@ -154,7 +153,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     await brokerDatabase[Symbol.asyncDispose]();
     throw error;
   });
-  if (savesStatements(clock)) {
+  if (clock.savesStatements) {
     // Open the connection for notifications early, while the store is being checked. Ignore a failure, because a
     // subscription reports it later.
     brokerDatabase.consumerClient.run(async (session) =>

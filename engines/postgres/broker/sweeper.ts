@@ -5,7 +5,6 @@
  */
 
 import { DISK_RETENTION, nextRetention, type TopicRole } from "../../../runtime/broker/create_broker.ts";
-import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { PostgresDeadLetters } from "./dead_letters.ts";
@@ -15,7 +14,7 @@ import { BATCH_ROWS, distinctValuesSql, epochMsSql, functionSettingsSql, msFromN
 /** The minimum and maximum time between two sweeps, in ms. */
 const SWEEP_INTERVAL = { least: 200, most: 60_000 } as const;
 /**
- * The maximum time between sweeps after the first, if the process minimizes SQL statements (see `savesStatements`), in
+ * The maximum time between sweeps after the first, if the process minimizes SQL statements (see `Clock.savesStatements`), in
  * ms.
  */
 const LOW_TRAFFIC_SWEEP_INTERVAL = 600_000;
@@ -147,7 +146,7 @@ export class Sweeper implements Disposable {
           signal,
           background: true,
         });
-        if (savesStatements(clock)) maxInterval = LOW_TRAFFIC_SWEEP_INTERVAL;
+        if (clock.savesStatements) maxInterval = LOW_TRAFFIC_SWEEP_INTERVAL;
         await this.#deleteExpiredRows(signal);
         isFailing = false;
       } catch (error) {

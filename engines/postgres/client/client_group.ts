@@ -5,7 +5,7 @@
  * @module
  */
 
-import { savesStatements, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
+import { timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import {
   IS_READ_ONLY_SQL,
@@ -19,7 +19,7 @@ import {
 const PRIMARY_CHECK_INTERVAL = 5_000;
 /**
  * How long a new client may reuse another client's check of the tables, in ms. This applies only if the process
- * minimizes SQL statements (see `savesStatements`).
+ * minimizes SQL statements (see `Clock.savesStatements`).
  */
 const CHECK_REUSE_TIME = 15_000;
 
@@ -43,7 +43,7 @@ export class PostgresClientGroup<State> {
    */
   add(options: PostgresOptions<State>): PostgresClient<State> {
     const { clock, address: { servers, target } } = options;
-    const mayReuseCheck = savesStatements(clock) && servers.length === 1;
+    const mayReuseCheck = clock.savesStatements && servers.length === 1;
     const client = new PostgresClient({
       ...options,
       foundPrimary: this.#onPrimaryFound,

@@ -8,7 +8,6 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 
 /**
@@ -33,7 +32,10 @@ interface PendingCondition {
   readonly answer: (mayHold: boolean) => void;
 }
 
-/** The poll mergers that the sessions of a process share, by the process's clock and then by login. */
+/**
+ * The poll mergers that the sessions of a process share, by the process's clock and then by login. Unlike the values of
+ * `sharedBy`, they stay apart from those of another copy of muon.
+ */
 const SHARED_POLLS = new WeakMap<Clock, Map<string, PostgresPolls>>();
 
 /** Collects the conditions of polls, and evaluates them together in one statement. */
@@ -78,7 +80,7 @@ export class PostgresPolls {
     this.#pendingConditions = [];
     let isOverdue = false;
     const timer = this.#clock.after(
-      savesStatements(this.#clock) ? MERGED_QUERY_TIMEOUT.billed : MERGED_QUERY_TIMEOUT.usual,
+      this.#clock.savesStatements ? MERGED_QUERY_TIMEOUT.billed : MERGED_QUERY_TIMEOUT.usual,
       () => {
         this.#isStuck = isOverdue = true;
         for (const { answer: resolve } of pendingConditions) resolve(true);

@@ -8,7 +8,6 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import { type Timer, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import {
   type ConnectionSettings,
@@ -29,7 +28,7 @@ export const NOT_SENT = "NOT_SENT";
 const STALL_TIMEOUT = 250;
 /**
  * The idle time after which all connections but one are closed, in ms. This applies only if the process minimizes SQL
- * statements (see `savesStatements`).
+ * statements (see `Clock.savesStatements`).
  */
 const SPARE_IDLE_TIMEOUT = 1_000;
 
@@ -235,7 +234,7 @@ export class PostgresPool {
     // If the process minimizes SQL statements, pipeline on its single connection, because opening another would take
     // several round trips.
     const keepsSingleConnection = this.#openConnections.size === 1 &&
-      savesStatements(this.options.login.clock) &&
+      this.options.login.clock.savesStatements &&
       [...held].every(({ sentAt }) => sentAt > this.options.login.clock.now() - STALL_TIMEOUT);
     const exceedsConnections = keepsSingleConnection || held.size + queue.size > max;
     const wantsConnection = (other: Borrower): boolean =>
@@ -295,7 +294,7 @@ export class PostgresPool {
 
   #closeSpareLater(): void {
     const { clock } = this.options.login;
-    if (this.#openConnections.size < 2 || !savesStatements(clock)) return;
+    if (this.#openConnections.size < 2 || !clock.savesStatements) return;
     this.#spareConnectionTimer ??= clock.after(SPARE_IDLE_TIMEOUT, () => {
       this.#spareConnectionTimer = undefined;
       for (const connection of this.#idleConnections) {

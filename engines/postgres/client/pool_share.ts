@@ -16,7 +16,10 @@ import type { PoolSize } from "./pool_sizing.ts";
  */
 const DEFAULT_SIZE: PoolSize = { usual: 3, most: Infinity };
 
-/** The pools of each process, by the process's clock. Each pool maps to its serialized connection settings. */
+/**
+ * The pools of each process, by the process's clock. Each pool maps to its serialized connection settings. Unlike the
+ * values of `sharedBy`, they stay apart from those of another copy of muon.
+ */
 const POOLS_BY_CLOCK = new WeakMap<Clock, Map<PostgresPool, string>>();
 
 /**

@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
-import { saveStatements } from "../../../runtime/base/system/poll_tick.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { IDENTIFY_STATEMENT } from "./connection.ts";
@@ -141,7 +140,7 @@ test("a statement waits behind another only if its own borrower has no connectio
 
 test("a process that saves statements stays on one connection, unless that is stuck or another borrower needs it", async () => {
   const { clock, server, share, after } = world();
-  saveStatements(clock);
+  clock.savesStatements = true;
   const [reads, writes] = [share(3), share(1)];
   await after(10, reads.run(1));
   await after(100, reads.run(20), reads.run(20));

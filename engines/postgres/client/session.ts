@@ -4,7 +4,6 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { PostgresAddress, PostgresServer, TablesPlacement } from "./address.ts";
 import type { QueryResult, SessionIdentity, Statement } from "./connection.ts";
@@ -118,7 +117,7 @@ export function createSession(
   const query = run(false);
   // The store and the broker merge their polls if polls are frequent or billed. A client with a single connection does
   // not take part, because a lock on the other component's table would block that connection.
-  const sharesPolls = (isPooled || savesStatements(clock)) && client.max > 1;
+  const sharesPolls = (isPooled || clock.savesStatements) && client.max > 1;
   const ownPolls = new PostgresPolls(clock);
   const pollsOf = (): PostgresPolls =>
     sharesPolls

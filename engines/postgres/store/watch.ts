@@ -8,11 +8,7 @@ import { type BucketFeed, type KeyChange, SharedWatches } from "../../../os/stor
 import type { Kv, KvEntry } from "../../../os/store/kv.ts";
 import { LIST_PAGE_ENTRIES, readInPages } from "../../../os/store/search.ts";
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
-import {
-  idlePollInterval,
-  savesStatements,
-  timeUntilPollTick,
-} from "../../../runtime/base/system/poll_tick.ts";
+import { idlePollInterval, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { plainBytes } from "../../../runtime/base/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
@@ -90,9 +86,9 @@ export class PostgresWatches {
     this.#store = store;
     this.#client = client;
     this.#clock = clock;
-    this.#maxReadInterval = savesStatements(clock) ? LOW_TRAFFIC_MAX_POSITION_AGE : MAX_POSITION_AGE;
+    this.#maxReadInterval = clock.savesStatements ? LOW_TRAFFIC_MAX_POSITION_AGE : MAX_POSITION_AGE;
     // Start listening early, so that the first watch does not have to wait a round trip for its notifications.
-    if (savesStatements(clock)) void this.#listenIfDirect();
+    if (clock.savesStatements) void this.#listenIfDirect();
   }
 
   /** Reports that a bucket may have changed. Without an argument, it applies to all buckets. */

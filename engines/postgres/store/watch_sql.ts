@@ -15,7 +15,7 @@ import { BYTES_BEFORE_SQL, IS_ALIVE_SQL, IS_CHANGED_SQL, POSITION_SQL, withinByt
  * server scans all of those changes at each poll.
  */
 export const MAX_POSITION_AGE = 20_000;
-/** Replaces {@link MAX_POSITION_AGE} in a process that minimizes SQL statements (see `savesStatements`), in ms. */
+/** Replaces {@link MAX_POSITION_AGE} in a process that minimizes SQL statements (see `Clock.savesStatements`), in ms. */
 export const LOW_TRAFFIC_MAX_POSITION_AGE = 60_000;
 /**
  * How far back a read searches for expiries, in ms. This finds an expiry whose commit became visible only after the

@@ -11,7 +11,6 @@ import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import { fileInNamespace } from "../../../runtime/base/system/namespace.ts";
 import type { Platform, System } from "../../../runtime/base/system/platform.ts";
 import { registryDirectory } from "../../../runtime/base/system/registry_directory.ts";
-import { unsharedFilesOf } from "../../../runtime/base/system/unshared_files.ts";
 import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import type { Broker, DeadLetters, RetryPolicy } from "../../../runtime/broker/broker.ts";
 import {
@@ -89,7 +88,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
   const path = (): string =>
     fileInNamespace(namespace, typeof configuredPath === "string" ? configuredPath : configuredPath());
   const onUse = (): void => {
-    if (hasDefaultFile()) unsharedFilesOf(broker)?.check("broker");
+    if (hasDefaultFile()) broker.unsharedFiles?.check("broker");
   };
   const file = new EventsFile({ system, path, log, retention, onUse });
   const deadLetters = new SqliteDeadLetters(file, clock);

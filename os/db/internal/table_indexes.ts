@@ -4,7 +4,7 @@
  * @module
  */
 
-import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../../runtime/mesh/process.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { waitAtMost } from "../../../runtime/base/system/clock.ts";
 import type { IsolateCacheSlot } from "../../shared/recent.ts";
@@ -124,7 +124,7 @@ export class TableIndexes {
     await this.#buildIndex((db) => this.#makeUnique(db)).catch((error) => {
       // Show the keys of duplicates only in the start error of a process, which an operator reads. On the edge, the
       // start is part of a request, so a caller would see them.
-      const isForOperator = context!.isolate === undefined && meshInternalsOf(context!).isStarting?.();
+      const isForOperator = context!.isolate === undefined && processOf(context!).isStarting?.();
       throw isForOperator ? error : this.withoutKeys(error);
     });
   }

@@ -9,7 +9,7 @@
  */
 
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
-import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../../runtime/mesh/process.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
 import { type Clock, rejectAfter } from "../../../runtime/base/system/clock.ts";
@@ -55,7 +55,7 @@ export interface OwnBroker {
 
 /** Returns the broker of this process, or `undefined` if the broker has no id and only its address identifies it. */
 export function ownBrokerOf(context: ResourceContext): OwnBroker | undefined {
-  const { broker } = meshInternalsOf(context);
+  const { broker } = processOf(context);
   // Do not use ids on the edge, because each request would have to query the broker again.
   if (context.isolate !== undefined || broker?.storedId === undefined) return undefined;
   return {

@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../../mod.ts";
-import { MESH_INTERNALS } from "../../../runtime/mesh/mesh_internals.ts";
 import { createVirtualSystem, VirtualClock } from "../../../testing.ts";
 import { inKv } from "../../../tests/support/outbox/storages.ts";
 import { DAY, start } from "../../../tests/support/outbox/world.ts";
@@ -16,7 +15,7 @@ import { OUTBOX_BATCH_SIZE } from "../outbox_store.ts";
 const storedId = () => Promise.resolve("1");
 
 test("an id depends on the kind of broker and on the namespace, and the edge asks for none", async () => {
-  const brokerOf = (broker, context = {}) => ownBrokerOf({ ...context, [MESH_INTERNALS]: { broker } });
+  const brokerOf = (broker, context = {}) => ownBrokerOf({ ...context, process: { broker } });
   const redis = { name: "redis", storedId };
   const brokers = [
     brokerOf(redis),

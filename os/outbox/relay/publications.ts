@@ -15,7 +15,7 @@ import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { timeToSend } from "../../../runtime/base/system/silence.ts";
 import { decodeEvent, metadataOf } from "../../../runtime/events/preparation.ts";
 import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../../runtime/events/credentials.ts";
-import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
+import { processOf } from "../../../runtime/mesh/process.ts";
 import { MuonError, type Status } from "../../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/base/model/stored_format.ts";
@@ -114,7 +114,7 @@ export class PublicationSequence {
       return decodeFailureOf(cause);
     }
     const { form: { external, ...form }, header } = formatAndHeader;
-    const isExternal = externalBrokerOf(meshInternalsOf(this.#context).broker, topic) !== undefined;
+    const isExternal = externalBrokerOf(processOf(this.#context).broker, topic) !== undefined;
     if (external && !isExternal) return { error: missingRouteError(topic), kind: "passing" };
     const metadata = metadataOf(header);
     const trustedOptions = {
@@ -156,7 +156,7 @@ export class PublicationSequence {
    * another broker.
    */
   async #findBrokerMismatch(topic: string): Promise<PublishFailure | undefined> {
-    const subscriber = await meshInternalsOf(this.#context).findElsewhere?.(topic, MAX_REGISTRY_RECORD_AGE);
+    const subscriber = await processOf(this.#context).findElsewhere?.(topic, MAX_REGISTRY_RECORD_AGE);
     if (subscriber === undefined) return undefined;
     const detail = `The subscriber ${subscriber.service} uses the broker ${subscriber.broker}`;
     const error = new MuonError("failed_precondition", detail, { id: "muon.outbox" });

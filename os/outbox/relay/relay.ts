@@ -5,12 +5,8 @@
  */
 
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
-import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
-import {
-  savesStatements,
-  SLOW_POLL_INTERVAL,
-  timeUntilPollTick,
-} from "../../../runtime/base/system/poll_tick.ts";
+import { processOf } from "../../../runtime/mesh/process.ts";
+import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { sleepUntilPoll } from "../../../runtime/base/system/clock.ts";
 import { type BatchOutcome, OUTBOX_BATCH_SIZE, type OutboxEntry, type RelaySource } from "../outbox_store.ts";
 import { BrokerPublishers } from "./broker_publishers.ts";
@@ -90,7 +86,7 @@ export class Relay implements AsyncDisposable {
     this.#leases = new LaneLeases(store, clock);
     this.#stallDetector = new StallDetector(clock);
     const dependencies = { codecs, context, stall: this.#stallDetector };
-    const routes = meshInternalsOf(context).broker?.externalRoutes;
+    const routes = processOf(context).broker?.externalRoutes;
     this.#publisher = new PagePublisher(dependencies);
     this.#brokerPublishers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
     this.#cleanUp = new OutboxCleanUp(store, {
@@ -181,7 +177,7 @@ export class Relay implements AsyncDisposable {
           timeUntilNextDue > 0 ? timeUntilNextDue : Infinity,
           this.#brokerPublishers?.longestSleep ?? Infinity,
         );
-        const quietPollDelay = savesStatements(clock)
+        const quietPollDelay = clock.savesStatements
           ? timeUntilPollTick(clock, SLOW_POLL_INTERVAL)
           : QUIET_POLL_INTERVAL;
         await this.#sleepUntilNextPoll(

@@ -8,7 +8,6 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { compoundFieldsOf } from "./compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../db.ts";
 import { listFieldOf } from "../names.ts";
-import { unsharedFilesOf } from "../../../runtime/base/system/unshared_files.ts";
 
 /**
  * Checks a query against the abilities of a store.
@@ -76,8 +75,12 @@ export function addUnique(db: Db, unique: DbField): Promise<void> {
   return Promise.reject(unsupportedError(db, `keep ${unique.field} of ${unique.table} unique`));
 }
 
-function unsupportedError(store: Pick<Db, "name">, action: string, advice: string = "Choose"): MuonError {
-  const suggestedStores = unsharedFilesOf(store) === undefined
+function unsupportedError(
+  store: Pick<Db, "name" | "unsharedFiles">,
+  action: string,
+  advice: string = "Choose",
+): MuonError {
+  const suggestedStores = store.unsharedFiles === undefined
     ? "sqlite, postgres or mysql"
     : "postgres or mysql";
   return new MuonError(

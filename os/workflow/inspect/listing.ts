@@ -4,7 +4,6 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/base/system/poll_tick.ts";
 import type { WorkflowBacklog } from "../../../runtime/base/model/workflow.ts";
 import type { KvEntry } from "../../store/kv.ts";
 import type { Engine } from "../internal/engine.ts";
@@ -140,7 +139,7 @@ export async function backlogOf(
   { runs, pause, system: { clock } }: EngineDependencies,
 ): Promise<WorkflowBacklog> {
   const now = Math.floor(clock.wall());
-  const poll = savesStatements(clock);
+  const poll = clock.savesStatements;
   const [blockedKeys, [oldestDueKey]] = await Promise.all([
     runs.list(runs.keys.of("blocked"), { limit: MAX_COUNTED_RUNS, poll }),
     liveDueKeys(runs, { before: now, limit: 1, poll }),

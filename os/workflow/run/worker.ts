@@ -7,11 +7,7 @@
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
 import type { WorkflowMethod } from "../../../runtime/base/model/workflow.ts";
-import {
-  savesStatements,
-  SLOW_POLL_INTERVAL,
-  timeUntilPollTick,
-} from "../../../runtime/base/system/poll_tick.ts";
+import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
 import { bucketOf } from "../../store/kv.ts";
 import type { EngineDependencies } from "../internal/dependencies.ts";
@@ -241,7 +237,7 @@ export class WorkflowWorker {
    */
   async #followAnnouncements(onAnnouncement: () => void, stopping: AbortSignal): Promise<void> {
     const { runs: { store, keys }, workflow, system: { clock } } = this.#dependencies;
-    if (!savesStatements(clock) || workflow.settings.lease < SLOW_POLL_INTERVAL) return;
+    if (!clock.savesStatements || workflow.settings.lease < SLOW_POLL_INTERVAL) return;
     const kv = await store.open().catch((): undefined => undefined);
     this.#receivesAnnouncements =
       await kv?.followAnnouncements?.(bucketOf(keys.of("due")), onAnnouncement, stopping) === true;

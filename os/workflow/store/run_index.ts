@@ -9,7 +9,7 @@
  * @module
  */
 
-import { savesStatements, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
+import { timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { byUtf8, isUnavailable, type KvEntry, type KvStep } from "../../store/kv.ts";
@@ -233,7 +233,7 @@ export class RunIndex {
     const query = { prefix: this.#runs.keys.of("run"), since, limit: MAX_INCREMENTAL_WRITES };
     const writes = await this.#runs.store.use((kv, options) => kv.writtenSince!(query, options));
     this.#nextRound = {
-      latest: savesStatements(clock) ? Infinity : beganAt + writes.askAgainIn,
+      latest: clock.savesStatements ? Infinity : beganAt + writes.askAgainIn,
       earliest: beganAt +
         Math.min(writes.askAgainIn, ROUND_PAUSE_FACTOR * (clock.now() - beganAt)),
     };

@@ -312,6 +312,8 @@ export interface ResourceContext {
   address(): string | undefined;
   /** On the edge, what outlives this resource. @default {it stays open as long as its process} */
   readonly isolate?: Isolate | undefined;
+  /** @internal What only muon's own resources use. `processOf` gives it its type. @default {no mesh made the context} */
+  readonly process?: object;
   /** Creates the implementation that a URL names. The resource must close it. */
   plugin<T>(kind: ResourcePluginKind, choice: PluginChoice): Promise<T>;
 }

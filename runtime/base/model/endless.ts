@@ -50,12 +50,3 @@ export function cutStream(): MuonError {
 export function isCutStream(thrown: unknown): boolean {
   return thrown instanceof MuonError && !thrown.answered && errorReason(thrown) === "reader_stopped";
 }
-
-/** Key of the method of {@link IgnoresCutStreams}. */
-export const IGNORE_CUT_STREAMS: unique symbol = Symbol("muon.ignoreCutStreams");
-
-/** A platform that can be told to survive unhandled errors of {@link cutStream}. muon's built-in platforms can. */
-export interface IgnoresCutStreams {
-  /** After this call, an unhandled rejection with an error of {@link cutStream} does not end the process. */
-  readonly [IGNORE_CUT_STREAMS]?: () => void;
-}

@@ -30,24 +30,24 @@ export interface BucketDescription extends Omit<DeclaredBucket, "schema"> {
  */
 const MAX_DECLARATIONS = 1_000;
 
+/** A resource, which has its declaration if it is a bucket or a table. */
+type BucketResource = AnyResource & { declaredBucket?: DeclaredBucket };
+
 const processBuckets: DeclaredBucket[] = [];
-const bucketsByResource = new WeakMap<AnyResource, DeclaredBucket>();
 
 /**
  * Records the declaration of a bucket or table. muon's own buckets are left out, because muon migrates their values
  * itself.
  */
-export function declareBucket(resource: AnyResource, bucket: DeclaredBucket): void {
+export function declareBucket(resource: BucketResource, bucket: DeclaredBucket): void {
   if (bucket.name.startsWith("muon.")) return;
-  bucketsByResource.set(resource, bucket);
+  resource.declaredBucket = bucket;
   if (processBuckets.length < MAX_DECLARATIONS) processBuckets.push(bucket);
 }
 
 /** Returns the buckets and tables in `uses`, and those with other names that the process has declared so far. */
-export function declaredBuckets(uses: readonly AnyResource[] = []): readonly DeclaredBucket[] {
-  const listedBuckets = uses.map((resource) => bucketsByResource.get(resource)).filter((bucket) =>
-    bucket !== undefined
-  );
+export function declaredBuckets(uses: readonly BucketResource[] = []): readonly DeclaredBucket[] {
+  const listedBuckets = uses.flatMap(({ declaredBucket }) => declaredBucket ?? []);
   const listedBucketNames = new Set(listedBuckets.map(({ name }) => name));
   return [...listedBuckets, ...processBuckets.filter(({ name }) => !listedBucketNames.has(name))];
 }

@@ -7,7 +7,7 @@
  */
 
 import { outsideOfTransaction } from "../model/open_transaction.ts";
-import { type Clock, LEFTOVERS, leftoversOf, outsideOfTime } from "./clock.ts";
+import { type Clock, outsideOfTime } from "./clock.ts";
 import type { Platform, RunInContext, System } from "./platform.ts";
 
 export type { RunInContext };
@@ -47,7 +47,7 @@ export function clockInContext(
 ): Clock {
   const run = captureContext(platform);
   return {
-    ...{ [LEFTOVERS]: leftoversOf(clock) },
+    leftovers: clock.leftovers,
     slack: clock.slack?.bind(clock),
     now: () => clock.now(),
     wall: () => clock.wall(),

@@ -26,6 +26,8 @@ export interface TimerOptions {
    * @default {false}
    */
   readonly routine?: boolean;
+  /** @internal Whether the timer must outlast its mesh, so that a test's sanitizer must not report it. @default {false} */
+  readonly outlastsMesh?: boolean;
 }
 
 /**
@@ -80,18 +82,17 @@ export interface Clock {
    * code may wait for real I/O, or for this clock.
    */
   track?(work: Promise<unknown>): void;
-}
-
-/** Key under which the machine's clock has the result of {@link leftoversOf}. In its options, it marks a timer that outlasts its mesh. */
-export const LEFTOVERS: unique symbol = Symbol.for("muon.leftovers");
-
-/**
- * Returns the owner of the timers and connections that outlast their work, because the next call could use them. A mesh that
- * closes calls each function, which frees its part if that is idle. Canceling all timers would also end the deadlines of running
- * work, and timers that several meshes share.
- */
-export function leftoversOf(clock: Clock): Set<() => void> | undefined {
-  return (clock as { readonly [LEFTOVERS]?: Set<() => void> })[LEFTOVERS];
+  /**
+   * @internal The owners of timers and connections that outlast their work, because the next call could use them. A mesh
+   * that closes calls each function, which frees its part if that is idle. Canceling all timers would also end the
+   * deadlines of running work, and timers that several meshes share. @default {nothing is freed}
+   */
+  readonly leftovers?: Set<() => void> | undefined;
+  /**
+   * @internal Whether the process minimizes its statements, for a database that bills each one and allows few
+   * connections. Set it before anything connects. @default {false}
+   */
+  savesStatements?: boolean;
 }
 
 /** Waits for work that takes real time, such as an `import()`. A virtual clock lets no timeout pass meanwhile. */
@@ -115,7 +116,7 @@ export function outsideOfTime<T>(clock: Clock, work: Promise<T>): Promise<T> {
 export function sleep(
   clock: Clock,
   ms: number,
-  options: TimerOptions & { readonly signal?: AbortSignal | undefined } = {},
+  options: Omit<TimerOptions, "outlastsMesh"> & { readonly signal?: AbortSignal | undefined } = {},
 ): Promise<void> {
   checkOptionNames(options, { names: ["background", "routine", "signal"], of: "sleep", takesMore: true });
   const { signal, background = false, routine } = options;

@@ -393,6 +393,11 @@ export interface Platform {
    * Running requests continue. A `fetch` that does so itself after an aborted request does not need it. @default {none}
    */
   dropIdleConnections?(url: string): void;
+  /**
+   * @internal After this call, an unhandled rejection with an error of `cutStream` does not end the process.
+   * @default {it may end the process}
+   */
+  readonly ignoreCutStreams?: () => void;
 }
 
 /** The external dependencies of muon. They are passed in, so that tests can replace them. */

@@ -42,28 +42,15 @@ export class UnsharedFiles {
     throw new MuonError("failed_precondition", detail, { id: "muon.service", notProcessed: true });
   }
 
-  /**
-   * Associates this object with a registry, a broker or a store, so that {@link unsharedFilesOf} can find it. Those
-   * components have no reference to their process.
-   */
+  /** Sets the member `unsharedFiles` of a broker or a store, which has no other reference to its process. */
   attachTo(component: object): void {
-    UNSHARED_FILES_BY_COMPONENT.set(component, this);
+    Reflect.set(component, "unsharedFiles", this);
   }
 }
 
 /** Whether a process runs on Deno Deploy, either as an instance or as a command before the deployment. */
 export function isOnDenoDeploy(platform: Pick<Platform, "env">): boolean {
   return Boolean(platform.env("DENO_DEPLOY") || platform.env("DENO_DEPLOYMENT_ID"));
-}
-
-const UNSHARED_FILES_BY_COMPONENT = /* @__PURE__ */ new WeakMap<object, UnsharedFiles>();
-
-/**
- * Returns the {@link UnsharedFiles} of the process that owns a registry, a broker or a store. Returns `undefined` if
- * the process is meant for a single host.
- */
-export function unsharedFilesOf(component: object): UnsharedFiles | undefined {
-  return UNSHARED_FILES_BY_COMPONENT.get(component);
 }
 
 /**

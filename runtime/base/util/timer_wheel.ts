@@ -6,7 +6,7 @@
  * @module
  */
 
-import { type Clock, leftoversOf, type Timer } from "../system/clock.ts";
+import type { Clock, Timer } from "../system/clock.ts";
 
 const IDLE = -1;
 const DUE = -2;
@@ -129,7 +129,7 @@ export class TimerWheel {
     if (this.#restsWhenEmpty) return;
     this.#timer?.cancel();
     this.#wake = Infinity;
-    leftoversOf(this.#clock)?.delete(this.#restIfEmpty);
+    this.#clock.leftovers?.delete(this.#restIfEmpty);
   };
 
   #unlink(timer: WheelTimer): void {
@@ -147,7 +147,7 @@ export class TimerWheel {
   #arm(at: number): void {
     this.#timer?.cancel();
     this.#wake = at;
-    leftoversOf(this.#clock)?.add(this.#restIfEmpty);
+    this.#clock.leftovers?.add(this.#restIfEmpty);
     // System timers may count whole milliseconds. Rounded down, the wheel would wake up too early, and then again.
     this.#timer = this.#clock.after(
       Math.min(Math.max(0, Math.ceil(at - this.#clock.now())), 2 ** 31 - 1),
@@ -175,7 +175,7 @@ export class TimerWheel {
     }
     this.#cursor = Math.max(this.#cursor, last);
     due.sort((a, b) => a.at - b.at);
-    leftoversOf(this.#clock)?.delete(this.#restIfEmpty);
+    this.#clock.leftovers?.delete(this.#restIfEmpty);
     this.#timer = undefined;
     this.#wake = Infinity;
     for (const timer of due) {

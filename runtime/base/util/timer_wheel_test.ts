@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
-import { LEFTOVERS } from "../system/clock.ts";
 import { below, seeded } from "../system/random.ts";
 import { TimerWheel, WheelTimer, withSharedTimers } from "./timer_wheel.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
@@ -23,7 +22,7 @@ describe("TimerWheel", () => {
   test("a call that ends just after its mesh has closed leaves no timer", () => {
     const [timers, leftovers] = [new Set(), new Set()];
     const after = (_, run) => (timers.add(run), { cancel: () => timers.delete(run) });
-    const wheel = new TimerWheel({ now: () => 0, after, [LEFTOVERS]: leftovers });
+    const wheel = new TimerWheel({ now: () => 0, after, leftovers });
     const call = new Recorder(assert.fail);
     wheel.set(call, 5_000);
     for (const free of leftovers) free();

@@ -5,7 +5,6 @@
  * @module
  */
 
-import { unsharedFilesOf } from "../../base/system/unshared_files.ts";
 import type { Broker, BrokerAbilities } from "../broker.ts";
 
 /** The abilities of the brokers that keep their events in a database. */
@@ -142,9 +141,9 @@ export function mayAcceptPattern({ name, can }: Pick<Broker, "name" | "can">): b
 export function suggestBrokersWith(
   ability: keyof BrokerAbilities,
   others: readonly string[] = [],
-  part?: object,
+  part?: Pick<Broker, "name" | "unsharedFiles">,
 ): string {
-  const isOnOneHost = part === undefined || unsharedFilesOf(part) === undefined;
+  const isOnOneHost = part?.unsharedFiles === undefined;
   const builtInNames = Object.keys(BROKER_ABILITIES)
     .filter((name) =>
       BROKER_ABILITIES[name]![ability] && (isOnOneHost || (name !== "sqlite" && name !== "memory"))

@@ -34,6 +34,7 @@ const SET_BY_MUON_COMMAND: readonly string[] = [
 /** Matches the settings that only tests and their tools read. */
 const TEST_SETTINGS = /^(?:test_.*|seed|mutate|require_backends)$/;
 
+/** The tracker of each environment. It is no field, because the environment may be an object of the program. */
 const trackedVariablesBySource = new WeakMap<Variables, TrackedVariables>();
 
 /**

@@ -23,7 +23,7 @@ import { hideQueryValues } from "../../base/log/error_texts.ts";
 import { StartError } from "../../base/system/start_error.ts";
 import { isPromise } from "../../base/util/async.ts";
 import { instantiatePlugin, type PartContext } from "../create_plugin.ts";
-import { MESH_INTERNALS, type MeshInternals } from "../mesh_internals.ts";
+import type { Process } from "../process.ts";
 import { deadlineAfterLoads, until } from "../../base/system/phases.ts";
 import { RunningChecks } from "./running_checks.ts";
 import { outsideOfTime } from "../../base/system/clock.ts";
@@ -49,7 +49,7 @@ export interface ResourcesOptions {
   /** Returns the address of this node in the registry. @default {the node has no address} */
   readonly address?: ResourceContext["address"] | undefined;
   /** The internals of the mesh that muon's built-in resources can access. @default {nothing} */
-  readonly parts?: MeshInternals;
+  readonly process?: Process;
   /** The dependencies with which the plugins of resources are created. */
   readonly plugins: PartContext;
   /** On the edge, the isolate, which outlives the resources of one request. It stores the resources that are `lasting`. */
@@ -105,12 +105,10 @@ export class Resources implements AsyncDisposable {
       address: () => options.address?.(),
       isolate: options.isolate,
       plugin: (kind, choice) => this.#createPlugin(kind, choice),
-      ...{
-        [MESH_INTERNALS]: {
-          ...options.parts,
-          isStarting: (): boolean => this.#isStarting,
-          isListed: (resource: AnyResource): boolean => options.uses?.includes(resource) === true,
-        },
+      process: {
+        ...options.process,
+        isStarting: (): boolean => this.#isStarting,
+        isListed: (resource: AnyResource): boolean => options.uses?.includes(resource) === true,
       },
     };
   }

@@ -17,7 +17,7 @@ import { notFoundLogger } from "../../server/server.ts";
 import { createOps, type OpsOptions } from "../../server/ops.ts";
 import { drainAll, until } from "../../base/system/phases.ts";
 import type { MeshCore } from "../../mesh/mesh_core.ts";
-import { routeProcess } from "../../mesh/mesh_internals.ts";
+import { routeProcess } from "../../mesh/process.ts";
 import type { FetchDoor } from "./fetch_door.ts";
 import { forPrivatePeers } from "./private_port.ts";
 import { servePublic } from "./public_port.ts";

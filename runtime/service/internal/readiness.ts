@@ -10,7 +10,6 @@ import { readableCheckReason } from "../../base/model/record/readiness.ts";
 import { redact } from "../../base/log/redact.ts";
 import { CHECK_TIMEOUT, type OpsOptions, runChecks } from "../../server/ops.ts";
 import { captureContext } from "../../base/system/async_context.ts";
-import { savesStatements } from "../../base/system/poll_tick.ts";
 import type { Timer } from "../../base/system/clock.ts";
 import type { Logger } from "../../base/log/log.ts";
 import type { RunInContext, System } from "../../base/system/platform.ts";
@@ -170,7 +169,7 @@ export class Readiness {
     const hasFailed = Object.keys(failingChecks).length > 0;
     if (hasFailed) this.#recordFailure(failingChecks);
     else this.#recordPass();
-    const isSavingCosts = this.#failureReasonsByCheck === undefined && savesStatements(clock);
+    const isSavingCosts = this.#failureReasonsByCheck === undefined && clock.savesStatements;
     const nextCheckDelay = isSavingCosts ? COST_SAVING_INTERVAL : this.#nextCheckDelay();
     this.#isIdle = !isSavingCosts && nextCheckDelay > CHECK_INTERVAL.ready;
     const isRecovering = !hasFailed && this.#failureReasonsByCheck !== undefined;

@@ -9,11 +9,7 @@ import { open } from "../../../engines/postgres/test_support/brokers.ts";
 import { createService, Service, Subscribe, system, topic } from "../../../mod.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { event, kv, Workflow, workflows } from "../../../os/mod.ts";
-import {
-  saveStatements,
-  SLOW_POLL_INTERVAL,
-  timeUntilPollTick,
-} from "../../../runtime/base/system/poll_tick.ts";
+import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
@@ -42,7 +38,7 @@ const orders = kv("orders", z.number());
 
 async function startInstance(url) {
   const clock = { ...machine.clock };
-  saveStatements(clock);
+  clock.savesStatements = true;
   const [done, lines] = [[], []];
 
   @Service("shop", { uses: [orders] })

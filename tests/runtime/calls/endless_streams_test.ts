@@ -13,7 +13,7 @@ import {
   Service,
   SILENT,
 } from "../../../mod.ts";
-import { IGNORE_CUT_STREAMS, isEndless } from "../../../runtime/base/model/endless.ts";
+import { isEndless } from "../../../runtime/base/model/endless.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { simulate } from "../../../testing.ts";
 
@@ -406,7 +406,7 @@ test("a resource whose close cancels its loop gets no other error", () =>
 test("only a stop that cuts a stream changes how the process treats unhandled rejections", () =>
   world(async ({ startReader, mesh, prices, clock, system }) => {
     let changes = 0;
-    system.platform[IGNORE_CUT_STREAMS] = () => changes++;
+    system.platform.ignoreCutStreams = () => changes++;
     const [idle, reader] = [await startReader(), await startReader()];
     const reads = [prices.watch(), reader.client("prices").watch()].map(outcomeOf);
     await sleep(clock, 1_000);

@@ -33,6 +33,7 @@ export interface RecordGiver {
 
 /** Maximum number of problems to remember per registry, so that each is logged once. Beyond it, all are forgotten. */
 const REMEMBERED = 1_000;
+/** The problems that were logged for each registry. It is no field, because a plugin may have created the registry. */
 const said = new WeakMap<object, Set<string>>();
 
 /**

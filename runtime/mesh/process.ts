@@ -1,5 +1,5 @@
 /**
- * The internals of a mesh that muon's built-in resources can access, in addition to the public `ResourceContext`.
+ * What muon's built-in resources know of their process, in addition to the public members of `ResourceContext`.
  *
  * @module
  */
@@ -12,11 +12,8 @@ import type { Outgoing } from "../server/server_call.ts";
 import type { DialTlsOptions } from "../base/system/platform.ts";
 import type { Components } from "./components.ts";
 
-/** The key under which a `ResourceContext` holds the {@link MeshInternals}. */
-export const MESH_INTERNALS: unique symbol = Symbol.for("muon.parts");
-
 /** The components and functions of a mesh that only muon's built-in resources use. */
-export type MeshInternals =
+export type Process =
   & Pick<Components, "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles">
   & {
     readonly tls: DialTlsOptions | undefined;
@@ -37,9 +34,12 @@ export type MeshInternals =
     readonly isListed?: (resource: AnyResource) => boolean;
   };
 
-/** Returns the internals of the mesh that opens a resource. The result is empty if the context has no internals. */
-export function meshInternalsOf(context: Partial<ResourceContext>): Partial<MeshInternals> {
-  return (context as { readonly [MESH_INTERNALS]?: MeshInternals })[MESH_INTERNALS] ?? {};
+/**
+ * Returns `context.process` with its type, which `ResourceContext` cannot name because it stands below the brokers. The
+ * result is empty for a context that no mesh has made.
+ */
+export function processOf(context: Partial<ResourceContext>): Partial<Process> {
+  return context.process ?? {};
 }
 
 /**
@@ -49,7 +49,7 @@ export function meshInternalsOf(context: Partial<ResourceContext>): Partial<Mesh
 export const routeProcess: Resource<RouteProcess> = {
   name: "routes",
   open(context) {
-    const { outgoing, recorder, services } = meshInternalsOf(context);
+    const { outgoing, recorder, services } = processOf(context);
     return { outgoing: outgoing!, recorder, services, system: context.system, log: context.log };
   },
 };
@@ -59,5 +59,5 @@ export function findServiceInContext(
   context: Partial<ResourceContext>,
   name: string,
 ): ServiceDefinition | undefined {
-  return meshInternalsOf(context).services?.find((service) => service.name === name);
+  return processOf(context).services?.find((service) => service.name === name);
 }
