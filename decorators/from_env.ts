@@ -8,6 +8,7 @@
 import { type Class, nameOf } from "./internal/reflect.ts";
 import { checkTakesNoArguments, definitionOf, scan, type Scanned } from "./scan.ts";
 
+/** The key of the function that creates the instance. Any name might be that of a static member of the user's class. */
 const CREATE_INSTANCE = Symbol.for("muon.edge.create");
 
 type Environment = Readonly<Record<string, unknown>>;

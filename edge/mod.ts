@@ -30,12 +30,12 @@ import { acceptsSockets, dialWebSocket, upgradeOf } from "../adapters/workers/so
 import { scanLater } from "../decorators/from_env.ts";
 import { definitionOf } from "../decorators/scan.ts";
 import type { Runnable } from "../decorators/types.ts";
-import { CORE, EdgeCore, type HasCore } from "./core/core.ts";
+import { EdgeCore, type EdgePlatform, type HasCore } from "./core/core.ts";
 import { Cores } from "./core/cores.ts";
 import type { EdgeOptions } from "./core/options.ts";
 import { calls, type EdgePart, type Loaders, loadersOf, withEvents, withProtobuf } from "./core/parts.ts";
 import { checkDefaultSite } from "./core/site.ts";
-import { type HostWarmUp, WARM_UP, warmUp } from "./core/warm_up.ts";
+import { warmUp } from "./core/warm_up.ts";
 import { describeService } from "../runtime/server/debug.ts";
 import { withShortcuts } from "../runtime/server/guard.ts";
 import { keepContextForImports } from "../runtime/base/system/async_context.ts";
@@ -138,10 +138,12 @@ export function edge<const T extends readonly unknown[]>(
   services: { [K in keyof T]: Runnable<T[K]> },
   settings?: EdgeSettings,
 ): Edge;
+/** @internal As above, for the entry module of a platform. */
+export function edge(services: object, settings: EdgeSettings, platform: EdgePlatform): Edge & HasCore;
 /** As above, for one service. */
 export function edge<T>(service: Runnable<T>, settings?: EdgeSettings): Edge;
-export function edge(services: object | readonly object[], settings?: EdgeSettings): Edge {
-  return createEdge(services, [withCalls, withRoutes, withEvents, withProtobuf], settings);
+export function edge(services: object | readonly object[], settings?: EdgeSettings, platform?: EdgePlatform): Edge {
+  return createEdge(services, [withCalls, withRoutes, withEvents, withProtobuf], settings, platform);
 }
 
 /**
@@ -186,7 +188,8 @@ function createEdge(
   services: object | readonly object[],
   parts: readonly EdgePart[],
   settings: EdgeSettings = {},
-): Edge & HasCore {
+  platform?: EdgePlatform,
+): Edge & Partial<HasCore> {
   const listed: Loaders & Partial<typeof CALLS> = loadersOf(parts);
   const { acceptsSockets = false, dialWebSocket, upgradeOf } = listed;
   const loaders = { ...listed, ...listed.calls };
@@ -215,9 +218,8 @@ function createEdge(
     checkDefaultSite(served, (settings?.system ?? createSystem(environmentOf())).platform);
   }
   if (canWarmUp()) {
-    const { [WARM_UP]: host } = Object(settings) as { readonly [WARM_UP]?: HostWarmUp };
     // Only speed depends on it. If a part is missing, the first request says so.
-    warming ??= warmUp({ definitions, host, system: createSystem, loaders, headOf }).catch(
+    warming ??= warmUp({ definitions, host: platform?.warmUp, system: createSystem, loaders, headOf }).catch(
       () => {},
     );
   }
@@ -256,7 +258,8 @@ function createEdge(
     return response;
   };
   return {
-    [CORE]: (environment, context) => cores.of(environment ?? environmentOf(), waitUntilOf(context)),
+    // Only a platform gets it, because workerd lets a service binding call each method of a Worker's default export.
+    ...platform && { coreOf: (environment, context) => cores.of(environment ?? environmentOf(), waitUntilOf(context)) },
     idleTimeout: KEEP_ALIVE,
     fetch: answering(false),
     internal: { fetch: answering(true) },

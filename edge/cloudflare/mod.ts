@@ -17,10 +17,9 @@ import { definitionOf } from "../../decorators/scan.ts";
 import { withShortcuts } from "../../runtime/server/guard.ts";
 import type { Runnable } from "../../decorators/types.ts";
 import { type Edge, edge, type EdgeSettings, system } from "../mod.ts";
-import { CORE, type EdgeCore, type HasCore } from "../core/core.ts";
+import type { EdgeCore } from "../core/core.ts";
 import { edgeLogger, waitForErrorReports } from "../core/log.ts";
-import { WARM_UP } from "../core/warm_up.ts";
-import { EDGE_HOST, type EdgeEnvironment, type EdgeHost, type HostedOptions } from "../core/options.ts";
+import type { EdgeEnvironment, EdgeHost, HostedOptions } from "../core/options.ts";
 import { edgeAddressOf } from "../core/address.ts";
 import { EdgeSettings as Settings } from "../core/settings.ts";
 import type { WaitUntil } from "../core/invocation.ts";
@@ -101,19 +100,17 @@ export function cloudflare(
       fetch: fetchThroughBindings(environment),
       wakesWorkflows: true,
     };
-    const broker = new Settings({ ...options, [EDGE_HOST]: host }, environment).choice("broker", {
+    const broker = new Settings({ ...options, edgeHost: host }, environment).choice("broker", {
       registry: {},
       broker: {},
     });
     const deliversEvents = broker?.name === "cloudflare";
     if (deliversEvents) consumer.check(environment);
     if (jobNames.length > 0) durableObjectsOf(environment, `The job ${jobNames[0]}`);
-    return { ...options, [EDGE_HOST]: { ...host, delivers: deliversEvents } };
+    return { ...options, edgeHost: { ...host, delivers: deliversEvents } };
   };
   const warmUp = warmUpFor(definitions, { plugins, defaults: DEFAULT_PLUGINS });
-  const app = edge(services as never, Object.assign(hostedOptionsOf, { [WARM_UP]: warmUp })) as
-    & Edge
-    & HasCore;
+  const app = edge(services, hostedOptionsOf, { warmUp });
 
   const systemAndLogOf = (environment: EdgeEnvironment): SystemAndLogger => {
     let options: HostedOptions = {};
@@ -134,7 +131,7 @@ export function cloudflare(
     const environment = (rawEnvironment ?? {}) as EdgeEnvironment;
     const context = (rawContext ?? NOOP_EXECUTION_CONTEXT) as StartedInvocation["context"];
     const waitUntil: WaitUntil = (promise) => context.waitUntil(promise);
-    const core = await app[CORE](environment, rawContext);
+    const core = await app.coreOf(environment, rawContext);
     if (!jobWakers.has(core)) jobWakers.set(core, new JobWaker(jobNames, core));
     return { core, environment, context, waitUntil, wakes: jobWakers.get(core)! };
   };
@@ -178,7 +175,7 @@ export function cloudflare(
     jobs: jobNames,
     timesOf: (job) => schedulersByJob.get(job)?.times,
     systemAndLogOf,
-    start: (environment, waitUntil) => app[CORE](environment, { waitUntil }),
+    start: (environment, waitUntil) => app.coreOf(environment, { waitUntil }),
     wake: wakeJob,
   };
   const internals: WorkerInternals = { objectHost, options: hostedOptionsOf, startInvocation };

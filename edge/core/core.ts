@@ -39,9 +39,14 @@ import { EdgeInvocation, keepMeshOpenInterceptor, outgoingOf, type WaitUntil } f
 import { checkWorkflows } from "./internal/workflows.ts";
 import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
 import type { Outgoing } from "../../runtime/server/server_call.ts";
+import type { HostWarmUp } from "./warm_up.ts";
 
-/** The key of the method with which a platform's entry module gets the {@link EdgeCore} from the result of `edge`. */
-export const CORE: unique symbol = Symbol.for("muon.edge.core");
+
+/** What a platform's entry module passes to `edge`, besides the options. */
+export interface EdgePlatform {
+  /** What the platform adds to the warm-up. @default {no resource is used} */
+  readonly warmUp?: HostWarmUp | undefined;
+}
 
 /** The result of `edge`, as a platform's entry module uses it. */
 export interface HasCore {
@@ -52,7 +57,7 @@ export interface HasCore {
    * @param context workerd's context of the invocation, or another object with `waitUntil`.
    * @throws {TypeError} On workerd, if there is no context.
    */
-  [CORE](environment?: EdgeEnvironment, context?: unknown): Promise<EdgeCore>;
+  coreOf(environment?: EdgeEnvironment, context?: unknown): Promise<EdgeCore>;
 }
 
 /** The options for starting an {@link EdgeCore}. */

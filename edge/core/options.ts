@@ -131,8 +131,6 @@ export interface EdgeHost {
   readonly advice?: string;
 }
 
-/** The key under which a platform's entry module adds its {@link EdgeHost} to the options. */
-export const EDGE_HOST: unique symbol = Symbol.for("muon.edge.host");
 
 /** The user's options, with the {@link EdgeHost} that a platform's entry module may have added. */
-export type HostedOptions = EdgeOptions & { readonly [EDGE_HOST]?: EdgeHost };
+export type HostedOptions = EdgeOptions & { readonly edgeHost?: EdgeHost };

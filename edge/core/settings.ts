@@ -37,13 +37,7 @@ import {
 } from "../../runtime/plugin/plugin.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import { withoutNull } from "../../runtime/base/util/without_null.ts";
-import {
-  EDGE_HOST,
-  type EdgeEnvironment,
-  type EdgeHost,
-  type EdgeOptions,
-  type HostedOptions,
-} from "./options.ts";
+import type { EdgeEnvironment, EdgeHost, EdgeOptions, HostedOptions } from "./options.ts";
 import { isBinding, STORED_SECRETS, type StoredSecrets } from "./stored_secrets.ts";
 import { checkWeb } from "../../runtime/service/web.ts";
 
@@ -88,10 +82,12 @@ export class EdgeSettings implements ResourceSettings {
   };
 
   /** @throws {TypeError | RangeError | UsageError} If an option or a variable is invalid. */
-  constructor(codeOptions: HostedOptions, environment: EdgeEnvironment) {
-    this.host = codeOptions?.[EDGE_HOST];
-    const options: Record<string, unknown> & EdgeOptions = { ...withoutNull(codeOptions) };
-    checkOptions(withoutNull(codeOptions), { of: "edge", names: EDGE_OPTIONS });
+  constructor(hostedOptions: HostedOptions, environment: EdgeEnvironment) {
+    const codeOptions = withoutNull(hostedOptions);
+    const { edgeHost, ...ownOptions } = codeOptions;
+    checkOptions(edgeHost === undefined ? codeOptions : ownOptions, { of: "edge", names: EDGE_OPTIONS });
+    const options: Record<string, unknown> & EdgeOptions = ownOptions;
+    this.host = edgeHost;
     this.options = options;
     this.#variables = options.environment === false ? {} : environment;
     this.#plugins = [...options.plugins ?? [], ...this.host?.plugins ?? []];

@@ -12,7 +12,7 @@ import type { EdgeEnvironment } from "./options.ts";
 /** The secrets by binding name. Each value is the text of the secret, or the error if the secret cannot be read. */
 export type StoredSecrets = ReadonlyMap<string, string | Error>;
 
-/** The key under which an environment has its {@link StoredSecrets}. */
+/** The key under which an environment has its {@link StoredSecrets}. Any name might be that of a variable. */
 export const STORED_SECRETS: unique symbol = Symbol.for("muon.edge.storedSecrets");
 
 /** How long a secret is used before it is read again, in ms. */

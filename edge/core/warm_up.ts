@@ -29,8 +29,6 @@ export interface HostWarmUp {
   readonly handle: (ctx: Context) => Promise<unknown>;
 }
 
-/** The key under which a platform's entry module attaches a {@link HostWarmUp} to the function that returns the options. */
-export const WARM_UP: unique symbol = Symbol.for("muon.edge.warmUp");
 
 /** Options of {@link warmUp}. */
 export interface WarmUpOptions extends Pick<EdgeCoreOptions, "loaders" | "headOf"> {

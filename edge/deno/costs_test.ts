@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { z } from "zod";
 import { type Context, Method, Service, system } from "../mod.ts";
-import { CORE, type HasCore } from "../core/core.ts";
+import type { HasCore } from "../core/core.ts";
 import { SILENT } from "../../runtime/base/log/log.ts";
 import { type Bill, BilledDenoKv } from "../../tests/support/fakes/billed_deno_kv.ts";
 import { allow, auth, Every, kv, type Tick } from "../../os/mod.ts";
@@ -26,7 +26,7 @@ function deploy(service: object) {
     cron: (_name, schedule, options, call) => crons.push({ schedule, ...options, call }),
   };
   const app = deno(service, { log: SILENT, public: "all", system: { ...system(), clock, platform } });
-  const start = async () => (await (app as HasCore)[CORE]()).visit(() => {}).mesh;
+  const start = async () => (await (app as HasCore).coreOf()).visit(() => {}).mesh;
   return { database, clock, crons, app, start };
 }
 

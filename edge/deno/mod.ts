@@ -16,8 +16,8 @@
 import { definitionOf } from "../../decorators/scan.ts";
 import type { Runnable } from "../../decorators/types.ts";
 import { type Edge, edge, type EdgeSettings, system } from "../mod.ts";
-import { CORE, type EdgeCore, type HasCore } from "../core/core.ts";
-import { EDGE_HOST, type EdgeEnvironment, type EdgeHost, type HostedOptions } from "../core/options.ts";
+import type { EdgeCore } from "../core/core.ts";
+import type { EdgeEnvironment, EdgeHost, HostedOptions } from "../core/options.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
 import { edgeLogger } from "../core/log.ts";
@@ -97,10 +97,10 @@ export function deno(services: object | readonly object[], settings: EdgeSetting
         'These services need Deno KV and Deno.cron. Add to deno.json: "unstable": ["kv", "cron"]',
       );
     }
-    return { ...typeof settings === "function" ? settings(environment) : settings, [EDGE_HOST]: DENO_HOST };
+    return { ...typeof settings === "function" ? settings(environment) : settings, edgeHost: DENO_HOST };
   };
-  const app = edge(services as never, hostedOptionsOf) as Edge & HasCore;
-  const start = async (): Promise<EdgeCore> => await app[CORE]();
+  const app = edge(services, hostedOptionsOf, {});
+  const start = async (): Promise<EdgeCore> => await app.coreOf();
   for (const runner of runners) {
     const { expression, isEveryMinute } = runner.times;
     const backoffSchedule = isEveryMinute ? [] : CRON_RETRY_DELAYS;

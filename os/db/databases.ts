@@ -5,12 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import {
-  type BuiltInResource,
-  type Resource,
-  type ResourceContext,
-  WORKER_STORE,
-} from "../../runtime/base/model/resource.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
 import { definePlugin, type Plugin } from "../../runtime/plugin/plugin.ts";
 import { type Kv, KV_METHODS } from "../store/kv.ts";
 import type { StoreKind } from "../kv/kinds.ts";
@@ -37,8 +32,8 @@ export const DB_STORE_KIND: StoreKind = {
     opensearch: () => import("../../engines/elasticsearch/store/elasticsearch.ts"),
     registry: () => import("./internal/registered.ts"),
     muon: () => import("./service.ts"),
-    [WORKER_STORE]: () => import("../../edge/cloudflare/admin/remote_store.ts"),
   },
+  workerStore: () => import("../../edge/cloudflare/admin/remote_store.ts"),
 };
 
 /** The stores that hold the tables of a mesh or a service. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type PluginChoice, WORKER_STORE } from "../../runtime/base/model/resource.ts";
+import type { PluginChoice } from "../../runtime/base/model/resource.ts";
 import { KV_METHODS } from "../store/kv.ts";
 
 /** A kind of plugin that creates stores. */
@@ -28,6 +28,6 @@ export const KV_STORE_KIND: StoreKind = {
     memcached: () => import("../../engines/memcached/store/memcached.ts"),
     ring: () => import("../ring/driver.ts"),
     muon: () => import("./service.ts"),
-    [WORKER_STORE]: () => import("../../edge/cloudflare/admin/remote_store.ts"),
   },
+  workerStore: () => import("../../edge/cloudflare/admin/remote_store.ts"),
 };

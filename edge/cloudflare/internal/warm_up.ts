@@ -5,7 +5,7 @@
  * @module
  */
 
-import { EDGE_HOST, type EdgeHost } from "../../core/options.ts";
+import type { EdgeHost } from "../../core/options.ts";
 import type { HostWarmUp } from "../../core/warm_up.ts";
 import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
 import { guardResourcesOf } from "../../../runtime/server/guard.ts";
@@ -37,7 +37,7 @@ export function warmUpFor(definitions: readonly ServiceDefinition[], host: EdgeH
   const byKind = new Map(resources.map((resource) => [warmUpOf(resource), resource]));
   byKind.delete(undefined);
   return {
-    options: { uses: [...byKind.values()], [EDGE_HOST]: host },
+    options: { uses: [...byKind.values()], edgeHost: host },
     environment: { [OBJECTS_BINDING]: EMPTY_OBJECTS },
     handle: (ctx) => Promise.all(Array.from(byKind, ([warmUp, resource]) => warmUp!(ctx.use(resource)))),
   };

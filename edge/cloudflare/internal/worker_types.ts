@@ -20,7 +20,10 @@ export interface CloudflareWorker extends Edge {
   readonly MuonObject: MuonObjectClass;
 }
 
-/** The property key under which a Worker holds its {@link WorkerInternals}. */
+/**
+ * The property key under which a Worker holds its {@link WorkerInternals}. It is a symbol, because workerd lets a service
+ * binding reach the named members of a Worker's default export.
+ */
 export const WORKER_INTERNALS: unique symbol = Symbol("worker parts");
 
 /** The internals of a Worker that `withAdmin` uses. */

@@ -8,7 +8,6 @@ import { type Settings, withSettings } from "../../../runtime/config/settings.ts
 import type { MeshOptions } from "../../../runtime/config/options.ts";
 import { loadPlugin } from "../../../runtime/config/plugin_catalog.ts";
 import { type ResourceSettings, UsageError } from "../../../runtime/config/values.ts";
-import { WORKER_STORE } from "../../../runtime/base/model/resource.ts";
 import { splitUrl } from "../../../runtime/plugin/plugin.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import { ADMIN_SECRET, type WorkerSettings } from "../admin/protocol.ts";
@@ -77,7 +76,7 @@ function withStores(
       const { name, address } = splitUrl(choice.url);
       if (name !== "cloudflare" || choice.kind === "auth") return await resources.plugin(choice);
       return {
-        plugin: await loadPlugin(Reflect.get(choice.builtIn, WORKER_STORE)),
+        plugin: await loadPlugin(choice.workerStore!),
         settings: { address, ...access },
       };
     },

@@ -80,9 +80,3 @@ export function usesProblem(holder: object): string | undefined {
   const invalidIndex = problems.findIndex((problem) => problem !== undefined);
   return invalidIndex < 0 ? undefined : `uses[${invalidIndex}]: ${problems[invalidIndex]}`;
 }
-
-/**
- * The key under which a table of built-in store plugins has the plugin for the option `worker`. A process without that
- * option cannot choose this store.
- */
-export const WORKER_STORE: unique symbol = /* @__PURE__ */ Symbol.for("muon.workerStore");

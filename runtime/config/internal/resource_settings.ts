@@ -20,6 +20,8 @@ export interface PluginByUrl {
   readonly url: string;
   /** The loaders of the built-in plugins of this kind, by name. */
   readonly builtIn: Readonly<Record<string, PluginLoader>>;
+  /** The loader of the plugin for the store of a Worker. @default {none} */
+  readonly workerStore?: PluginLoader | undefined;
 }
 
 /** Finds settings and plugins for the resources of a mesh. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ResourceSettings } from "../../config/values.ts";
+import type { PluginByUrl, ResourceSettings } from "../../config/values.ts";
 import type { Caller, Context } from "../../base/model/context.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";
 import type {
@@ -16,7 +16,6 @@ import type {
   ResourcePluginKind,
 } from "../../base/model/resource.ts";
 import { isOnlyBound, resourceProblem } from "../../base/model/resource.ts";
-import type { PluginLoader } from "../../config/plugin_catalog.ts";
 import { captureContext, type RunInContext } from "../../base/system/async_context.ts";
 import { neverConnected } from "../../base/http/fetch.ts";
 import { hideQueryValues } from "../../base/log/error_texts.ts";
@@ -308,12 +307,11 @@ export class Resources implements AsyncDisposable {
 
   async #createPlugin<T>(
     kind: ResourcePluginKind,
-    { url, builtIn, methods, namespace }: PluginChoice,
+    { methods, namespace, ...choice }: PluginChoice,
   ): Promise<T> {
     const { settings, plugins } = this.#options;
-    const tables = builtIn as Readonly<Record<string, PluginLoader>>;
     const { part, closing } = await instantiatePlugin(
-      await outsideOfTime(plugins.system.clock, settings.plugin({ kind, url, builtIn: tables })),
+      await outsideOfTime(plugins.system.clock, settings.plugin({ ...choice, kind } as PluginByUrl)),
       {
         ...plugins,
         namespace: (namespace ?? plugins.namespace) || undefined,
