@@ -142,7 +142,11 @@ export function edge<const T extends readonly unknown[]>(
 export function edge(services: object, settings: EdgeSettings, platform: EdgePlatform): Edge & HasCore;
 /** As above, for one service. */
 export function edge<T>(service: Runnable<T>, settings?: EdgeSettings): Edge;
-export function edge(services: object | readonly object[], settings?: EdgeSettings, platform?: EdgePlatform): Edge {
+export function edge(
+  services: object | readonly object[],
+  settings?: EdgeSettings,
+  platform?: EdgePlatform,
+): Edge {
   return createEdge(services, [withCalls, withRoutes, withEvents, withProtobuf], settings, platform);
 }
 
@@ -259,7 +263,8 @@ function createEdge(
   };
   return {
     // Only a platform gets it, because workerd lets a service binding call each method of a Worker's default export.
-    ...platform && { coreOf: (environment, context) => cores.of(environment ?? environmentOf(), waitUntilOf(context)) },
+    ...platform &&
+      { coreOf: (environment, context) => cores.of(environment ?? environmentOf(), waitUntilOf(context)) },
     idleTimeout: KEEP_ALIVE,
     fetch: answering(false),
     internal: { fetch: answering(true) },

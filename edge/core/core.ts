@@ -41,7 +41,6 @@ import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
 import type { Outgoing } from "../../runtime/server/server_call.ts";
 import type { HostWarmUp } from "./warm_up.ts";
 
-
 /** What a platform's entry module passes to `edge`, besides the options. */
 export interface EdgePlatform {
   /** What the platform adds to the warm-up. @default {no resource is used} */

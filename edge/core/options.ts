@@ -131,6 +131,5 @@ export interface EdgeHost {
   readonly advice?: string;
 }
 
-
 /** The user's options, with the {@link EdgeHost} that a platform's entry module may have added. */
 export type HostedOptions = EdgeOptions & { readonly edgeHost?: EdgeHost };

@@ -29,7 +29,6 @@ export interface HostWarmUp {
   readonly handle: (ctx: Context) => Promise<unknown>;
 }
 
-
 /** Options of {@link warmUp}. */
 export interface WarmUpOptions extends Pick<EdgeCoreOptions, "loaders" | "headOf"> {
   /** Creates the system for an environment. */

@@ -9,7 +9,7 @@
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { SqlRunner, SqlValue } from "../../../runtime/base/system/database.ts";
-import type { ChangeQuery, ChangeReport } from "../../../os/store/driver.ts";
+import type { ChangeQuery, ChangeReport, Page } from "../../../os/store/driver.ts";
 import type { DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { buildIndex } from "../../../engines/sqlite/store/indexes.ts";
 import { SqliteSearch } from "../../../engines/sqlite/store/search.ts";
@@ -273,7 +273,7 @@ export class ObjectSql {
   }
 
   /** Returns a page of the rows that match a query. */
-  find(query: DbQuery): readonly KvEntry[] {
+  find(query: DbQuery): Page<KvEntry> {
     return runToCompletion(new SqliteSearch(this.database).find(query, this.#clock.wall()));
   }
 

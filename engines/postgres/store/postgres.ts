@@ -9,6 +9,7 @@ import {
   countAmongCandidates,
   findAmongCandidates,
   type FindCandidates,
+  type Page,
   type RecentWrites,
   type RecentWritesQuery,
   SingleFlight,
@@ -284,7 +285,7 @@ export class PostgresKv implements Db, WithOrigin {
     return await migrate({ client, system: this.#options.system }, options);
   }
 
-  async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+  async find(query: DbQuery, options?: KvOptions): Promise<Page<KvEntry>> {
     if (this.#needsListScan(query)) {
       return await findAmongCandidates(this.#createCandidateFinder(options), query);
     }
@@ -300,7 +301,7 @@ export class PostgresKv implements Db, WithOrigin {
   async #findEntries(
     query: DbQuery & { readonly plans: readonly IndexPlan[] },
     options?: KvOptions,
-  ): Promise<KvEntry[]> {
+  ): Promise<Page<KvEntry>> {
     const { plans: [best], offset = 0, limit } = query;
     if (isExactPlan(best, query)) {
       const isSmallQuery = best.ranges.length * (offset + limit) <= MAX_ROWS_OF_SMALL_QUERY;

@@ -16,7 +16,7 @@ import {
   sortRankOf,
 } from "../../../os/store/search.ts";
 import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { SLOW_QUERY_ROWS, withRowsRead } from "../../../os/store/driver.ts";
+import { type Page, SLOW_QUERY_ROWS, withRowsRead } from "../../../os/store/driver.ts";
 import {
   fieldExpressionsOf,
   headStartRowsOf,
@@ -74,7 +74,7 @@ export async function findRows(
   session: Session,
   query: DbQuery & Search,
   hasIndex: HasIndex,
-): Promise<readonly Row[]> {
+): Promise<Page<Row>> {
   const { table, where, order, offset = 0, limit, bytes, plans = [] } = query;
   if (isServedByOneIndex(query, hasIndex)) {
     const { select, parameters } = indexScanSourceOf({ ...query, condition: where[0] });
@@ -123,7 +123,7 @@ export async function findRows(
   return await readPageWithProbes(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
 }
 
-async function readPageWithProbes(session: Session, probes: readonly IndexProbe[]): Promise<readonly Row[]> {
+async function readPageWithProbes(session: Session, probes: readonly IndexProbe[]): Promise<Page<Row>> {
   const { results, read: rowsRead } = await runUntilComplete<Row>(session, probes);
   return withRowsRead(results.filter(({ key }) => key !== null), rowsRead);
 }
@@ -156,7 +156,7 @@ export async function selectRows(
   query: DbQuery,
   dialect: SqlSearchDialect,
   hasIndex: HasIndex = () => false,
-): Promise<readonly Row[]> {
+): Promise<Page<Row>> {
   const { from, sql, parameters } = searchSqlWithSource(dialect, query, hasIndex);
   const selectSql = `SELECT ${ROW_COLUMNS_SQL} FROM ${from} WHERE ${IS_ALIVE_SQL} AND ${sql}`;
   return await session.query<Row>(withinBytes(selectSql, query.bytes), parameters);

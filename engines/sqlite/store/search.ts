@@ -23,7 +23,7 @@ import { readPage, type SelectPage } from "./pages.ts";
 import { NOT_EXPIRED_SQL } from "./table.ts";
 import { byUtf8, type KvEntry } from "../../../os/store/kv.ts";
 import type { DbCondition, DbFilter, DbItem, DbQuery } from "../../../os/store/db.ts";
-import { withRowsRead } from "../../../os/store/driver.ts";
+import { type Page, withRowsRead } from "../../../os/store/driver.ts";
 import {
   fieldExpressionsOf,
   headStartRowsOf,
@@ -89,7 +89,7 @@ export class SqliteSearch {
   }
 
   /** Returns a page of entries. */
-  *find({ offset = 0, after, ...query }: DbQuery, now: number): Generator<void, readonly KvEntry[]> {
+  *find({ offset = 0, after, ...query }: DbQuery, now: number): Generator<void, Page<KvEntry>> {
     for (let rowsToSkip = offset; rowsToSkip > 0; rowsToSkip -= MAX_SKIPPED_ROWS) {
       const limit = Math.min(rowsToSkip, MAX_SKIPPED_ROWS);
       const skipQuery: SearchQuery = { ...query, after, limit, bytes: undefined, positionsOnly: true };

@@ -15,7 +15,7 @@ import {
 } from "../../store/search.ts";
 import type { Db, DbCondition, DbQuery } from "../../store/db.ts";
 import type { KvEntry, KvOptions } from "../../store/kv.ts";
-import { SLOW_QUERY_ROWS } from "../../store/driver.ts";
+import { type Page, SLOW_QUERY_ROWS } from "../../store/driver.ts";
 import { isMultiValueCondition } from "../../store/sql.ts";
 import { type DeclaredIndexes, type QueryAdvice, queryAdviceFor, type QueryOrCount } from "./query_advice.ts";
 
@@ -41,7 +41,7 @@ const ADVICE_TEXTS = {
 interface CompletedSearch {
   readonly query: QueryOrCount;
   /** The page of rows, or the count. */
-  readonly result: readonly KvEntry[] | number;
+  readonly result: Page<KvEntry> | number;
   /** How long the search took, in ms. */
   readonly durationMs: number;
 }
