@@ -1,7 +1,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { codeOf, MuonError, type Status, STATUSES, statusOf } from "./errors.ts";
+import {
+  codeOf,
+  errorReason,
+  isOfCall,
+  MuonError,
+  ofCall,
+  originOf,
+  type Status,
+  STATUSES,
+  statusOf,
+  withOrigin,
+  withReason,
+  withReceivedReason,
+} from "./errors.ts";
 
 test("statuses are in the order of gRPC's numbers", () => {
   const numbers: Partial<Record<Status, number>> = {
@@ -191,4 +204,38 @@ test("errors of another copy of muon are recognized, other errors are not", asyn
   class Own extends MuonError {}
   assert.ok(new Own("aborted", "x") instanceof Own);
   assert.ok(!(new MuonError("aborted", "x") instanceof Own));
+});
+
+test("an error's origin adds up, and is in neither its comparison, nor its JSON, nor its keys", () => {
+  const error = withOrigin(ofCall(withReason(new MuonError("aborted", "no"), "refused")), { isLogged: true });
+  assert.deepEqual(originOf(error), { reason: "refused", isOfCall: true, isLogged: true });
+  assert.deepEqual({ ...error }, { ...new MuonError("aborted", "no") });
+  assert.equal(errorReason(withReason(error, undefined)), "refused");
+});
+
+test("a copy of an error keeps its reason and that a call has failed, and nothing else of its origin", () => {
+  const error = withOrigin(new MuonError("aborted", "no"), {
+    reason: "refused",
+    isOfCall: true,
+    isLogged: true,
+  });
+  assert.deepEqual(originOf(error.at({})), { reason: "refused", isOfCall: true });
+  assert.ok(isOfCall(error.at({})));
+  const plainCopy = new MuonError("aborted", "no").at({});
+  assert.deepEqual([errorReason(plainCopy), isOfCall(plainCopy)], [undefined, false]);
+});
+
+test("any thrown value has an origin, and a frozen error keeps its own", () => {
+  const { proxy, revoke } = Proxy.revocable({}, {});
+  revoke();
+  const frozen = ofCall(Object.freeze(new MuonError("aborted", "no")));
+  for (const thrown of [undefined, null, "no", proxy, frozen]) assert.deepEqual(originOf(thrown), {});
+});
+
+test("a peer's reason counts only if it is a name", () => {
+  const reasonAfter = (sent) => errorReason(withReceivedReason(new Error("no"), sent));
+  assert.equal(reasonAfter("of_later_release"), "of_later_release");
+  for (const sent of ["", "a b", "refused\r\n", "\nrefused", ["refused"], "a".repeat(65)]) {
+    assert.equal(reasonAfter(sent), undefined);
+  }
 });
