@@ -6,7 +6,7 @@
 import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { addMovedEntries, hasCommit, unpack } from "../tools/releases.ts";
+import { addMovedEntries, addMovedModules, hasCommit, unpack } from "../tools/releases.ts";
 import { ROOT } from "../tools/runtimes.ts";
 import type { Question, Variant } from "./question.ts";
 
@@ -32,6 +32,7 @@ export class EarlierCommit implements Disposable {
     this.#root = mkdtempSync(join(tmpdir(), "muon-bench-"));
     unpack(commit, this.#root);
     addMovedEntries(this.#root);
+    addMovedModules(commit, this.#root);
     const bench = join(this.#root, "bench");
     rmSync(bench, { recursive: true, force: true });
     cpSync(join(ROOT, "bench"), bench, {

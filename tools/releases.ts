@@ -47,14 +47,41 @@ export function entriesOf(checkout: string): Entries {
 
 /**
  * Gives an unpacked commit a module at today's path of each entry that has moved since, so that a program of the checkout
- * also runs there. Such a module has the named exports of the entry.
+ * also runs there.
  */
 export function addMovedEntries(folder: string): void {
   const today = entriesOf(ROOT);
   for (const [name, source] of entriesOf(folder)) {
-    const path = today.get(name);
-    if (path === undefined || existsSync(join(folder, path))) continue;
-    mkdirSync(dirname(join(folder, path)), { recursive: true });
-    writeFileSync(join(folder, path), `export * from "./${posix.relative(posix.dirname(path), source)}";\n`);
+    if (today.has(name)) addForwarder(folder, today.get(name)!, source);
   }
+}
+
+/** Like {@link addMovedEntries}, for every module that git knows to have moved since a commit. It takes a few seconds. */
+export function addMovedModules(commit: string, folder: string): void {
+  const args = [
+    "diff",
+    "--name-status",
+    "--find-renames=40%",
+    "-l0",
+    "--diff-filter=R",
+    commit,
+    "--",
+    "*.ts",
+    ":!*_test.ts",
+  ];
+  for (const line of execFileSync("git", args, { cwd: ROOT, encoding: "utf8" }).split("\n")) {
+    const [, source, path] = line.split("\t");
+    if (source !== undefined && path !== undefined) addForwarder(folder, path, source);
+  }
+}
+
+function addForwarder(folder: string, path: string, source: string): void {
+  if (existsSync(join(folder, path))) return;
+  const from = `"./${posix.relative(posix.dirname(path), source)}"`;
+  const hasDefault = /^export default /m.test(readFileSync(join(folder, source), "utf8"));
+  mkdirSync(dirname(join(folder, path)), { recursive: true });
+  writeFileSync(
+    join(folder, path),
+    `export * from ${from};\n${hasDefault ? `export { default } from ${from};\n` : ""}`,
+  );
 }
