@@ -4,7 +4,6 @@
  * @module
  */
 
-import { eventKeeping } from "../runtime/broker/kept/driver.ts";
 import type { MeshOptions } from "../runtime/config/options.ts";
 import { valueText } from "../runtime/base/model/errors.ts";
 import { checkNames } from "../runtime/base/model/policy.ts";
@@ -61,7 +60,7 @@ export function inMemory(options: InMemoryOptions = {}): Pick<
 }
 
 function sharedSandbox(system: System): System {
-  return Object.assign(withOwnDirectory(system, sharedSandbox), { eventKeeping });
+  return Object.assign(withOwnDirectory(system, sharedSandbox), { storesEvents: true });
 }
 
 /**
@@ -73,7 +72,7 @@ function isolatedSandbox(): (system: System) => System {
   return (system) => {
     const clock = clocks.get(system.clock) ?? withReplacedProperties(system.clock, {});
     clocks.set(system.clock, clock);
-    return { ...withOwnDirectory(system, clocks), clock, eventKeeping };
+    return { ...withOwnDirectory(system, clocks), clock, storesEvents: true };
   };
 }
 

@@ -33,7 +33,15 @@ import {
   deliveryPolicyOf,
   STORED_RETRY,
 } from "./internal/delivery_policy.ts";
-import type { BrokerDriver, InternalJoinOptions, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
+import type {
+  BrokerDriver,
+  InboxRoute,
+  InProcessDriver,
+  InternalJoinOptions,
+  JoinOptions,
+  ListenDriver,
+  QueueDriver,
+} from "./driver.ts";
 import { Inbox } from "./inbox.ts";
 import type { InternalMember } from "./internal/member.ts";
 import { fitHeaders } from "./native.ts";
@@ -126,6 +134,10 @@ export function createBroker(driver: BrokerDriver, context: BrokerContext): Brok
   return new DriverBroker(driver, context);
 }
 
+function isInProcess(driver: BrokerDriver): driver is InProcessDriver {
+  return "inboxRouteOf" in driver;
+}
+
 /** The arguments of a subscription that is being added. */
 interface SubscribeRequest {
   readonly topic: string;
@@ -138,6 +150,7 @@ class DriverBroker implements Broker {
   readonly name: string;
   readonly can: BrokerAbilities;
   readonly namespace: string | undefined;
+  declare readonly address?: string | undefined;
   // These optional methods are only declared, not initialized, because callers test whether they exist.
   declare readonly deadLetters?: DeadLetters;
   declare readonly read?: NonNullable<Broker["read"]>;
@@ -167,11 +180,14 @@ class DriverBroker implements Broker {
     this.name = driver.name;
     this.can = driver.can;
     this.namespace = driver.namespace;
+    // Ask the driver each time, because it may learn its address only when it is first used.
+    if ("address" in driver) Object.defineProperty(this, "address", { get: () => driver.address });
     this.#driver = driver;
     this.#context = context;
     this.#log = log;
     this.#policy = deliveryPolicyOf(context.policy);
     if ("listen" in driver) this.deadLetters = new MemoryDeadLetters({ clock, log });
+    else if (isInProcess(driver)) this.deadLetters = driver.deadLetters;
     else if (driver.letters !== undefined) this.deadLetters = new StoredDeadLetters(driver.letters, clock);
     if (driver.read !== undefined) this.read = (topic, options) => this.#read(topic, options);
     if (driver.queues !== undefined) this.queues = () => this.#runIfOpen("queues", () => driver.queues!());
@@ -182,7 +198,9 @@ class DriverBroker implements Broker {
       this.storedId = () => this.#runIfOpen("storedId", () => driver.storedId!());
     }
     if (schedule === undefined) return;
-    this.#scheduler = new Scheduler(schedule, { clock, log, signal: this.#closeController.signal });
+    if (schedule.release !== undefined) {
+      this.#scheduler = new Scheduler(schedule, { clock, log, signal: this.#closeController.signal });
+    }
     this.scheduled = () => this.#runIfOpen("scheduled", () => schedule.list());
     if (schedule.findScheduled !== undefined) {
       this.findScheduled = (query) => this.#runIfOpen("findScheduled", () => schedule.findScheduled!(query));
@@ -194,10 +212,6 @@ class DriverBroker implements Broker {
       this.#checkTopicAndOpen("cancel", topic);
       return await schedule.cancel(topic, id);
     };
-  }
-
-  get address(): string | undefined {
-    return this.#driver.address;
   }
 
   async publish(topic: string, message: Message, options: PublishMessageOptions = {}): Promise<Receipt> {
@@ -258,7 +272,7 @@ class DriverBroker implements Broker {
       return await this.#driver.publish(topic, message, { signal });
     }
     await schedule.add(topic, message, { at: Math.ceil(at), delay: delay && Math.ceil(delay), signal });
-    this.#scheduler!.wake();
+    this.#scheduler?.wake();
     return 1;
   }
 
@@ -314,8 +328,11 @@ class DriverBroker implements Broker {
     };
     const request = { topic, handle, subscribe: options, join: joinOptions };
     const driver = this.#driver;
-    const subscription =
-      await ("listen" in driver ? this.#listen(driver, request) : this.#joinQueue(driver, request));
+    const route = isInProcess(driver) ? driver.inboxRouteOf(topic, joinOptions) : undefined;
+    let subscription: Subscription;
+    if (route !== undefined) subscription = await this.#openInbox(route, request);
+    else if ("listen" in driver) subscription = await this.#listen(driver, request);
+    else subscription = await this.#joinQueue(driver, request);
     this.#subscriptions.add(subscription);
     void subscription.closed.then(() => this.#subscriptions.delete(subscription));
     if (this.#closeController.signal.aborted) await subscription[Symbol.asyncDispose]();
@@ -381,29 +398,39 @@ class DriverBroker implements Broker {
     }
   }
 
-  async #listen(
-    driver: ListenDriver,
-    { topic, handle, subscribe, join }: SubscribeRequest,
-  ): Promise<Subscription> {
+  #listen(driver: ListenDriver, request: SubscribeRequest): Promise<Subscription> {
     // Remember the topic of each message: in a subscription to a pattern, the messages have different topics.
     const topicsByMessage = new WeakMap<Message, string>();
+    const listen = (inbox: Inbox): ReturnType<ListenDriver["listen"]> =>
+      driver.listen(request.topic, {
+        ...request.join,
+        deliver: (topic, message) => {
+          topicsByMessage.set(message, topic);
+          if (!inbox.offer(message)) inbox.missed();
+        },
+      });
+    return this.#openInbox({ id: `${++this.#listenerCount}`, listen }, {
+      ...request,
+      handle: (delivery) => request.handle({ ...delivery, topic: topicsByMessage.get(delivery.message)! }),
+    });
+  }
+
+  async #openInbox(
+    { id, pass, listen }: InboxRoute,
+    { topic, handle, subscribe }: SubscribeRequest,
+  ): Promise<Subscription> {
     const inbox = new Inbox({
-      id: `${++this.#listenerCount}`,
+      id,
       topic,
-      handle: (delivery) => handle({ ...delivery, topic: topicsByMessage.get(delivery.message)! }),
+      handle,
       subscribe,
+      pass,
       policy: this.#policy,
       system: this.#context.system,
       dead: this.deadLetters as MemoryDeadLetters,
       log: this.#log,
     });
-    const listener = await driver.listen(topic, {
-      ...join,
-      deliver: (topic, message) => {
-        topicsByMessage.set(message, topic);
-        if (!inbox.offer(message)) inbox.missed();
-      },
-    });
+    const listener = await listen(inbox);
     let pendingLeave: Promise<void> | undefined;
     return {
       closed: inbox.closed,

@@ -6,6 +6,7 @@
  */
 
 import type { BrokerAbilities, Message, QueueState, ReadFrom, ReadOptions, StoredMessage } from "./broker.ts";
+import type { Inbox, InboxOptions, MemoryDeadLetters } from "./inbox.ts";
 import type { Member } from "./internal/member.ts";
 import type { QueueControl } from "./queue_control.ts";
 import type { ScheduleStore } from "./internal/scheduler.ts";
@@ -128,6 +129,20 @@ export interface ListenDriver extends DriverBase {
     topic: string,
     options: JoinOptions & { readonly deliver: (topic: string, message: Message) => void },
   ): Promise<Listener>;
+}
+
+/** Connects the inbox of a subscription to its messages. */
+export interface InboxRoute extends Pick<InboxOptions, "id" | "pass"> {
+  /** Begins to offer messages to the inbox. */
+  listen(inbox: Inbox): Promise<Listener>;
+}
+
+/** A driver without a server. It fills inboxes itself, so it knows which of them are full. */
+export interface InProcessDriver extends QueueDriver {
+  /** The dead letters of its inboxes and of its stored queues. */
+  readonly deadLetters: MemoryDeadLetters;
+  /** Returns the route of a new subscription's inbox, or `undefined` if the subscription must `join` a stored queue. */
+  inboxRouteOf(topic: string, options: InternalJoinOptions): InboxRoute | undefined;
 }
 
 /** The server-specific part of a broker. */

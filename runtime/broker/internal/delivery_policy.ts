@@ -116,7 +116,7 @@ export function checkSubscribe(
   if (isPattern(topic) && !mayAcceptPattern(broker)) {
     throw new MuonError("unimplemented", patternRefusal(topic, name), { id: "muon.broker" });
   }
-  if (durable === true && !can.durable) {
+  if (durable === true && !can.durable && !can.simulatesDurable) {
     throw new MuonError(
       "unimplemented",
       `the ${name} broker does not keep events for subscribers that are not running: it cannot make a subscription durable` +

@@ -43,8 +43,9 @@ export interface ScheduleStore extends Partial<ScheduledMessages> {
    *
    * @param refused Call this function if a topic does not accept its messages, and try those messages again later.
    *   Continue with the other topics meanwhile.
+   * @default {the store publishes its messages by itself}
    */
-  release(signal: AbortSignal, refused: (topic: string, error: unknown) => void): Promise<number>;
+  release?(signal: AbortSignal, refused: (topic: string, error: unknown) => void): Promise<number>;
   /** Returns the topics that have messages. */
   list(): Promise<readonly ScheduledState[]>;
 }
@@ -90,7 +91,7 @@ export class Scheduler {
     for (let isFailing = false; !signal.aborted;) {
       const seenChangeCount = this.#changeNotifier.count;
       try {
-        const nextPollDelay = await this.#store.release(signal, (topic, error) => this.#warn(topic, error));
+        const nextPollDelay = await this.#store.release!(signal, (topic, error) => this.#warn(topic, error));
         isFailing = false;
         await this.#changeNotifier.after(seenChangeCount, { within: nextPollDelay, signal });
       } catch (error) {

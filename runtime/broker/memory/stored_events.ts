@@ -9,7 +9,7 @@ import type { Clock } from "../../base/system/clock.ts";
 import type { Message, QueueState, ReadFrom, StoredMessage } from "../broker.ts";
 import { ChangeNotifier } from "../internal/changes.ts";
 import { checkSequencePosition } from "../internal/position.ts";
-import { MAX_CHANGE_WAIT, type StoredMemoryQueue } from "./queue.ts";
+import { MAX_CHANGE_WAIT, type StoredMemoryQueue } from "./stored_queue.ts";
 
 /** Maximum size of a topic's history, in bytes. The limit does not apply to the messages in the topic's queues. */
 const MAX_HISTORY_BYTES = 16 * 2 ** 20;
@@ -89,7 +89,7 @@ export class StoredMemoryTopic {
 }
 
 /** The stored topics of one in-memory bus. */
-export class KeptEvents {
+export class StoredEvents {
   readonly #clock: Clock;
   readonly #topicsByName = new Map<string, StoredMemoryTopic>();
 

@@ -1,58 +1,101 @@
 /**
- * The part of the `memory` broker that supports `durable`, `from` and `read` in tests. It is written as a driver, so
- * that retries and shutdown work as in the brokers that store events.
+ * The driver of the `memory` broker. Its subscribers have inboxes, as with `http`. In a test, it also stores events, so
+ * that durable subscriptions retry and shut down as on the brokers of production.
  *
  * @module
  */
 
+import { SILENT } from "../../base/log/log.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import { type Clock, sleep } from "../../base/system/clock.ts";
-import { BROKER_ABILITIES } from "../internal/abilities.ts";
+import { FairLoop } from "../../base/util/fair_loop.ts";
 import type { Message } from "../broker.ts";
-import type { MemoryDeadLetters } from "../internal/dead_letters.ts";
-import type { JoinOptions, QueueDriver } from "../driver.ts";
+import type { InProcessDriver, JoinOptions } from "../driver.ts";
+import { BROKER_ABILITIES } from "../internal/abilities.ts";
+import { MemoryDeadLetters } from "../internal/dead_letters.ts";
 import type { InternalMember, Reserved } from "../internal/member.ts";
 import { RetryShare } from "../internal/retry_share.ts";
-import { KeptEvents } from "./events.ts";
-import { type MemoryQueueEntry, StoredMemoryQueue } from "./queue.ts";
+import { soonestOf } from "../internal/scheduled.ts";
+import { MemoryBus } from "./bus.ts";
+import type { MemoryBrokerOptions } from "./memory.ts";
+import { StoredEvents } from "./stored_events.ts";
+import { type MemoryQueueEntry, StoredMemoryQueue } from "./stored_queue.ts";
 
-/** Options of {@link EventKeeping.createDriver}. */
-export interface StoringDriverOptions {
-  /** The stored events, which all brokers of one in-memory bus share. */
-  readonly events: KeptEvents;
-  /** Sends a message to all subscribers of the bus, and returns their number. */
-  readonly publish: (topic: string, message: Message) => number;
-  /** The dead letters of this broker. */
-  readonly deadLetters: MemoryDeadLetters;
-  /** Determines when retries are due. */
-  readonly clock: Clock;
-}
+/** Creates the driver of one `memory` broker. */
+export function createMemoryDriver(options: MemoryBrokerOptions): InProcessDriver {
+  const { system: { clock, platform, storesEvents }, bus = new MemoryBus(), log = SILENT } = options;
+  const { schedule } = bus;
+  const events = storesEvents ? bus.stored ??= new StoredEvents(clock) : undefined;
+  const deadLetters = new MemoryDeadLetters({ clock, log });
+  const loop = new FairLoop(platform);
+  let latestPause: Promise<void> | undefined;
+  let hasWarnedOfSize = false;
+  let isAttached = !clock.virtual;
+  if (isAttached) schedule.attach(clock);
 
-/** What the `memory` broker needs to store events. */
-export interface EventKeeping {
-  /** Creates the event store that all brokers of one in-memory bus share. */
-  createEvents(clock: Clock): KeptEvents;
-  /** Creates a driver on top of a shared event store. */
-  createDriver(options: StoringDriverOptions): QueueDriver;
-}
+  /** Returns the pause that a message must wait for. Later messages wait for it, too, so that they keep their order. */
+  function admit(topic: string, { body }: Message): Promise<void> | undefined {
+    if (body.length > (options.maxMessage ?? Infinity) && !hasWarnedOfSize) {
+      hasWarnedOfSize = true;
+      log.warn("an event is over limits.maxMessage: only the memory broker takes it", { topic });
+    }
+    return latestPause = loop.next() ?? latestPause;
+  }
 
-/**
- * The event storage of the `memory` broker. `inMemory()` adds this object to its system as `eventKeeping`, so that only
- * tests load this code.
- */
-export const eventKeeping: EventKeeping = {
-  createEvents: (clock) => new KeptEvents(clock),
-  createDriver: createStoringDriver,
-};
-
-function createStoringDriver(options: StoringDriverOptions): QueueDriver {
-  const { events, publish } = options;
   return {
     name: "memory",
-    can: { ...BROKER_ABILITIES.memory!, durable: true, replay: true, ordered: true, schedule: false },
-    publish: (topic, message) => Promise.resolve(publish(topic, message)),
-    join: (topic, joinOptions) => Promise.resolve(join(topic, joinOptions, options)),
+    can: BROKER_ABILITIES.memory!,
+    ...events && storingMembersOf(events),
+    deadLetters,
+    async publish(topic, message) {
+      await admit(topic, message);
+      return bus.publish(topic, message);
+    },
+    schedule: {
+      async add(topic, message, { at }) {
+        await admit(topic, message);
+        schedule.add(topic, message, { at, clock });
+      },
+      cancel: (topic, id) => Promise.resolve(schedule.cancel(topic, id)),
+      list: () => Promise.resolve(schedule.states),
+      findScheduled: (query) => soonestOf(schedule.messages(), query),
+      deliverNow: (topic, id) => Promise.resolve(schedule.deliverNow(topic, id, clock)),
+    },
+    inboxRouteOf(topic, { queue, from, isDurable }) {
+      const isStored = events !== undefined &&
+        (isDurable || from !== "new" || events.topic(topic).queue(queue) !== undefined);
+      return isStored ? undefined : bus.routeTo(topic, queue);
+    },
+    join: (topic, joinOptions) =>
+      Promise.resolve(join(topic, joinOptions, { events: events!, deadLetters, clock })),
+    queues: () => Promise.resolve([...bus.queues, ...bus.stored?.queues ?? []]),
+    deleteQueue(name, queue) {
+      // Only a stored queue exists without members.
+      const topic = bus.stored!.topic(name);
+      topic.queues.delete(topic.queue(queue)!);
+      return Promise.resolve();
+    },
+    [Symbol.asyncDispose]() {
+      if (isAttached) schedule.detach();
+      isAttached = false;
+      return Promise.resolve();
+    },
+  };
+}
 
+/** Returns what the driver has only if it stores events. */
+function storingMembersOf(
+  events: StoredEvents,
+): Pick<InProcessDriver, "can" | "read" | "isFirstQueue" | "controlQueue"> {
+  return {
+    can: {
+      ...BROKER_ABILITIES.memory!,
+      replay: true,
+      pause: true,
+      list: true,
+      purge: true,
+      simulatesDurable: true,
+    },
     async *read(name, { from = "first", follow = false, signal }) {
       const topic = events.topic(name);
       for (let position = topic.start(from); !signal.aborted;) {
@@ -64,14 +107,7 @@ function createStoringDriver(options: StoringDriverOptions): QueueDriver {
         if (follow) await topic.changeNotifier.after(seenChangeCount, { signal });
       }
     },
-
     isFirstQueue: (topic) => Promise.resolve(!events.topic(topic).hasHadQueue),
-    queues: () => Promise.resolve(events.queues),
-    deleteQueue(name, queue) {
-      const topic = events.topic(name);
-      topic.queues.delete(topic.queue(queue)!);
-      return Promise.resolve();
-    },
     controlQueue(name, queueName) {
       const topic = events.topic(name);
       const queue = topic.queue(queueName);
@@ -84,14 +120,18 @@ function createStoringDriver(options: StoringDriverOptions): QueueDriver {
         },
       );
     },
-    [Symbol.asyncDispose]: () => Promise.resolve(),
   };
 }
 
+/** Adds a consumer to a stored queue. */
 function join(
   name: string,
   joinOptions: JoinOptions,
-  { events, deadLetters, clock }: StoringDriverOptions,
+  { events, deadLetters, clock }: {
+    readonly events: StoredEvents;
+    readonly deadLetters: MemoryDeadLetters;
+    readonly clock: Clock;
+  },
 ): InternalMember {
   const topic = events.topic(name);
   const queue = topic.queue(joinOptions.queue) ?? new StoredMemoryQueue(joinOptions.queue, clock);

@@ -6,12 +6,11 @@ import { type BrokerSuite, messageOf, testBroker } from "../../../testing/confor
 import { seeded, VirtualClock } from "../../../testing.ts";
 import { testRetryShare } from "../../../tests/support/retry_share.ts";
 import type { Broker, Delivery, ReadFrom } from "../broker.ts";
-import { createMemoryBroker, type MemoryBroker, MemoryBus } from "../memory/memory.ts";
-import { eventKeeping } from "./driver.ts";
+import { createMemoryBroker, type MemoryBroker, MemoryBus } from "./memory.ts";
 
 function brokerOf(clock: VirtualClock, bus = new MemoryBus()): MemoryBroker {
   return createMemoryBroker({
-    system: { clock, random: seeded(1), platform: { endOfTurn }, eventKeeping },
+    system: { clock, random: seeded(1), platform: { endOfTurn }, storesEvents: true },
     bus,
   });
 }

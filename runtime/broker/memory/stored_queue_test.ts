@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../../testing.ts";
 import { RetryShare } from "../internal/retry_share.ts";
-import { StoredMemoryQueue } from "./queue.ts";
+import { StoredMemoryQueue } from "./stored_queue.ts";
 
 function queueWith(ids, clock) {
   const queue = new StoredMemoryQueue("q", clock);
@@ -11,7 +11,7 @@ function queueWith(ids, clock) {
   return queue;
 }
 
-describe("a kept queue", () => {
+describe("a stored queue", () => {
   test("hands out the due entries in the order of their offers", async () => {
     const clock = new VirtualClock();
     const queue = queueWith("abcd", clock);
