@@ -6,6 +6,7 @@
 
 import type { Clock } from "../runtime/base/system/clock.ts";
 import type { Random } from "../runtime/base/system/random.ts";
+import { backoff } from "../runtime/base/util/backoff.ts";
 import type { EventLoop } from "./event_loop.ts";
 
 /** The quality of a simulated network. */
@@ -40,7 +41,7 @@ export interface NetworkFaultsOptions {
 }
 
 /** The first and the longest wait before TCP retransmits a packet, in ms, as on Linux. */
-const RETRANSMIT_DELAY = { min: 200, max: 120_000 };
+const RETRANSMIT_DELAY = { first: 200, longest: 120_000 };
 
 /** Delays, loses and duplicates packets. */
 export class NetworkFaults {
@@ -113,14 +114,14 @@ export class NetworkFaults {
     const queue: { readonly due: number; readonly data: Uint8Array | string; arrive(): void }[] = [];
     const dropCountAtOpen = this.#droppedConnectionGroups.length;
     const scheduleNextPacket = () =>
-      clock.after(Math.max(0, queue[0]!.due - clock.now()), () => attemptDelivery(RETRANSMIT_DELAY.min));
-    const attemptDelivery = (wait: number) => {
+      clock.after(Math.max(0, queue[0]!.due - clock.now()), () => attemptDelivery(1));
+    const attemptDelivery = (attempt: number) => {
       const isForgotten = this.#droppedConnectionGroups.slice(dropCountAtOpen).some((partitionSide) =>
         isSeparatedBy(partitionSide, from, to)
       );
       if (to.crashed || isForgotten) return void queue.splice(0);
       if (this.#isPacketLost(from, to)) {
-        return void clock.after(wait, () => attemptDelivery(Math.min(2 * wait, RETRANSMIT_DELAY.max)));
+        return void clock.after(backoff(RETRANSMIT_DELAY, attempt), () => attemptDelivery(attempt + 1));
       }
       const { data, arrive } = queue.shift()!;
       if (queue.length > 0) scheduleNextPacket();

@@ -11,6 +11,7 @@ import { announcementIn, type SubscriptionAnnouncement, verifiedAnnouncement } f
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import { type EdgeKey, MAX_PROOF_AGE } from "../../runtime/base/system/edge_key.ts";
+import { backoff } from "../../runtime/base/util/backoff.ts";
 import { kv } from "../../os/kv/bucket.ts";
 import { fields, STRING_MAP } from "../../os/shared/fields.ts";
 
@@ -43,7 +44,7 @@ interface DirectoryEntry extends EdgeEntry {
   lastListedAt: number;
   /** The announcement that is saved in the store. */
   stored?: SubscriptionAnnouncement;
-  wake?: { readonly at: number; readonly pause: number } | undefined;
+  wake?: { readonly at: number; readonly count: number } | undefined;
 }
 
 /** Collects announcements from records and from the store. */
@@ -103,11 +104,11 @@ export class EdgeDirectory {
     }
     const missingAnnouncements: SubscriptionAnnouncement[] = [];
     for (const [name, entry] of this.#entries) {
-      const { announcement, wake = { at: now, pause: REREGISTER_BACKOFF.first } } = entry;
+      const { announcement, wake = { at: now, count: 1 } } = entry;
       if (clock.wall() > announcement.until + RETENTION_AFTER_EXPIRY) this.#entries.delete(name);
       else if (entry.lastListedAt === now || announcement.subscriptions.length === 0) entry.wake = undefined;
       else if (now >= wake.at) {
-        entry.wake = { at: now + wake.pause, pause: Math.min(2 * wake.pause, REREGISTER_BACKOFF.longest) };
+        entry.wake = { at: now + backoff(REREGISTER_BACKOFF, wake.count), count: wake.count + 1 };
         missingAnnouncements.push(announcement);
       }
     }

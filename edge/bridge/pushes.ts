@@ -28,6 +28,7 @@ import { sleep } from "../../runtime/base/system/clock.ts";
 import { EDGE_SECRET, EdgeKey } from "../../runtime/base/system/edge_key.ts";
 import { fetchOf } from "../../runtime/base/http/fetch.ts";
 import { toBase64 } from "../../runtime/base/util/bytes.ts";
+import { backoff } from "../../runtime/base/util/backoff.ts";
 import { announcementsOf, EdgeDirectory, QUEUE_GRACE_PERIOD } from "./directory.ts";
 import { EdgeSite, type EdgeSiteDependencies } from "./site.ts";
 
@@ -286,7 +287,7 @@ class Pusher implements EdgePusher {
   ): Promise<DeliveryResult> {
     const { id, key, header, body } = message;
     const encodedMessage = { id, key, header, body: toBase64(body) };
-    for (let delay = PUSH_BACKOFF.first;; delay = Math.min(2 * delay, PUSH_BACKOFF.longest)) {
+    for (let pushCount = 1;; pushCount++) {
       const { service, announced, sites } = getDesiredSubscription();
       const event = {
         service,
@@ -305,7 +306,7 @@ class Pusher implements EdgePusher {
         if (response !== undefined && response.result !== "unknown") return resultOf(response);
       }
       setAwaitsForward?.(true);
-      await sleep(this.#context.system.clock, delay, { signal, background: true });
+      await sleep(this.#context.system.clock, backoff(PUSH_BACKOFF, pushCount), { signal, background: true });
     }
   }
 }

@@ -19,6 +19,7 @@ import { neverConnected } from "../../runtime/base/http/fetch.ts";
 import type { Logger } from "../../runtime/base/log/log.ts";
 import { readBody } from "../../runtime/base/http/body.ts";
 import { text } from "../../runtime/base/util/bytes.ts";
+import { backoff } from "../../runtime/base/util/backoff.ts";
 
 /** The time that a request to the edge may take in addition to the timeout of its handlers, in ms. */
 const TIMEOUT_MARGIN = 10_000;
@@ -52,8 +53,8 @@ export class EdgeSite {
   readonly #context: EdgeSiteDependencies;
   readonly #address: string;
   readonly #url: string;
-  /** Set while the address counts as down: the current backoff, and when it ends. */
-  #downState: { readonly pause: number; readonly until: number } | undefined;
+  /** Set while the address counts as down: how often it has failed, and when the backoff ends. */
+  #downState: { readonly failureCount: number; readonly until: number } | undefined;
   #pendingProbe: Promise<boolean> | undefined;
 
   constructor(
@@ -120,10 +121,8 @@ export class EdgeSite {
         reason: messageOf(error),
       });
     } else if (now < downState.until) return;
-    const backoffDelay = downState === undefined
-      ? DOWN_BACKOFF.first
-      : Math.min(2 * downState.pause, DOWN_BACKOFF.longest);
-    this.#downState = { pause: backoffDelay, until: now + backoffDelay };
+    const failureCount = (downState?.failureCount ?? 0) + 1;
+    this.#downState = { failureCount, until: now + backoff(DOWN_BACKOFF, failureCount) };
   }
 
   async #sendRequest(request: PushRequest, { timeout, signal }: SendOptions): Promise<PushResponse> {

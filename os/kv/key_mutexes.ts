@@ -9,6 +9,7 @@ import type { Isolate } from "../../runtime/base/model/resource.ts";
 import { sleep, type Timer } from "../../runtime/base/system/clock.ts";
 import type { System } from "../../runtime/base/system/platform.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
+import { backoff } from "../../runtime/base/util/backoff.ts";
 import { isUnavailable } from "../store/kv.ts";
 
 /** The result of an attempt if another writer has changed the entry first. */
@@ -17,7 +18,7 @@ export const CONFLICT: unique symbol = Symbol("conflict");
 /** How long an attempt may hold the mutex while it waits for the user's code, in ms. */
 const MAX_HOLD_TIME = 1_000;
 /** `after`: the number of conflicts before the first backoff delay. `longest`: the longest delay, in ms. */
-const BACKOFF = { after: 2, longest: 32 } as const;
+const BACKOFF = { after: 2, first: 2, longest: 32 } as const;
 
 /**
  * One attempt to read, modify and write an entry.
@@ -116,7 +117,7 @@ export class KeyMutexes {
       try {
         if (previousRelease !== undefined) await untilAborted(previousRelease, signal);
         if (conflicts >= BACKOFF.after && this.#isShared()) {
-          await sleep(clock, random.next() * Math.min(2 ** conflicts, BACKOFF.longest), { signal });
+          await sleep(clock, random.next() * backoff(BACKOFF, conflicts), { signal });
         }
         if (this.#isolateLocks !== undefined) isolateLock = await this.#lockInIsolate(key, signal);
         const result = await attempt(() =>
@@ -140,7 +141,7 @@ export class KeyMutexes {
   async #lockInIsolate(key: string, signal: AbortSignal | undefined): Promise<object> {
     const { clock, random } = this.#system;
     for (let pollCount = 1; (this.#isolateLocks!.get(key)?.until ?? 0) > clock.now(); pollCount++) {
-      await sleep(clock, random.next() * Math.min(2 ** pollCount, BACKOFF.longest), { signal });
+      await sleep(clock, random.next() * backoff(BACKOFF, pollCount), { signal });
     }
     const isolateLock = { until: clock.now() + MAX_HOLD_TIME };
     this.#isolateLocks!.set(key, isolateLock);

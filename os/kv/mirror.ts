@@ -13,6 +13,7 @@ import { isRetryable } from "../store/retries.ts";
 import type { IsolateCopies, IsolateCopy } from "./internal/isolate_copies.ts";
 import type { Store } from "./stores.ts";
 import { isNewerFormat } from "../../runtime/base/model/stored_format.ts";
+import { backoff } from "../../runtime/base/util/backoff.ts";
 
 /** Options of {@link Mirror}. */
 export interface MirrorOptions<T> {
@@ -28,10 +29,8 @@ export interface MirrorOptions<T> {
   readonly failed?: (error: unknown) => void;
 }
 
-/** The delay before a failed watch starts again, in ms. */
-const RETRY_DELAY = 1_000;
-/** If each call to the store is billed, the retry delay doubles up to this many ms. */
-const MAX_RETRY_DELAY = 30_000;
+/** The delay before a failed watch starts again, in ms. It doubles only if each call to the store is billed. */
+const RETRY_DELAY = { first: 1_000, longest: 30_000 };
 const STORE_UNREACHABLE_WARNING = "cannot watch the store; the last known values stay in use";
 
 /** Watches the entries with a prefix. While the store is unreachable, it keeps the last known entries. */
@@ -99,29 +98,29 @@ export class Mirror<T> implements Disposable {
     if (copies.timeLeft(copy) === 0) await copies.refresh(copy);
     if (this.#isLoaded) return;
     this.#isLoaded = true;
-    this.#poll(copy, copies, { seen: copy.version, retry: 0 });
+    this.#poll(copy, copies, { seen: copy.version, failures: 0 });
     this.#options.changed?.();
   }
 
   /**
    * Keeps the copy fresh during a long request. Most requests end before the first poll.
    *
-   * @param state `seen`: the last version for which `changed` was called. `retry`: the delay after a failure in ms, or
-   *   0.
+   * @param state `seen`: the last version for which `changed` was called. `failures`: the number of failed polls in a row.
    */
   #poll(
     copy: IsolateCopy<T>,
     copies: IsolateCopies,
-    { seen, retry }: { readonly seen: number; readonly retry: number },
+    { seen, failures }: { readonly seen: number; readonly failures: number },
   ): void {
     const { store, prefix, changed, failed } = this.#options;
     const { log, system: { clock } } = this.#context;
     if (this.#closing.aborted) return;
-    this.#pollTimer = clock.after(retry || copies.timeLeft(copy), async () => {
+    const delay = failures > 0 ? backoff(RETRY_DELAY, failures) : copies.timeLeft(copy);
+    this.#pollTimer = clock.after(delay, async () => {
       try {
         await copies.refresh(copy);
         if (seen !== copy.version) changed?.();
-        this.#poll(copy, copies, { seen: copy.version, retry: 0 });
+        this.#poll(copy, copies, { seen: copy.version, failures: 0 });
       } catch (error) {
         if (this.#closing.aborted) return;
         if (!isRetryable(error)) {
@@ -130,7 +129,7 @@ export class Mirror<T> implements Disposable {
           return failed?.(error);
         }
         log.warn(STORE_UNREACHABLE_WARNING, { store: store.url, prefix, error });
-        this.#poll(copy, copies, { seen, retry: Math.min(2 * retry || RETRY_DELAY, MAX_RETRY_DELAY) });
+        this.#poll(copy, copies, { seen, failures: failures + 1 });
       }
     });
   }
@@ -167,7 +166,7 @@ export class Mirror<T> implements Disposable {
         }
         isWatching = false;
       }
-      await sleep(clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
+      await sleep(clock, RETRY_DELAY.first, { signal, background: true }).catch(() => {});
     }
   }
 

@@ -5,6 +5,7 @@
  */
 
 import { checkNames } from "../base/model/policy.ts";
+import { backoff } from "../base/util/backoff.ts";
 
 /**
  * When a node is ejected. Fields that are missing have the values of {@link EJECTION}.
@@ -77,7 +78,7 @@ export class Failures {
   /** Length of the latest ejection. */
   get time(): number {
     const { baseTime, maxTime } = this.#policy;
-    return Math.min(maxTime, baseTime * 2 ** (this.#ejections - 1));
+    return backoff({ first: baseTime, longest: maxTime }, this.#ejections);
   }
 
   /** Returns whether a call that begins now is the probe. Then the ejection goes on, so that no other call follows. */

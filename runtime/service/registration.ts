@@ -8,13 +8,13 @@ import { isForLackOfPermission } from "../base/system/deno_permissions.ts";
 import { type Clock, sleep } from "../base/system/clock.ts";
 import { messageOf, MuonError, type Status } from "../base/model/errors.ts";
 import type { Logger } from "../base/log/log.ts";
-import { backoff } from "../base/model/policy.ts";
 import type { Random } from "../base/system/random.ts";
 import type { ServiceRecord } from "../base/model/record/record.ts";
 import { type Registry, renewOrRegister } from "../registry/registry.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/settings.ts";
 import { deadlineIn, until } from "../base/system/phases.ts";
+import { backoff } from "../base/util/backoff.ts";
 
 /** Options of {@link Registration}. */
 export interface RegistrationOptions {
@@ -166,7 +166,7 @@ export class Registration {
           );
         }
         log.warn("cannot register yet; will try again", { registry: registry.name, error: cause });
-        const wait = backoff({ backoff: 100, maxBackoff: 1_000 }, attempt, random.next());
+        const wait = random.next() * backoff({ first: 100, longest: 1_000 }, attempt);
         await sleep(clock, wait, { signal: this.#stopped.signal });
       }
     }

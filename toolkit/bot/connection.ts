@@ -8,6 +8,7 @@ import { WebSocket } from "ws";
 import { sleep } from "../../plugin.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { PushIterator } from "../../runtime/base/util/push_iterator.ts";
+import { backoff } from "../../runtime/base/util/backoff.ts";
 import { CommandError } from "../cli/command.ts";
 import { networkReason } from "../process/network_error.ts";
 import { objectOrEmpty } from "../dashboard/stats.ts";
@@ -72,11 +73,7 @@ export async function* receiveWithReconnect<M>(
   connect: () => AsyncIterable<M>,
   { clock, signal, log }: ChatAdapterContext,
 ): AsyncGenerator<M> {
-  for (
-    let waitMs = 0;
-    !signal.aborted;
-    waitMs = Math.min(2 * waitMs || RECONNECT_BACKOFF.first, RECONNECT_BACKOFF.longest)
-  ) {
+  for (let retryCount = 0; !signal.aborted; retryCount++) {
     const startedAt = clock.now();
     try {
       yield* connect();
@@ -84,8 +81,10 @@ export async function* receiveWithReconnect<M>(
       if (error instanceof CommandError) throw error;
       if (!signal.aborted) log(`${networkReason(error)}; will connect again`);
     }
-    if (clock.now() - startedAt >= STABLE_CONNECTION_TIME) waitMs = 0;
-    if (waitMs > 0) await sleep(clock, waitMs, { signal }).catch(() => {});
+    if (clock.now() - startedAt >= STABLE_CONNECTION_TIME) retryCount = 0;
+    if (retryCount > 0) {
+      await sleep(clock, backoff(RECONNECT_BACKOFF, retryCount), { signal }).catch(() => {});
+    }
   }
 }
 

@@ -8,6 +8,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { type Clock, sleep } from "../../plugin.ts";
 import { networkReason } from "../process/network_error.ts";
+import { backoff } from "../../runtime/base/util/backoff.ts";
 
 /**
  * The delay after a failed check, in ms. It starts short and doubles, so that a program that starts quickly is noticed
@@ -87,9 +88,7 @@ export async function* healthChanges(
       yield problem;
       state = "unhealthy";
     }
-    const waitMs = failureCount === 0
-      ? interval
-      : Math.min(interval, RETRY_BACKOFF.longest, RETRY_BACKOFF.first * 2 ** (failureCount - 1));
+    const waitMs = failureCount === 0 ? interval : Math.min(interval, backoff(RETRY_BACKOFF, failureCount));
     await sleep(clock, waitMs, { signal }).catch(() => {});
   }
 }

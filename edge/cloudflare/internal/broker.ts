@@ -18,6 +18,7 @@ import { uuid } from "../../../runtime/base/system/entropy.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import type { Kv } from "../../../os/store/kv.ts";
 import {
   missingQueueError,
@@ -210,7 +211,9 @@ export class QueuesDriver implements QueueDriver {
             id: message.id,
             error,
           });
-          const retryDelay = retryDelayAfter(MIN_RETRY_DELAY * 2 ** (queueMessage.attempts - 1));
+          const retryDelay = retryDelayAfter(
+            backoff({ first: MIN_RETRY_DELAY, longest: Infinity }, queueMessage.attempts),
+          );
           queueMessage.retry({ delaySeconds: delaySecondsOf(Math.max(delay, retryDelay)) });
           settled();
         },

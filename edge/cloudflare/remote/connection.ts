@@ -9,7 +9,6 @@ import type { Marshal } from "../../../runtime/codec/codec.ts";
 import { UsageError } from "../../../runtime/config/values.ts";
 import { MuonError, type Status } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
-import { backoff } from "../../../runtime/base/model/policy.ts";
 import { adminProofFor } from "../admin/proof.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { EdgeKey } from "../../../runtime/base/system/edge_key.ts";
@@ -20,6 +19,7 @@ import { ADMIN_PATH, ADMIN_PROOF, ADMIN_RESPONSE, adminKey, MAX_ADMIN_REQUEST } 
 import { unrepeatable } from "../../../runtime/transport/http_calls.ts";
 import { readBody, type Reading } from "../../../runtime/base/http/body.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 
 /**
  * The timeout of a request, in ms. It is long because a watch waits for 20 s, and a Durable Object may compute for 30
@@ -27,7 +27,7 @@ import { text } from "../../../runtime/base/util/bytes.ts";
  */
 const REQUEST_TIMEOUT = 60_000;
 /** The backoff between retries of a request, and (`time`) for how long after the first failure a retry may start, in ms. */
-const RETRY_POLICY = { backoff: 100, maxBackoff: 1_000, time: 4_000 } as const;
+const RETRY_POLICY = { first: 100, longest: 1_000, time: 4_000 } as const;
 /** The options for reading a response. The limit is 128 MiB, because no Worker has the memory for a larger response. */
 const RESPONSE_READ_OPTIONS: Reading = { limit: 128 * 2 ** 20, what: "answer", id: "muon.cloudflare" };
 
@@ -121,7 +121,7 @@ export class WorkerConnection {
           throw error;
         }
       }
-      await sleep(clock, backoff(RETRY_POLICY, attempt, 1), { signal });
+      await sleep(clock, backoff(RETRY_POLICY, attempt), { signal });
     }
   }
 

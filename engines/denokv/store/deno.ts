@@ -4,13 +4,13 @@
  * @module
  */
 
-import { backoff } from "../../../runtime/base/model/policy.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { isLocked, LOCKED } from "../../../runtime/registry/denokv/access.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { type DenoKvStore, isRemoteKv } from "../../../runtime/base/system/kv_store.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { ModuleLoading, System } from "../../../runtime/base/system/platform.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import type { KvChange, KvWatchOptions } from "../../../os/store/kv.ts";
 import {
   type Backend,
@@ -45,7 +45,7 @@ async function openWhenUnlocked(
     } catch (error) {
       if (!isLocked(error) || clock.now() >= deadline) throw error;
     }
-    await sleep(clock, backoff(LOCKED, attempt, random.next()));
+    await sleep(clock, random.next() * backoff(LOCKED, attempt));
   }
 }
 

@@ -6,10 +6,10 @@
  * @module
  */
 
-import { backoff } from "../../../runtime/base/model/policy.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { nextRevision } from "../../../os/store/kv.ts";
 import type { Swap, Versioned } from "../../../os/store/driver.ts";
 import { withChangeLogPage } from "./change_log.ts";
@@ -27,7 +27,7 @@ import {
 import type { WriterQueue } from "./writer_queue.ts";
 
 /** Backoff after another process has committed first, in ms. */
-const CONFLICT_BACKOFF = { backoff: 5, maxBackoff: 100 };
+const CONFLICT_BACKOFF = { first: 5, longest: 100 };
 /** A warning is logged after this many consecutive conflicts. A few conflicts are normal. */
 const CONFLICTS_TO_WARN = 20;
 
@@ -98,7 +98,7 @@ export class GroupCommit {
         await queue.leave();
         continue;
       }
-      const delay = Math.ceil(backoff(CONFLICT_BACKOFF, conflictCount, random.next()));
+      const delay = Math.ceil(random.next() * backoff(CONFLICT_BACKOFF, conflictCount));
       const level = conflictCount === CONFLICTS_TO_WARN ? "warn" : "debug";
       log[level]("another process has written to Deno KV first; the commit is tried again", {
         conflicts: conflictCount,

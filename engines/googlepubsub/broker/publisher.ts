@@ -11,6 +11,7 @@ import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { utf8 } from "../../../runtime/base/util/bytes.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import {
   GRPC_CODES,
   type OutgoingPubSubMessage,
@@ -151,7 +152,7 @@ export class PubSubPublisher {
         if (this.#clock.now() > deadline) throw error;
         if ((error as PubSubError).grpc === GRPC_CODES.missing) await this.#client.createTopic(topic);
         else if (failureOf(error) !== "unknown") throw error;
-        if (failureCount > 0) await sleep(this.#clock, Math.min(1_000, 25 * 2 ** failureCount));
+        if (failureCount > 0) await sleep(this.#clock, backoff({ first: 50, longest: 1_000 }, failureCount));
       }
     }
   }

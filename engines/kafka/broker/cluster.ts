@@ -7,6 +7,7 @@
 import type { Connection } from "@platformatic/kafka";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import type { KafkaAddress } from "./address.ts";
 import {
   isTransientKafkaError,
@@ -341,5 +342,5 @@ export class KafkaCluster {
 
 /** Returns the delay before the next retry after the given number of consecutive failures, in ms. */
 export function retryDelayAfter(failures: number): number {
-  return Math.min(500, 10 * 2 ** failures);
+  return backoff({ first: 20, longest: 500 }, failures);
 }

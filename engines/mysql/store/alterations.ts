@@ -11,6 +11,7 @@
 
 import { codeOf } from "../client/errors.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import type { Query } from "../client/connection.ts";
 import type { MysqlClient } from "../client/mysql.ts";
 import type { Workload } from "../client/pool.ts";
@@ -82,7 +83,7 @@ export class Alterations {
       if (attempt === ATTEMPTS_BEFORE_WARNING) {
         warn("a new index waits until long transactions on its table have ended, such as that of a backup");
       }
-      await sleep(clock, Math.min(RETRY_DELAY.longest, RETRY_DELAY.first * 2 ** (attempt - 1)), { signal });
+      await sleep(clock, backoff(RETRY_DELAY, attempt), { signal });
     }
   }
 

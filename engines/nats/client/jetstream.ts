@@ -12,6 +12,7 @@ import { EngineError, type EngineFailure, failureOf } from "../../../runtime/bas
 import { isError, messageOf, type MuonError } from "../../../runtime/base/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { type Nats, NATS_PERMISSION_ADVICE } from "./nats.ts";
 
 /** How long a request is retried, and how long a write waits for its confirmation, in ms. */
@@ -203,17 +204,18 @@ export class JetStreamApi {
   ): Promise<ApiResponse<T>> {
     const { data, headers, expected, signal, once: isAtMostOnce } = options;
     const deadline = this.#clock.now() + REQUEST_TIMEOUT;
-    for (
-      let timeout = isAtMostOnce ? REQUEST_TIMEOUT : FIRST_ATTEMPT_TIMEOUT;;
-      timeout = Math.min(2 * timeout, REQUEST_TIMEOUT)
-    ) {
+    const timeouts = {
+      first: isAtMostOnce ? REQUEST_TIMEOUT : FIRST_ATTEMPT_TIMEOUT,
+      longest: REQUEST_TIMEOUT,
+    };
+    for (let attempt = 1;; attempt++) {
       signal?.throwIfAborted();
       // Fail immediately while disconnected. The client would buffer the request, and send it long after the caller has
       // abandoned it.
       if (!this.#nats.connected) throw this.error("unreachable", "the connection is lost");
       try {
         const reply = await this.#nats.connection.request(subject, data, {
-          timeout,
+          timeout: backoff(timeouts, attempt),
           ...headers && { headers },
         });
         const response = reply.json<ApiResponse<T>>();

@@ -22,6 +22,7 @@ import {
 import type { Registry, RegistryEvent, WatchOptions } from "../../../runtime/registry/registry.ts";
 import { formatSocketAddress } from "./address.ts";
 import type { DnsMessage } from "../../../runtime/base/util/dns_message.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import {
   checkEntry,
   type Entry,
@@ -400,7 +401,7 @@ class MdnsRegistry implements Registry {
     }
     this.#polls++;
     this.#lastPoll = now;
-    const interval = Math.min(this.#poll, FIRST_POLL * 2 ** Math.min(this.#polls, 20));
+    const interval = backoff({ first: FIRST_POLL, longest: this.#poll }, Math.min(this.#polls, 20) + 1);
     this.#nextPoll = now + interval * (0.8 + 0.4 * this.#system.random.next());
   }
 

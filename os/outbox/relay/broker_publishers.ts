@@ -18,6 +18,7 @@ import { FAILURE_GRACE_PERIOD, RELAY_RETRY_PAUSE } from "./failing_topics.ts";
 import { PagePublisher, type PagePublisherDependencies, type PageResult } from "./page_publisher.ts";
 import { PUBLISH_TIMEOUT } from "./publications.ts";
 import { BROKER_ORDER_TIMEOUT, BrokerSequencer } from "./broker_sequencer.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 
 /** The state that a relay tracks for one broker. */
 interface BrokerState {
@@ -26,8 +27,8 @@ interface BrokerState {
   readonly publisher: PagePublisher;
   /** The broker's part of a page, from the start of its publication until the relay has taken the result. */
   pagePart?: { readonly ended: Promise<void>; result?: PageResult } | undefined;
-  /** The length of the broker's last retry pause, in ms; 0 while the broker accepts events. */
-  pause: number;
+  /** The number of the broker's failures in a row; 0 while the broker accepts events. */
+  failureCount: number;
   /** When the current series of failures began, on the monotonic clock. */
   failedAt: number;
   /**
@@ -61,7 +62,7 @@ export class BrokerPublishers {
       {
         broker,
         publisher: new PagePublisher(dependencies),
-        pause: 0,
+        failureCount: 0,
         failedAt: 0,
         isAway: false,
         blocked: new Map(),
@@ -194,7 +195,7 @@ export class BrokerPublishers {
     const { clock } = this.#dependencies.context.system;
     const indexesByEntry = new Map(entries.map((entry, index) => [entry, index]));
     const entriesByBroker = this.#groupByBroker(entries);
-    const healthyBrokers = [...entriesByBroker].filter(([{ pause }]) => pause === 0);
+    const healthyBrokers = [...entriesByBroker].filter(([{ failureCount }]) => failureCount === 0);
     const sequencer = new BrokerSequencer(
       clock,
       healthyBrokers.map(([state, [first]]) => [state, indexesByEntry.get(first!)!]),
@@ -310,7 +311,7 @@ export class BrokerPublishers {
 
   #pauseBroker(state: BrokerState): void {
     const { log, system: { clock } } = this.#dependencies.context;
-    if (state.pause === 0) {
+    if (state.failureCount === 0) {
       state.failedAt = clock.now();
       log.warn("events wait in the outbox until they can be published", {
         broker: this.#brokerNameOf(state),
@@ -319,21 +320,21 @@ export class BrokerPublishers {
     }
     state.isAway ||= state.publisher.lastError?.status === "deadline_exceeded" ||
       clock.now() - state.failedAt >= FAILURE_GRACE_PERIOD;
-    state.pause = Math.min(2 * state.pause || RELAY_RETRY_PAUSE.first, RELAY_RETRY_PAUSE.longest);
-    state.retryAt = clock.now() + state.pause;
-    if (state.pause < RELAY_RETRY_PAUSE.longest) return;
+    const pause = backoff(RELAY_RETRY_PAUSE, ++state.failureCount);
+    state.retryAt = clock.now() + pause;
+    if (pause < RELAY_RETRY_PAUSE.longest) return;
     // Retry all brokers that stay unreachable at the same time. If their retries alternated, this relay could hold the
     // leases all the time, and block a process that can reach those brokers.
     for (const otherState of this.#statesByBroker.values()) {
-      if (otherState.pause === RELAY_RETRY_PAUSE.longest && otherState.retryAt !== undefined) {
+      if (backoff(RELAY_RETRY_PAUSE, otherState.failureCount) === pause && otherState.retryAt !== undefined) {
         otherState.retryAt = state.retryAt;
       }
     }
   }
 
   #recordSuccess(state: BrokerState): void {
-    if (state.pause === 0) return;
-    state.pause = 0;
+    if (state.failureCount === 0) return;
+    state.failureCount = 0;
     state.isAway = false;
     this.#dependencies.context.log.info("the events of the outbox are published again", {
       broker: this.#brokerNameOf(state),

@@ -8,6 +8,7 @@ import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { processOf } from "../../../runtime/mesh/process.ts";
 import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { sleepUntilPoll } from "../../../runtime/base/system/clock.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { type BatchOutcome, OUTBOX_BATCH_SIZE, type OutboxEntry, type RelaySource } from "../outbox_store.ts";
 import { BrokerPublishers } from "./broker_publishers.ts";
 import { OutboxCleanUp } from "./clean_up.ts";
@@ -24,7 +25,7 @@ const QUIET_POLL_INTERVAL = 2_000;
  * The first delay between polls while another process is publishing the due events, in ms. It doubles up to
  * {@link POLL_INTERVAL}.
  */
-const FIRST_BUSY_DELAY = 20;
+const BUSY_DELAY = { first: 20, longest: POLL_INTERVAL };
 /**
  * The target duration for publishing one page, in ms, in addition to the time that a statement takes. Larger pages need
  * fewer statements, but after a crash the whole page is published again.
@@ -134,8 +135,8 @@ export class Relay implements AsyncDisposable {
     const { system: { clock }, log } = this.#context;
     const { signal } = this.#closeController;
     const { failingTopics } = this.#publisher;
-    let retryDelay: number = RELAY_RETRY_PAUSE.first;
-    let busyDelay = FIRST_BUSY_DELAY;
+    let failureCount = 0;
+    let busyCount = 1;
     while (clock.now() <= this.#closeDeadline) {
       const wasClosing = signal.aborted;
       this.#wasWoken = false;
@@ -157,23 +158,23 @@ export class Relay implements AsyncDisposable {
         if (wasClosing) return;
       }
       if (roundResult.state === "failed") {
-        if (retryDelay === RELAY_RETRY_PAUSE.first) {
+        if (failureCount === 0) {
           log.warn("events wait in the outbox until they can be published", { error: roundResult.error });
         }
+        const retryDelay = backoff(RELAY_RETRY_PAUSE, ++failureCount);
         await this.#sleepUntilNextPoll({ poll: Infinity, due: retryDelay }, { unlessWoken: false });
-        retryDelay = Math.min(2 * retryDelay, RELAY_RETRY_PAUSE.longest);
         failingTopics.retry({ now: true });
         continue;
       }
-      if (retryDelay > RELAY_RETRY_PAUSE.first && !failingTopics.isBrokerUnreachable) {
+      if (failureCount > 0 && !failingTopics.isBrokerUnreachable) {
         log.info("the events of the outbox are published again");
-        retryDelay = RELAY_RETRY_PAUSE.first;
+        failureCount = 0;
       }
       if (roundResult.state !== "more") {
         const timeUntilNextDue = Math.ceil(roundResult.next - clock.wall());
         const isBusy = roundResult.state === "busy" || timeUntilNextDue <= 0;
         const timeUntilDue = Math.min(
-          isBusy ? busyDelay : Infinity,
+          isBusy ? backoff(BUSY_DELAY, busyCount) : Infinity,
           timeUntilNextDue > 0 ? timeUntilNextDue : Infinity,
           this.#brokerPublishers?.longestSleep ?? Infinity,
         );
@@ -184,7 +185,7 @@ export class Relay implements AsyncDisposable {
           { poll: roundResult.isQuiet ? quietPollDelay : POLL_INTERVAL, due: timeUntilDue },
           { unlessWoken: true },
         );
-        busyDelay = isBusy ? Math.min(POLL_INTERVAL, 2 * busyDelay) : FIRST_BUSY_DELAY;
+        busyCount = isBusy ? busyCount + 1 : 1;
       }
       failingTopics.retry();
     }

@@ -11,6 +11,7 @@ import type { BuiltInResource, Resource } from "../../../runtime/base/model/reso
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { uuid } from "../../../runtime/base/system/entropy.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { type Store, type StoreCall, stores } from "../../kv/stores.ts";
 import { MAX_TTL } from "../../store/kv.ts";
 import { decodeStoredValue, encodeStoredValue, type StoredResponse } from "./response.ts";
@@ -134,7 +135,7 @@ export class IdempotencyKeyStore {
       context,
       id: uuid(entropy),
     };
-    for (let delay: number = POLL_DELAY.first;; delay = Math.min(2 * delay, POLL_DELAY.longest)) {
+    for (let pollCount = 1;; pollCount++) {
       const { entry, revision } = await this.#readEntry(attempt, context);
       if (entry?.claim === attempt.id) return await this.#confirmClaim(attempt, revision, entry.until!);
       // Choose the key again if a caller of another issuer has just claimed this one.
@@ -152,7 +153,7 @@ export class IdempotencyKeyStore {
         return { response: entry.response };
       }
       if (entry?.until !== undefined && clock.wall() < entry.until) {
-        await sleep(clock, delay, { signal: context.signal });
+        await sleep(clock, backoff(POLL_DELAY, pollCount), { signal: context.signal });
         continue;
       }
       if (entry !== undefined && !claimRequest.mayRerun) {

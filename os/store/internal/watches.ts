@@ -6,6 +6,7 @@
 
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { Closing } from "../../../runtime/base/util/closing.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import type { KvChange, KvOptions } from "../kv.ts";
 import { isRetryable } from "../retries.ts";
 
@@ -85,7 +86,7 @@ export class WatchRunner {
       this.#closing.signal,
       ...callerSignal === undefined ? [] : [callerSignal],
     ]);
-    let retryDelay = RETRY_DELAY;
+    let failureCount = 0;
     for (let hasReported = false; !signal.aborted;) {
       const sessionController = new AbortController();
       const endSession = () => sessionController.abort();
@@ -93,15 +94,15 @@ export class WatchRunner {
       try {
         for await (const change of follow(new WatchSession(this.#clock, sessionController.signal))) {
           hasReported = true;
-          retryDelay = RETRY_DELAY;
+          failureCount = 0;
           yield change;
           if (signal.aborted) return;
         }
       } catch (error) {
         if (signal.aborted) return;
         if (!hasReported || !isRetryable(error)) throw error;
+        const retryDelay = backoff({ first: RETRY_DELAY, longest: this.#maxRetryDelay }, ++failureCount);
         await sleep(this.#clock, retryDelay, { signal, background: !this.#keepsAlive }).catch(() => {});
-        retryDelay = Math.min(2 * retryDelay, this.#maxRetryDelay);
       } finally {
         signal.removeEventListener("abort", endSession);
         endSession();

@@ -6,6 +6,7 @@
 
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { maxResultWait, type RunResult } from "../client.ts";
 import type { EngineDependencies } from "./dependencies.ts";
 import { decode, decodeError, type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
@@ -60,7 +61,7 @@ export async function waitForRunResult(
       runs.keys.of("run", id),
       waitSignal,
     );
-    for (let pollDelay: number = POLL_DELAY.first;; pollDelay = Math.min(2 * pollDelay, POLL_DELAY.longest)) {
+    for (let pollCount = 1;; pollCount++) {
       const storedRun = await runs.getExisting(id, ctx);
       if (storedRun.head.ended !== undefined) {
         const runEnd = await readRunEnd(runs, storedRun, ctx);
@@ -76,7 +77,8 @@ export async function waitForRunResult(
           `muon: result() waits for the run "${publicId(id)}", which is blocked. ${storedRun.head.reason}`,
         );
       }
-      const nextReadDelay = isNotified ? Infinity : isOnThisNode(storedRun) ? POLL_DELAY.longest : pollDelay;
+      const pollDelay = isOnThisNode(storedRun) ? POLL_DELAY.longest : backoff(POLL_DELAY, pollCount);
+      const nextReadDelay = isNotified ? Infinity : pollDelay;
       const waitMs = Math.max(0, Math.min(nextReadDelay, deadline - clock.now()));
       if (!waitSignal.aborted) await wakeup.wait((raise) => clock.after(waitMs, raise));
       if (endedHere !== undefined) return responseTo(id, endedHere);

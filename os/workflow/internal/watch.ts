@@ -8,6 +8,7 @@
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { endlessStreamStoppedError } from "../../../runtime/base/model/endless.ts";
 import { errorForOutside } from "../../../runtime/base/model/outside_error.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import { isRetryable } from "../../store/retries.ts";
 import type { EngineDependencies } from "./dependencies.ts";
@@ -45,8 +46,7 @@ export async function* watchRun(
     finished.signal,
   );
   let lastJson: string | undefined;
-  let pollDelay: number = POLL_DELAY.first;
-  while (!ctx.signal.aborted) {
+  for (let pollCount = 1; !ctx.signal.aborted; pollCount++) {
     const update = await readUpdate(dependencies, id, ctx).catch((error): undefined => {
       if (lastJson === undefined || !isUnavailable(error)) throw error;
       // Make the reader connect again if only a new request can succeed, as at a Worker's limit of subrequests.
@@ -56,11 +56,11 @@ export async function* watchRun(
     const json = JSON.stringify(update);
     if (update !== undefined && json !== lastJson) {
       lastJson = json;
-      pollDelay = POLL_DELAY.first;
+      pollCount = 1;
       yield update;
     }
+    const pollDelay = backoff(POLL_DELAY, pollCount);
     await wakeup.wait((raise) => isNotified && update ? undefined : clock.after(pollDelay, raise));
-    pollDelay = Math.min(2 * pollDelay, POLL_DELAY.longest);
   }
 }
 

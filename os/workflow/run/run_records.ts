@@ -8,6 +8,7 @@ import type { JournalEntry } from "../replay/journal_entries.ts";
 import type { Replay } from "../replay/replay.ts";
 import { describeTask, type Task } from "../replay/tasks.ts";
 import { type RunRecord, toDueTime, type UnreadSignal } from "../store/run_record.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 
 /** The journal entries that one commit records. */
 export interface EntriesToRecord {
@@ -25,9 +26,7 @@ const BLOCKED_RETRY_DELAY = { first: 60_000, longest: 3_600_000 } as const;
 /** Returns the record of a run that is blocked, and will be tried again later. */
 export function blockedRunRecord(runRecord: RunRecord, reason: string, now: number): RunRecord {
   const blockCount = runRecord.blocks ?? 0;
-  const dueAt = toDueTime(
-    now + Math.min(BLOCKED_RETRY_DELAY.first * 2 ** blockCount, BLOCKED_RETRY_DELAY.longest),
-  );
+  const dueAt = toDueTime(now + backoff(BLOCKED_RETRY_DELAY, blockCount + 1));
   return {
     ...runRecord,
     state: "blocked",

@@ -10,6 +10,7 @@ import type { RunExplanation } from "../replay/explanation.ts";
 import { decode, encode } from "../replay/journal_entries.ts";
 import type { RunIndexGroup } from "./keys.ts";
 import { publicId } from "./run_id.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 
 /** A signal that was sent to a run, and that no wait has received yet. */
 export interface UnreadSignal {
@@ -274,7 +275,7 @@ export function wokenRunRecord(runRecord: RunRecord, now: number): RunRecord {
  * the owners may be alive, but in a step that blocks their process.
  */
 export function leaseDurationOf({ takeovers = 0 }: Pick<RunRecord, "takeovers">, configured: number): number {
-  return Math.max(configured, Math.min(configured * 2 ** (takeovers - 1), MAX_EXTENDED_LEASE));
+  return Math.max(configured, backoff({ first: configured, longest: MAX_EXTENDED_LEASE }, takeovers));
 }
 
 /** Returns the record of a run that ends now. */

@@ -257,26 +257,3 @@ export function retryPolicyOf(
 export function limitsOf(given: Partial<Limits> | null | undefined): Required<Limits> {
   return numbersOf<Required<Limits>>(given, { defaults: LIMITS, rules: LIMIT_RULES, of: "limits" });
 }
-
-/**
- * Returns the wait before a retry: exponential backoff with full jitter, which spreads the retries of many clients.
- * Source: Marc Brooker,
- * {@link https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/ | Exponential Backoff And Jitter}.
- *
- * @param policy First and maximum wait.
- * @param retry Number of the retry, from 1.
- * @param chance A random number from 0 to 1.
- * @returns Milliseconds.
- *
- * @example
- * ```ts
- * backoff({ backoff: 20, maxBackoff: 1000 }, 3, 0.5); // 40
- * ```
- */
-export function backoff(
-  policy: Pick<CallPolicy, "backoff" | "maxBackoff">,
-  retry: number,
-  chance: number,
-): number {
-  return chance * Math.min(policy.maxBackoff, policy.backoff * 2 ** (retry - 1));
-}

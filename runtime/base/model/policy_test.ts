@@ -1,23 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "./errors.ts";
-import { backoff, CALL_POLICY, type CallPolicy, LIMITS, limitsOf } from "./policy.ts";
+import { CALL_POLICY, type CallPolicy, LIMITS, limitsOf } from "./policy.ts";
 import { checkedPolicy, fixedPolicy } from "./policy_provider.ts";
-
-test("the backoff doubles up to its maximum, with full jitter", () => {
-  const policy = { backoff: 20, maxBackoff: 1_000 };
-  assert.deepEqual([1, 2, 3, 6, 7, 8, 5_000].map((retry) => backoff(policy, retry, 1)), [
-    20,
-    40,
-    80,
-    640,
-    1_000,
-    1_000,
-    1_000,
-  ]);
-  assert.equal(backoff(policy, 3, 0.5), 40);
-  assert.equal(backoff(policy, 3, 0), 0);
-});
 
 test("a fixed policy overrides the defaults with the given options", () => {
   assert.deepEqual(fixedPolicy().call("a", "b"), CALL_POLICY);

@@ -13,6 +13,7 @@ import { BROKER_SERVICE, type ServiceRecord } from "../../base/model/record/reco
 import { RecordWatch } from "../../base/model/record/record_watch.ts";
 import type { Registry } from "../../registry/registry.ts";
 import { type RecordEvent, usableRecords } from "../../base/model/record/validate_records.ts";
+import { backoff } from "../../base/util/backoff.ts";
 import { LEASE, type Subscriber, subscriberOf } from "./wire.ts";
 
 /** Maximum wait before a registry that has never responded is read again, in ms. The minimum is half of it. */
@@ -56,7 +57,7 @@ export class Directory implements AsyncDisposable {
   /** Result of the last read, by topic, until the watch reports a change. */
   #looked: ReadonlyMap<string, readonly Subscriber[]> | undefined;
   #nextLook = 0;
-  #pause = PAUSE.first;
+  #looks = 1;
 
   constructor(options: DirectoryOptions) {
     this.#options = options;
@@ -97,9 +98,7 @@ export class Directory implements AsyncDisposable {
   async #look(): Promise<void> {
     const { registry, system: { clock }, log } = this.#options;
     const began = clock.now();
-    this.#pause = began - this.#nextLook > PAUSE.longest
-      ? PAUSE.first
-      : Math.min(2 * this.#pause, PAUSE.longest);
+    this.#looks = began - this.#nextLook > PAUSE.longest ? 1 : this.#looks + 1;
     using late = abortAfter(clock, LOOK, `no response within ${LOOK} ms`);
     try {
       const signal = AbortSignal.any([late.signal, this.#abort.signal]);
@@ -111,7 +110,7 @@ export class Directory implements AsyncDisposable {
     } finally {
       const now = clock.now();
       // A slow registry is read less often.
-      this.#nextLook = now + Math.max(this.#pause, 10 * (now - began));
+      this.#nextLook = now + Math.max(backoff(PAUSE, this.#looks), 10 * (now - began));
     }
   }
 

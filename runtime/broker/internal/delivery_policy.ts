@@ -10,6 +10,7 @@ import { type NumberRule, numbersOf, type RetryPolicy } from "../../base/model/p
 import { BROKER_ABILITIES, brokersInsteadOf, mayAcceptPattern } from "./abilities.ts";
 import type { Broker, BrokerAbilities, SubscribeOptions } from "../broker.ts";
 import { redact } from "../../base/log/redact.ts";
+import { backoff } from "../../base/util/backoff.ts";
 
 /** Maximum length of the reason that is stored with a retry or a dead letter. */
 const MAX_REASON_LENGTH = 4_096;
@@ -62,7 +63,7 @@ export function retryDelay(
   failed: number,
   chance: number,
 ): number {
-  return Math.min(policy.maxBackoff, policy.backoff * 2 ** (failed - 1)) * (1 + chance) / 2;
+  return backoff({ first: policy.backoff, longest: policy.maxBackoff }, failed) * (1 + chance) / 2;
 }
 
 const RULES: Readonly<Record<keyof DeliveryPolicy, NumberRule>> = {

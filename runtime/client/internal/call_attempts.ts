@@ -14,7 +14,6 @@ import {
 } from "../../base/model/idempotency.ts";
 import type { Invocation } from "../../base/model/interceptor.ts";
 import type { Metadata } from "../../base/model/metadata.ts";
-import { backoff } from "../../base/model/policy.ts";
 import { isRenewal } from "../../base/model/renewal.ts";
 import type { Filter } from "../../base/model/selection.ts";
 import { TRACEPARENT } from "../../base/model/trace.ts";
@@ -22,6 +21,7 @@ import { CALLER_ERRORS } from "../../selector/registry_selector.ts";
 import type { Pick } from "../../selector/selector.ts";
 import { uuid } from "../../base/system/entropy.ts";
 import { untilAborted } from "../../base/util/async.ts";
+import { backoff } from "../../base/util/backoff.ts";
 import { Attempt, type AttemptedCall } from "./attempt.ts";
 import type { CallLifetime } from "./call_lifetime.ts";
 import type { CallPlan } from "./client_core.ts";
@@ -442,7 +442,10 @@ export class CallAttempts implements AttemptedCall {
     }
     if (isFreeRetry) return;
     const pause = Promise.withResolvers<void>();
-    const delay = backoff(backoffPolicy, ++failedAttempts.retries, system.random.next());
+    const { backoff: first, maxBackoff: longest } = backoffPolicy;
+    // Full jitter spreads the retries of many clients:
+    // https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
+    const delay = system.random.next() * backoff({ first, longest }, ++failedAttempts.retries);
     // The timer must keep the process alive, because the caller still waits for the response.
     system.clock.after(delay, pause.resolve, { background: false });
     await untilAborted(pause.promise, this.signal);

@@ -10,10 +10,10 @@ import { isError, messageOf, MuonError, type Status } from "../../base/model/err
 import { type DenoKvStore, isRemoteKv } from "../../base/system/kv_store.ts";
 import type { System } from "../../base/system/platform.ts";
 import type { Logger } from "../../base/log/log.ts";
-import { backoff } from "../../base/model/policy.ts";
+import { backoff } from "../../base/util/backoff.ts";
 
 /** Backoff on a locked database, in ms. A write takes 1 to 5 ms, so a short wait is mostly enough. */
-export const LOCKED = { backoff: 10, maxBackoff: 500 };
+export const LOCKED = { first: 10, longest: 500 };
 
 /** How often an idle process checks the files of its store, in ms. A new process may fail until all have let go of the old files. */
 const FILE_CHECK = 1_000;
@@ -81,7 +81,7 @@ export class KvAccess {
           if (isRemoteKv(address) && this.#opened === opened) void this.#closeStore();
         });
       } catch (error) {
-        const wait = backoff(LOCKED, attempt, random.next());
+        const wait = random.next() * backoff(LOCKED, attempt);
         // Other processes still have the deleted files open, until their next check.
         const mayBeReplaced = this.#options.identify !== undefined && clock.now() < began + 3 * FILE_CHECK &&
           /disk I\/O error/.test(messageOf(error));

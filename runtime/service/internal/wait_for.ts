@@ -16,6 +16,7 @@ import type { MeshCore } from "../../mesh/mesh_core.ts";
 import { type MeshOptions, WAIT_TIMEOUT } from "../../config/options.ts";
 import type { Origins } from "../../config/settings.ts";
 import { Phases } from "../../base/system/phases.ts";
+import { backoff } from "../../base/util/backoff.ts";
 
 /** Delay between attempts to reach a service, in ms: it doubles from `first` up to `longest`. */
 const RETRY_DELAY = { first: 100, longest: 1_000 };
@@ -94,7 +95,7 @@ export async function waitForServices(
   );
   const deadline = clock.now() + waitTimeout;
   const waitForService = async (service: string) => {
-    for (let retryDelay = RETRY_DELAY.first;; retryDelay = Math.min(2 * retryDelay, RETRY_DELAY.longest)) {
+    for (let attempt = 1;; attempt++) {
       const timeout = Math.min(CALL_POLICY.timeout, Math.max(1, deadline - clock.now()));
       const error = await failureOf(mesh.health(service, {
         timeout,
@@ -111,7 +112,7 @@ export async function waitForServices(
       }
       const remainingTime = deadline - clock.now();
       if (remainingTime <= 0) return;
-      await sleep(clock, Math.min(retryDelay, remainingTime), { signal });
+      await sleep(clock, Math.min(backoff(RETRY_DELAY, attempt), remainingTime), { signal });
     }
     errorsByMissingService.delete(service);
   };

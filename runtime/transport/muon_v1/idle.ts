@@ -7,6 +7,7 @@
 import type { Clock } from "../../base/system/clock.ts";
 import type { MessageSocket } from "../../base/http/host.ts";
 import { type TimerWheel, WheelTimer } from "../../base/util/timer_wheel.ts";
+import { backoff } from "../../base/util/backoff.ts";
 import type { Connection } from "../transport.ts";
 
 /** Interval between checks for open calls, in ms. */
@@ -23,8 +24,8 @@ export interface IdleContext {
   readonly clock: Clock;
   /** Runs the timers. */
   readonly wheel: TimerWheel;
-  /** How long the next idle connection stays open before it is closed, in ms. */
-  closeAfter?: number;
+  /** How many connections were closed because they were idle. Each doubles the idle time of the next. @default {0} */
+  idleCloseCount?: number;
 }
 
 /**
@@ -80,12 +81,12 @@ export class Idle extends WheelTimer {
       this.#keepsProcessAlive = false;
       return;
     }
-    const { closeAfter = IDLE_CLOSE_DELAYS.first } = this.#context;
+    const { idleCloseCount = 0 } = this.#context;
     if (!this.#wasIdle) {
       this.#wasIdle = true;
-      return this.#scheduleCheck(closeAfter);
+      return this.#scheduleCheck(backoff(IDLE_CLOSE_DELAYS, idleCloseCount + 1));
     }
-    this.#context.closeAfter = Math.min(2 * closeAfter, IDLE_CLOSE_DELAYS.longest);
+    this.#context.idleCloseCount = idleCloseCount + 1;
     void this.#connection[Symbol.asyncDispose]();
   }
 

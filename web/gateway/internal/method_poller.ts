@@ -8,6 +8,7 @@ import type { Description, ServiceRecord } from "../../../plugin.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { isUnlisted, unlistedReasonOf, withDescribedMethods } from "../unlisted_methods.ts";
 import { hasProtocol } from "../../../runtime/base/model/record/foreign_nodes.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 
 /**
  * The first delay before nodes that did not respond are queried again, in ms. It doubles up to
@@ -97,11 +98,11 @@ export class MethodPoller {
   async #poll(polledVersion: PolledVersion): Promise<void> {
     const { fetchDescription, onChange, onFailure, clock } = this.#options;
     const { record, abortController: { signal } } = polledVersion;
-    for (let delay = FIRST_RETRY_DELAY; !signal.aborted; delay = Math.min(2 * delay, REFRESH_INTERVAL)) {
+    for (let first = FIRST_RETRY_DELAY, count = 1; !signal.aborted; count++) {
       const description = hasProtocol(record) ? await fetchDescription(record) : undefined;
       if (signal.aborted) return;
       if (description !== undefined) {
-        delay = REFRESH_INTERVAL;
+        first = REFRESH_INTERVAL;
         const isNew =
           JSON.stringify(description.endpoints) !== JSON.stringify(polledVersion.description?.endpoints);
         polledVersion.description = description;
@@ -114,6 +115,7 @@ export class MethodPoller {
         onFailure(unlistedReasonOf(record));
       }
       polledVersion.firstQuery.resolve();
+      const delay = backoff({ first, longest: REFRESH_INTERVAL }, count);
       await sleep(clock, delay, { signal, background: true }).catch(() => {});
     }
   }

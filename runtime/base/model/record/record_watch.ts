@@ -8,11 +8,11 @@
 import { type Clock, sleep, type Timer } from "../../system/clock.ts";
 import { iterateUntil } from "../../util/async.ts";
 import type { Logger } from "../../log/log.ts";
-import { backoff } from "../policy.ts";
 import type { Random } from "../../system/random.ts";
 import { applyChange } from "./record_set.ts";
 import type { ServiceRecord } from "./record.ts";
 import { type RecordEvent, usableEvent } from "./validate_records.ts";
+import { backoff } from "../../util/backoff.ts";
 
 /**
  * How long a service is kept after the registry came back without it, in ms. Nodes need less time to renew their
@@ -21,7 +21,7 @@ import { type RecordEvent, usableEvent } from "./validate_records.ts";
 export const GRACE = 30_000;
 
 /** Backoff before a watch that ended is opened again, in ms. */
-export const RESTART = { backoff: 100, maxBackoff: 10_000 };
+export const RESTART = { first: 100, longest: 10_000 };
 
 /** A registry that can be watched. */
 export interface RecordSource {
@@ -130,10 +130,10 @@ export class RecordWatch implements AsyncDisposable {
         first.reject(why);
         return;
       }
-      if (clock.now() - began >= RESTART.maxBackoff) failures = 0;
+      if (clock.now() - began >= RESTART.longest) failures = 0;
       failures++;
       this.#gone(why);
-      const wait = backoff(RESTART, failures, 0.5 + random.next() / 2);
+      const wait = (0.5 + random.next() / 2) * backoff(RESTART, failures);
       await sleep(clock, wait, { signal, background: true }).catch(() => {});
     }
   }
