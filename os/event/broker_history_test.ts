@@ -11,7 +11,7 @@ for (const [partitioned, found, read] of [[false, [10], 2], [true, [10, 20], 4]]
     let count = 0;
     const broker = createBroker({
       name: "stored",
-      can: { ...BROKER_ABILITIES.kafka, partitioned },
+      can: { ...BROKER_ABILITIES.kafka, pause: false, partitioned },
       async *read() {
         for (const time of [10, 30, 20, 40]) {
           yield { position: `${++count}`, time, message: messageOf("1", `${time}`) };

@@ -300,7 +300,8 @@ describe("a stop", () => {
     const registry = registryThat(made.registry, { deregister: () => new Promise(() => {}) });
     const { service: one } = service(made, { registry, stopTimeout: 500 });
     await one.start();
-    await within(made.clock, one.stop(), 1_000);
+    const began = made.clock.now();
+    assert.equal(await within(made.clock, one.stop().then(() => made.clock.now() - began)), 1_000);
     assert.ok(made.lines.some(({ message }) => /could not deregister in time/.test(String(message))));
   });
 
