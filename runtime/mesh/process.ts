@@ -53,11 +53,3 @@ export const routeProcess: Resource<RouteProcess> = {
     return { outgoing: outgoing!, recorder, services, system: context.system, log: context.log };
   },
 };
-
-/** Returns the service with this name, among the services of the mesh that opens a resource. */
-export function findServiceInContext(
-  context: Partial<ResourceContext>,
-  name: string,
-): ServiceDefinition | undefined {
-  return processOf(context).services?.find((service) => service.name === name);
-}
