@@ -1,6 +1,6 @@
 /**
- * Creates the plugins and other components that the preset has chosen, for `connect`, `createService` and `run`. This
- * module is separate from the preset, so that a tool that only reads the registry does not load the client code.
+ * Hands the preset and the decorators to the core, for `connect`, `createService` and `run`. This module is separate
+ * from the preset, so that a tool that only reads the registry does not load the client code.
  *
  * @module
  */

@@ -30,7 +30,11 @@ import { QueueConsumer } from "./internal/consumer.ts";
 import { postponeBatch } from "./internal/failed_start.ts";
 import { JobWaker, wakeJob } from "./internal/job_wakes.ts";
 import type { QueueMessage } from "./internal/mailbox.ts";
-import { createDurableObjectClass, type DurableObjectHost, type SystemAndLogger } from "./internal/object.ts";
+import {
+  createDurableObjectClass,
+  type DurableObjectHost,
+  type SystemAndLogger,
+} from "./internal/durable_object.ts";
 import {
   DEAD_LETTERS_PATH,
   DELAYED_EVENTS_PATH,
@@ -50,7 +54,7 @@ import { warmUpFor } from "./internal/warm_up.ts";
 import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "./internal/worker_types.ts";
 
 export { withAdmin } from "./admin/with_admin.ts";
-export type { MuonObjectClass } from "./internal/object.ts";
+export type { MuonObjectClass } from "./internal/durable_object.ts";
 export type { CloudflareWorker } from "./internal/worker_types.ts";
 
 const DEFAULT_PLUGINS = { registry: "cloudflare", broker: "cloudflare", kv: "cloudflare:" };

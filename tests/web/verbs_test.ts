@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { Hono } from "hono";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { TAGGED_JSON } from "../../web/client/tagged_json.ts";
-import { seedPaths } from "../../web/handlers/seed_paths.ts";
+import { seedPaths } from "../../web/handlers/go_micro_paths.ts";
 import { defineWeb, openApiDocument, typedCalls } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/entry_points.ts";
 import { testGateway } from "../support/gateway.ts";

@@ -13,7 +13,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import { openGateway } from "../../web/gateway/gateway.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../../web/routing/handler.ts";
 import { proxy } from "../../web/handlers/proxy.ts";
-import { goMicroServiceOf } from "../../web/handlers/seed_paths.ts";
+import { goMicroServiceOf } from "../../web/handlers/go_micro_paths.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
 import { defineWeb } from "../../web/site/define.ts";
 import type { GuardOptions } from "../serving/guard.ts";

@@ -26,7 +26,7 @@ import { joinVary } from "../../runtime/transport/http_calls.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import { adaptForCallByName, isTaggedCallByName } from "../routing/by_name.ts";
 import type { Backend } from "./backend.ts";
-import { ErrorWithFacts } from "./typed_client.ts";
+import { ErrorWithFacts } from "./typed_call_policy.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { type ParsedCallHeader, typedInput } from "./typed_input.ts";
 

@@ -19,7 +19,7 @@ import { fieldTextOf } from "../rest/field_value.ts";
 import { readUrlEncodedFields } from "../rest/fields.ts";
 import { jsonForInputs } from "../rest/json.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
-import { untagInput } from "./typed_client.ts";
+import { untagInput } from "./typed_call_policy.ts";
 
 /** A parsed `muon-call` header. Its `http` holds only the route, and the long lists are moved to `longListTypes`. */
 export interface ParsedCallHeader extends TypedCallHeader {

@@ -39,7 +39,7 @@ import { headOf, headWithQueryToken, requestWithQueryToken } from "../access/que
 import { MethodRouter } from "../calls/router.ts";
 import { serveSocket, type SocketCall, wantsSocket } from "../calls/sockets.ts";
 import { callStyleOf, queryOf } from "../calls/typed_call.ts";
-import { limitsForBase64 } from "../calls/typed_client.ts";
+import { limitsForBase64 } from "../calls/typed_call_policy.ts";
 import {
   checkIntendedMethod,
   headersWithSocketToken,

@@ -27,7 +27,7 @@ import { isStream, single } from "../../runtime/base/util/async.ts";
 import { MappedStream } from "../../runtime/base/util/map_stream.ts";
 import { errorForOutside } from "../../runtime/base/model/outside_error.ts";
 import { RETRY_AFTER_SECONDS } from "../routing/missing_services.ts";
-import { taggedJson, withRetryHints, withSocketRetryHints } from "../calls/typed_client.ts";
+import { taggedJson, withRetryHints, withSocketRetryHints } from "../calls/typed_call_policy.ts";
 import { jsonOfOutput, jsonOutputOptionFor } from "./internal/json_outputs.ts";
 import type { Forward } from "./internal/queued_calls.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";

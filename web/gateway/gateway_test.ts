@@ -13,7 +13,7 @@ import {
 } from "../../mod.ts";
 import { type GatewayOptions } from "./gateway.ts";
 import { rpc } from "../handlers/rpc.ts";
-import { goMicroTargetOf, seedPaths } from "../handlers/seed_paths.ts";
+import { goMicroTargetOf, seedPaths } from "../handlers/go_micro_paths.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
 const Item = z.object({ sku: z.string(), price: z.number() });

@@ -26,8 +26,8 @@ export { openApiDocument, openApiHandler, type OpenApiOptions } from "../openapi
 export type { OpenApiErrors } from "../openapi/openapi_errors.ts";
 export { proxy, type ProxyOptions } from "../handlers/proxy.ts";
 export { rpc } from "../handlers/rpc.ts";
-export { seedApi } from "../handlers/seed_api.ts";
-export { seedPaths } from "../handlers/seed_paths.ts";
+export { seedApi } from "../handlers/go_micro_api.ts";
+export { seedPaths } from "../handlers/go_micro_paths.ts";
 export { staticFiles, type StaticFilesOptions } from "../static/static_files.ts";
 export type { Exposure } from "../routing/exposure.ts";
 

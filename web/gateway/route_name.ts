@@ -6,7 +6,7 @@
 
 import type { RouteNamer } from "../routing/request_observer.ts";
 import type { Gateway } from "./gateway.ts";
-import { goMicroServiceOf, goMicroTargetOf } from "../handlers/seed_paths.ts";
+import { goMicroServiceOf, goMicroTargetOf } from "../handlers/go_micro_paths.ts";
 import { pathsOf } from "../../runtime/service/hono_app.ts";
 import { withoutPrefix, withPrefix } from "../routing/prefix.ts";
 import type { HonoApp } from "../site/options.ts";

@@ -14,7 +14,7 @@ import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/cr
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 import { checkAuditTopic, encodeEventAccount } from "../access/publishing.ts";
-import { goMicroServiceOf } from "./seed_paths.ts";
+import { goMicroServiceOf } from "./go_micro_paths.ts";
 import { bodyText, forwardableHeadersOf, goMicroPairsOf } from "./go_micro_request.ts";
 
 /** Options of {@link events}. */

@@ -18,7 +18,7 @@ import { isReady, preferReady } from "../../runtime/base/model/record/readiness.
 import { repeatCheck } from "../../runtime/server/guard.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../routing/handler.ts";
-import { goMicroServiceOf } from "./seed_paths.ts";
+import { goMicroServiceOf } from "./go_micro_paths.ts";
 import { forwardableHeadersOf } from "./go_micro_request.ts";
 
 /** Options of {@link proxy}. */

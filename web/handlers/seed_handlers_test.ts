@@ -8,7 +8,7 @@ import { exposureOf } from "../routing/exposure.ts";
 import { type GatewayOptions } from "../gateway/gateway.ts";
 import { events } from "./events.ts";
 import { proxy } from "./proxy.ts";
-import { seedApi } from "./seed_api.ts";
+import { seedApi } from "./go_micro_api.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 import { defineWeb } from "../site/mod.ts";
 

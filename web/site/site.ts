@@ -24,7 +24,7 @@ import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { DispatcherOptions, DispatchSettings } from "../dispatch/settings.ts";
-import { methodTimeoutsHandler } from "../calls/typed_client.ts";
+import { methodTimeoutsHandler } from "../calls/typed_call_policy.ts";
 import { methodsWithoutRoutes } from "../handlers/methods_by_name.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
 import type { Admission } from "../access/admission.ts";

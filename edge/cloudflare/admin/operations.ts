@@ -9,7 +9,7 @@ import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import type { KvDumped, KvStep } from "../../../os/store/kv.ts";
 import { type DurableObjectOperations, failureFieldsOf } from "../internal/object_client.ts";
-import type { DurableObjectInternals } from "../internal/object.ts";
+import type { DurableObjectInternals } from "../internal/durable_object.ts";
 import { ADMIN_PAGE_SIZE, readSnapshot, type SnapshotRequest, type SnapshotResponse } from "./snapshot.ts";
 
 /** The result of one commit in a batch. */

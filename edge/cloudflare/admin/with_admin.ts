@@ -20,7 +20,7 @@ import {
 import { provenBody } from "./proof.ts";
 import { readBody } from "../../../runtime/base/http/body.ts";
 import { encodeCbor, failureFieldsOf } from "../internal/object_client.ts";
-import { createDurableObjectClass } from "../internal/object.ts";
+import { createDurableObjectClass } from "../internal/durable_object.ts";
 import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "../internal/worker_types.ts";
 import { respondToAdmin } from "./endpoints.ts";
 import { createAdminOperations } from "./operations.ts";

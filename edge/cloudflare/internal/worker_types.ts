@@ -8,7 +8,7 @@ import type { Edge } from "../../mod.ts";
 import type { EdgeCore } from "../../core/core.ts";
 import type { EdgeEnvironment, HostedOptions } from "../../core/options.ts";
 import type { WaitUntil } from "../../core/invocation.ts";
-import type { DurableObjectHost, MuonObjectClass } from "./object.ts";
+import type { DurableObjectHost, MuonObjectClass } from "./durable_object.ts";
 
 /** A Cloudflare Worker. Use it as the default export, and also export its properties `internal` and `MuonObject`. */
 export interface CloudflareWorker extends Edge {

@@ -17,7 +17,13 @@ import {
 import { Batches } from "../client/batches.ts";
 import type { Notifications } from "./notifications.ts";
 import type { EvictionPolicy } from "./server.ts";
-import { type Claim, type ConsumerId, IDLE_CONSUMER_TTL, type RedisStore, type TakeResult } from "./store.ts";
+import {
+  type Claim,
+  type ConsumerId,
+  IDLE_CONSUMER_TTL,
+  type RedisStore,
+  type TakeResult,
+} from "./commands.ts";
 
 /** How often a subscription polls for events when no change is announced, in ms. */
 export const FALLBACK_POLL_INTERVAL = 5_000;

@@ -13,7 +13,7 @@ import {
 import { looseText, text } from "../../../runtime/base/util/bytes.ts";
 import { countEvents } from "./backlog.ts";
 import { checkPosition, type Keyspace, type Reply, timeOfPosition } from "./keys.ts";
-import { messageOf, PAUSABLE_CONSUMER_SUFFIX, type RedisStore } from "./store.ts";
+import { messageOf, PAUSABLE_CONSUMER_SUFFIX, type RedisStore } from "./commands.ts";
 
 /** An event in the reply of `muonWaiting`. */
 type WaitingReply = readonly [

@@ -36,7 +36,7 @@ import { Notifications } from "./notifications.ts";
 import { createTopicPublisher } from "./outgoing.ts";
 import { BROKER_SCRIPTS } from "./scripts.ts";
 import { checkServer, EvictionPolicy, storedIdOf } from "./server.ts";
-import { PAUSABLE_CONSUMER_SUFFIX, RedisStore } from "./store.ts";
+import { PAUSABLE_CONSUMER_SUFFIX, RedisStore } from "./commands.ts";
 import { Sweeper } from "./sweeper.ts";
 
 /** The largest possible sequence number, which is the second part of a position. */

@@ -9,7 +9,7 @@ import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { Keyspace } from "./keys.ts";
 import { BROKER_SCRIPTS } from "./scripts.ts";
-import { RedisStore } from "./store.ts";
+import { RedisStore } from "./commands.ts";
 
 const READERS = [
   "muonCount",

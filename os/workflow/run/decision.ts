@@ -29,7 +29,7 @@ import {
   restartedRunRecord,
 } from "./run_records.ts";
 import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
-import { endedSleepsAndWaits, openEntryOf } from "./pauses.ts";
+import { endedSleepsAndWaits, openEntryOf } from "./sleeps_and_waits.ts";
 
 /** What the owner knows about a run, after all recorded journal entries have been applied to the method. */
 export interface RunSituation {

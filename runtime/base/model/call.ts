@@ -58,7 +58,7 @@ export interface CallOptions {
   /** Weights that set how many calls each node gets, in addition to the default weights. */
   readonly weights?: readonly Weight[];
   /** Load balancing strategy: a name, or a strategy of your own. @default {the mesh's `selector`} */
-  readonly strategy?: "random" | "roundrobin" | "leastconn" | Strategy;
+  readonly strategy?: "random" | "roundrobin" | "leastconn" | "p2c" | Strategy;
   /**
    * `false`: ejected nodes may also serve this call. A node is ejected when calls to it fail.
    *

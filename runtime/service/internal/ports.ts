@@ -18,7 +18,7 @@ import { createOps, type OpsOptions } from "../../server/ops.ts";
 import { drainAll, until } from "../../base/system/phases.ts";
 import type { MeshCore } from "../../mesh/mesh_core.ts";
 import { routeProcess } from "../../mesh/process.ts";
-import type { FetchDoor } from "./fetch_door.ts";
+import type { FetchDoor } from "./fetch_entry_point.ts";
 import { forPrivatePeers } from "./private_port.ts";
 import { servePublic } from "./public_port.ts";
 import { createRoutes, routesFirst } from "../routes.ts";
@@ -238,7 +238,7 @@ export class Ports {
     const { stopping, how: { system: { platform }, components: { log, inScope }, optional } } = this.#options;
     keepContextForImports(platform);
     const [{ FetchDoor }, { unavailable }] = await Promise.all([
-      import("./fetch_door.ts"),
+      import("./fetch_entry_point.ts"),
       optional.refusal(),
     ]);
     // Serve no `/readyz`, because the other server has its own.

@@ -31,7 +31,7 @@ import { checkLocalStore } from "../local_store.ts";
 import { addressCheck, OwnRecords } from "./own_records.ts";
 import type { ServiceParts } from "./service_parts.ts";
 import { serviceMetrics } from "./service_metrics.ts";
-import type { FetchDoor } from "./fetch_door.ts";
+import type { FetchDoor } from "./fetch_entry_point.ts";
 import { Ports } from "./ports.ts";
 import { checkQueueOwners } from "./queue_owners.ts";
 import { Readiness } from "./readiness.ts";

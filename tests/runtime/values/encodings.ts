@@ -18,7 +18,7 @@ import { Value } from "../../../interop/protobuf/derived/well_known.ts";
 import * as responses from "../../../os/responses/internal/response.ts";
 import * as facts from "../../../os/workflow/replay/journal_entries.ts";
 import { tag, untag } from "../../../web/client/tagged_json.ts";
-import { taggedJson } from "../../../web/calls/typed_client.ts";
+import { taggedJson } from "../../../web/calls/typed_call_policy.ts";
 import { jsonOfOutput } from "../../../web/gateway/internal/json_outputs.ts";
 import { packed } from "../../support/suites/packed_properties.ts";
 import { CBOR, type Column, fits, JSON_TEXT, REFUSED, UNSPECIFIED } from "./expected.ts";

@@ -17,7 +17,7 @@ import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { type Gateway, openGateway } from "../../../web/gateway/gateway.ts";
 import { rpc } from "../../../web/handlers/rpc.ts";
-import { seedPaths } from "../../../web/handlers/seed_paths.ts";
+import { seedPaths } from "../../../web/handlers/go_micro_paths.ts";
 import { createRouteNamer } from "../../../web/gateway/route_name.ts";
 import { parseOrigin } from "../../../runtime/base/http/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
@@ -295,7 +295,7 @@ async function handlersForName(
       ];
     }
     case "api": {
-      const { seedApi } = await import("../../../web/handlers/seed_api.ts");
+      const { seedApi } = await import("../../../web/handlers/go_micro_api.ts");
       return [seedApi(namespace ?? "go.micro.api")];
     }
     default:

@@ -18,7 +18,7 @@ import {
   originalHandlerOf,
   requestStateOf,
 } from "../../../runtime/service/hono_app.ts";
-import { appNotFoundResponse } from "./hono.ts";
+import { appNotFoundResponse } from "./hono_response.ts";
 import type { HonoApp } from "../options.ts";
 import type { Matches } from "./route_checks.ts";
 

@@ -19,7 +19,7 @@ import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import { withoutInternalMetadata } from "../../rest/rest_server.ts";
 import type { IncomingCall } from "../../../runtime/transport/transport.ts";
 import type { Backend } from "../../calls/backend.ts";
-import { taggedJson, withRetryHints } from "../../calls/typed_client.ts";
+import { taggedJson, withRetryHints } from "../../calls/typed_call_policy.ts";
 import { type ExposedMethod, Routes } from "../../routing/routes.ts";
 import type { SocketCall } from "../../calls/sockets.ts";
 

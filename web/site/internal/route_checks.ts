@@ -32,7 +32,7 @@ import { requestWithQueryToken } from "../../access/query_token.ts";
 import { wantsSocket } from "../../calls/sockets.ts";
 import type { DispatchSettings } from "../../dispatch/settings.ts";
 import { copyRequestWith } from "../../routing/middleware_view.ts";
-import { middlewareCorsOf } from "./hono.ts";
+import { middlewareCorsOf } from "./hono_response.ts";
 import { declarationIn, type OpenRouteOptions } from "./open_route.ts";
 
 /** The settings that the checks of all requests to a site share. */

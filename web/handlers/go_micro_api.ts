@@ -12,7 +12,7 @@ import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
-import { goMicroTargetOf } from "./seed_paths.ts";
+import { goMicroTargetOf } from "./go_micro_paths.ts";
 import { bodyText, forwardableHeadersOf, type GoMicroPairs, goMicroPairsOf } from "./go_micro_request.ts";
 
 /** Go Micro's `api.Response`, which the service returns. */
