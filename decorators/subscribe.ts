@@ -4,6 +4,7 @@
  * @module
  */
 
+import { SUBSCRIBE_OPTIONS } from "../runtime/base/model/definition.ts";
 import type { Topic } from "../runtime/base/model/context.ts";
 import type { OrTombstone, RecordOptions, UntypedEvent } from "../runtime/base/model/event.ts";
 import type { AnySchema, StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
@@ -18,20 +19,8 @@ import {
 import type { SubscribeNameOptions, SubscribeTopicOptions } from "./options.ts";
 import type { Parsed, SubscribeDecoratorOf } from "./types.ts";
 
-const OPTIONS: Readonly<Record<keyof (SubscribeNameOptions<AnySchema> & RecordOptions), true>> = {
-  queue: true,
-  everyNode: true,
-  sharedQueue: true,
-  durable: true,
-  concurrency: true,
-  input: true,
-  timeout: true,
-  retry: true,
-  from: true,
-  interceptors: true,
-  tombstones: true,
-  raw: true,
-};
+const OPTIONS: Readonly<Record<keyof (SubscribeNameOptions<AnySchema> & RecordOptions), true>> =
+  SUBSCRIBE_OPTIONS;
 
 /**
  * Makes a method handle the events of a topic. With a topic made by `topic(name, schema)`, or a name and

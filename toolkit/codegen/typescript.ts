@@ -4,10 +4,11 @@
  * @module
  */
 
+import { refTargetOf } from "../../runtime/base/schema/references.ts";
 import type { EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { jsonLine } from "../cli/view/json.ts";
 import { sanitize } from "../cli/view/style.ts";
-import { isObject, isVoid, refTargetOf, type Schema, unionMembersOf } from "../../web/openapi/json_schema.ts";
+import { isObject, isVoid, type Schema, unionMembersOf } from "../../web/openapi/json_schema.ts";
 import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 
 /** A service's registry record, and the schemas that its nodes report. */

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { refTargetOf } from "../../runtime/base/schema/references.ts";
 import type { EndpointDescription } from "../../plugin.ts";
 
 /** A JSON Schema. */
@@ -65,17 +66,6 @@ export function toJsonRepresentation(schema: Schema): Schema {
       ...rest,
     }),
   );
-}
-
-/** Returns the target of a local `$ref`; `undefined` if there is none. */
-export function refTargetOf(reference: string, root: Schema): unknown {
-  if (!/^#(?:\/|$)/.test(reference)) return undefined;
-  let currentValue: unknown = root;
-  for (const part of reference.split("/").slice(1)) {
-    const key = part.replaceAll("~1", "/").replaceAll("~0", "~");
-    currentValue = Object.hasOwn(Object(currentValue), key) ? (currentValue as Schema)[key] : undefined;
-  }
-  return currentValue;
 }
 
 /** Follows `$ref` until the schema is no longer a reference. */

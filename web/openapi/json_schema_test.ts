@@ -1,6 +1,7 @@
+import { refTargetOf } from "../../runtime/base/schema/references.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { refTargetOf, resolveSchemaRefs } from "./json_schema.ts";
+import { resolveSchemaRefs } from "./json_schema.ts";
 
 const root = {
   $defs: {

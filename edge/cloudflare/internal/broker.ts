@@ -46,7 +46,7 @@ import {
   type QueuedEvent,
   sendToQueue,
 } from "./queued_event.ts";
-import { MIN_RETRY_DELAY, retryDelayAfter } from "./retry_delays.ts";
+import { MAX_RETRY_DELAY, MIN_RETRY_DELAY } from "./retry_delays.ts";
 import { ObjectStore } from "./store.ts";
 import { logRefusal, sendToQueues } from "./unsent.ts";
 
@@ -211,8 +211,9 @@ export class QueuesDriver implements QueueDriver {
             id: message.id,
             error,
           });
-          const retryDelay = retryDelayAfter(
-            backoff({ first: MIN_RETRY_DELAY, longest: Infinity }, queueMessage.attempts),
+          const retryDelay = backoff(
+            { first: MIN_RETRY_DELAY, longest: MAX_RETRY_DELAY },
+            queueMessage.attempts,
           );
           queueMessage.retry({ delaySeconds: delaySecondsOf(Math.max(delay, retryDelay)) });
           settled();

@@ -277,6 +277,22 @@ export function timeoutProblem(timeout: unknown): string | undefined {
   return `timeout must be a number of ms above 0: current value is ${textOf(timeout)}`;
 }
 
+/** The names of the options of `subscribe` and `@Subscribe`. */
+export const SUBSCRIBE_OPTIONS = {
+  queue: true,
+  everyNode: true,
+  sharedQueue: true,
+  durable: true,
+  concurrency: true,
+  input: true,
+  timeout: true,
+  retry: true,
+  from: true,
+  interceptors: true,
+  tombstones: true,
+  raw: true,
+} as const;
+
 /** Returns what is wrong with the options of a subscription for the broker, or `undefined` if they are valid. */
 export function deliveryProblem(
   { everyNode, sharedQueue, durable, concurrency, retry, from, tombstones, raw }: RecordOptions & {

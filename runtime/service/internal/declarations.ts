@@ -13,6 +13,7 @@ import {
   deliveryProblem,
   receiversProblem,
   type ServiceDefinition,
+  SUBSCRIBE_OPTIONS,
   timeoutProblem,
 } from "../../base/model/definition.ts";
 import { interceptorsProblem } from "../../base/model/interceptor.ts";
@@ -20,21 +21,6 @@ import { checkNames } from "../../base/model/policy.ts";
 import { schemaProblem } from "../../base/schema/schema.ts";
 import type { Handled, Subscribed } from "../../server/served.ts";
 import type { SubscribeToOptions } from "../service.ts";
-
-const SUBSCRIBE_OPTIONS: Readonly<Record<keyof (SubscribeToOptions & RecordOptions), true>> = {
-  queue: true,
-  everyNode: true,
-  sharedQueue: true,
-  durable: true,
-  concurrency: true,
-  input: true,
-  timeout: true,
-  retry: true,
-  from: true,
-  interceptors: true,
-  tombstones: true,
-  raw: true,
-};
 
 /**
  * Validates the arguments of `handle`, and returns the service's definition and implementation. The arguments are a
@@ -98,7 +84,10 @@ export function subscribedOf(
       `The handler of topic "${topicName}" must be a function: current value is ${String(handler)}`,
     );
   }
-  checkNames(options, { names: Object.keys(SUBSCRIBE_OPTIONS), of: "subscribe" });
+  const names = Object.keys(
+    SUBSCRIBE_OPTIONS satisfies Record<keyof (SubscribeToOptions & RecordOptions), true>,
+  );
+  checkNames(options, { names, of: "subscribe" });
   const problem = deliveryProblem(options) ?? timeoutProblem(options.timeout) ??
     interceptorsProblem(options) ??
     (typeof topic === "string" ? schemaProblem(options, "input") : schemaProblem(topic, "schema")) ??

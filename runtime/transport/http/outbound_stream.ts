@@ -4,6 +4,7 @@
  * @module
  */
 
+import { abortError } from "../muon_v1/errors.ts";
 import { readBody } from "../../base/http/body.ts";
 import { EMPTY } from "../../base/util/bytes.ts";
 import { MuonError, withMetadata } from "../../base/model/errors.ts";
@@ -40,7 +41,7 @@ export class HttpStream extends Outbound implements ClientStream {
   #error: MuonError | undefined;
   #signal: AbortSignal | undefined;
   readonly #onAbort = () =>
-    this.cancel(abortError(this.#signal!.reason).at(this.connection.where(this.head)));
+    this.cancel(abortError(this.#signal!.reason, "muon.http").at(this.connection.where(this.head)));
 
   get header(): Promise<Metadata> {
     return this.#header.promise;
@@ -61,7 +62,7 @@ export class HttpStream extends Outbound implements ClientStream {
   /** Sends the request. The signal cancels the call. */
   start(signal: AbortSignal | undefined): void {
     const { head, connection } = this;
-    if (signal?.aborted) return this.stop(abortError(signal.reason).at(connection.where(head)));
+    if (signal?.aborted) return this.stop(abortError(signal.reason, "muon.http").at(connection.where(head)));
     this.#signal = signal;
     signal?.addEventListener("abort", this.#onAbort, { once: true });
     this.setTimer();
@@ -295,15 +296,5 @@ function wrongOutputCountError(outputCount: "none" | "several"): MuonError {
 function callOverError(call: HttpStream): MuonError {
   return new MuonError("canceled", `the call of ${call.head.endpoint} is over: it was answered`, {
     id: "muon.http",
-  });
-}
-
-/** Converts the reason of the caller's abort signal to a `MuonError`. */
-function abortError(reason: unknown): MuonError {
-  return MuonError.from(reason, {
-    id: "muon.http",
-    status: (reason as { name?: unknown } | undefined)?.name === "TimeoutError"
-      ? "deadline_exceeded"
-      : "canceled",
   });
 }

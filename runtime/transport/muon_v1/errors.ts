@@ -49,9 +49,9 @@ export function notRead(limit: number): MuonError {
 }
 
 /** Returns the error for the abort reason of a caller's signal. */
-export function abortError(reason: unknown): MuonError {
+export function abortError(reason: unknown, id = "muon.wire"): MuonError {
   return MuonError.from(reason, {
-    id: "muon.wire",
+    id,
     status: (reason as { name?: unknown } | undefined)?.name === "TimeoutError"
       ? "deadline_exceeded"
       : "canceled",

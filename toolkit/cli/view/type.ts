@@ -4,8 +4,9 @@
  * @module
  */
 
+import { refTargetOf } from "../../../runtime/base/schema/references.ts";
 import type { ValueRecord } from "../../../plugin.ts";
-import { isObject, refTargetOf, type Schema } from "../../../web/openapi/json_schema.ts";
+import { isObject, type Schema } from "../../../web/openapi/json_schema.ts";
 
 /** The deepest nesting of objects that is shown. */
 const MAX_DEPTH = 8;

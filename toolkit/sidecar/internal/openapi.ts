@@ -5,6 +5,7 @@
  * @module
  */
 
+import { refTargetOf } from "../../../runtime/base/schema/references.ts";
 import { endpointOf } from "../../../runtime/base/model/definition.ts";
 import { pathOf, routeOf } from "../../../runtime/transport/http/paths.ts";
 import type { ServiceDefinition } from "../../../mod.ts";
@@ -98,9 +99,8 @@ function extractSchema({ $ref, ...schema }: Json, document: unknown): Json {
 }
 
 function resolveReference(reference: string, document: unknown): Json {
-  const [start, ...keys] = reference.split("/").map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
-  const referencedValue = keys.reduce((value, key) => objectOrEmpty(value)[key], document);
-  if (start === "#" && referencedValue !== undefined) return objectOrEmpty(referencedValue);
+  const referencedValue = refTargetOf(reference, document);
+  if (referencedValue !== undefined) return objectOrEmpty(referencedValue);
   throw wrongUse(
     `The document of --sidecar_describe refers to ${reference}, which it does not contain`,
     "put all schemas into one file",

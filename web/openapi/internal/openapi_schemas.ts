@@ -4,14 +4,8 @@
  * @module
  */
 
-import {
-  isObject,
-  mapSchema,
-  refTargetOf,
-  type Schema,
-  toJsonRepresentation,
-  unionMembersOf,
-} from "../json_schema.ts";
+import { refTargetOf } from "../../../runtime/base/schema/references.ts";
+import { isObject, mapSchema, type Schema, toJsonRepresentation, unionMembersOf } from "../json_schema.ts";
 
 /** The method to which a schema belongs. */
 export interface SchemaOwner {

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { refTargetOf } from "../references.ts";
 import { isObject } from "../../model/record/record.ts";
 
 /** A JSON Schema that is an object. */
@@ -306,7 +307,7 @@ export class SchemaComparison {
     this.#resolvedSchemas.set(schema, {});
     const { $ref, allOf, ...rest } = schema;
     const schemasToMerge = [
-      ...typeof $ref === "string" ? [this.#resolveSchema(resolveReference(root, $ref), root)] : [],
+      ...typeof $ref === "string" ? [this.#resolveSchema(refTargetOf($ref, root), root)] : [],
       ...asArray(allOf).map((candidate) => this.#resolveSchema(candidate, root)),
     ];
     if (Object.keys(rest).length > 0) schemasToMerge.unshift(rest);
@@ -322,18 +323,6 @@ export class SchemaComparison {
 }
 
 const NO_VALUE_SCHEMA: JsonSchemaObject = { not: {} };
-
-/** Returns the target of a `$ref`, or `undefined`, which allows any value, if the target is not in this document. */
-function resolveReference(root: JsonSchemaObject, reference: string): unknown {
-  if (!reference.startsWith("#")) return undefined;
-  let target: unknown = root;
-  for (const part of reference.split("/").slice(1)) {
-    const name = part.replaceAll("~1", "/").replaceAll("~0", "~");
-    if (typeof target !== "object" || target === null || !Object.hasOwn(target, name)) return undefined;
-    target = (target as JsonSchemaObject)[name];
-  }
-  return target;
-}
 
 /** Merges two schemas of an `allOf`. */
 function mergeAllOf(a: JsonSchemaObject, b: JsonSchemaObject): JsonSchemaObject {
