@@ -174,6 +174,22 @@ test("as JSON, secrets are redacted, and values that JSON cannot carry are writt
   assert.deepEqual([one!.loop, one!.ok], ["[object Object]", 1]);
 });
 
+test("secrets are redacted in JSON that is inside a string, at any depth", () => {
+  const nested = (password: string, depth: number): string =>
+    JSON.stringify(depth === 0 ? { user: "ada", password, n: "1" } : { body: nested(password, depth - 1) });
+  for (const depth of [1, 2, 3]) {
+    for (const password of ["hunter2", 'a"b', "a\\", 'a\\"\nb', ""]) {
+      assert.equal(redact(nested(password, depth)), nested("[redacted]", depth));
+    }
+  }
+  assert.equal(redact(String.raw`{\"token\": \"cut o`), String.raw`{\"token\": \"[redacted]`);
+  // A search that is not linear would not end.
+  for (const part of ["\\", String.raw`\"a\":\"`, String.raw`\\\\n`]) {
+    const long = part.repeat(200_000);
+    assert.doesNotMatch(redact(String.raw`\"token\":\"hunter2${long} \"a\":\"${long}`), /hunter2/);
+  }
+});
+
 test("secrets that can be recognized in a text are redacted", () => {
   assert.equal(redact("nats://user:hunter2@10.0.0.1:4222"), "nats://user:[redacted]@10.0.0.1:4222");
   assert.equal(redact("a://u:p@h and b://u:p@h"), "a://u:[redacted]@h and b://u:[redacted]@h");

@@ -42,6 +42,13 @@ const QUERY_SECRET = /([?&;]([\w.~%[\]-]+)=)[^\s&;#"'<>]+/g;
  */
 const FIRST_FORM_FIELD = /(?<![^\s"'<>(:])(([\w.~%[\]-]+)=)[^\s&;#"'<>]+(?=(&[\w.~%[\]-]+=|&$)|)/g;
 const JSON_SECRET = /("([\w.~-]+)"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
+/** Matches a key, and the quote that begins its text, in JSON that is inside a string. The first group escapes a quote. */
+const ESCAPED_JSON_KEY = /(?<!\\)(\\+)"([\w.~-]+)\1"\s*:\s*\1"/g;
+/**
+ * Matches such a key with its text. The closing quote is not required, so the pattern never backtracks, and also
+ * matches a text that was cut off.
+ */
+const ESCAPED_JSON_FIELD = /(\\+)"[^:]+:\s*\1"(?:[^"\\]|\1\\\1["\\]|\\+(?=[^"\\]))*/y;
 const JSON_PAIR = /((?:\[|\],)\["([\w.~-]+)",)"(?:[^"\\]|\\.)*"(?=\])/g;
 const COOKIE_HEADER_PATTERN = /(\bcookie: *)[\w.-]+=[^\r\n]*/gi;
 /**
@@ -149,8 +156,21 @@ function redactQuotedValue(match: string, before: string, name: string): string 
   return isSecret(name) ? `${before}"${REDACTED}"` : match;
 }
 
+/** Redacts the secrets of JSON that is inside a string. It skips no harmless text, which may itself be JSON. */
+function replaceEscapedSecrets(text: string): string {
+  let redacted = "";
+  let copiedUpTo = 0;
+  for (const { 0: key, 2: name, index } of text.matchAll(ESCAPED_JSON_KEY)) {
+    if (index < copiedUpTo || !isSecret(name!)) continue;
+    redacted += text.slice(copiedUpTo, index) + key + REDACTED;
+    ESCAPED_JSON_FIELD.lastIndex = index;
+    copiedUpTo = index + ESCAPED_JSON_FIELD.exec(text)![0].length;
+  }
+  return redacted + text.slice(copiedUpTo);
+}
+
 function replaceSecrets(text: string, isProse: IsProse): string {
-  return text
+  return replaceEscapedSecrets(text)
     .replaceAll(PRIVATE_KEY, REDACTED)
     .replaceAll(URL_PASSWORD, `$1${REDACTED}`)
     .replaceAll(PASSWORD_WITH_SLASH, `$1${REDACTED}`)
