@@ -232,6 +232,15 @@ describe("the application for several organisations", () => {
     await assert.rejects(items.next(), { status: "unauthenticated" });
   });
 
+  test("a socket with a made-up key is closed before its first item", { timeout: 30_000 }, async () => {
+    const { org, path } = await found("acme");
+    for (const key of ["key_nope", `key_${org}_nope`]) {
+      const socket = new WebSocket(`ws://${service.publicAddress}${path}/echo?access_token=${key}`);
+      const { code } = await new Promise((resolve) => socket.onclose = resolve);
+      assert.equal(code, 1008);
+    }
+  });
+
   test("a later item of a stream cannot name another organisation", async () => {
     const [acme, beta] = [await found("acme"), await found("beta")];
     const inputs = (async function* () {

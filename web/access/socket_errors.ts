@@ -28,9 +28,8 @@ export function closeWithError(socket: MessageSocket, error: string, code: numbe
 export function closeCodeOf(error: MuonError): number {
   if (isEndlessStreamStop(error)) return SERVICE_RESTART;
   if (error.status === "invalid_argument") return INVALID_DATA;
-  // A logout shows as two errors: a guard ends the open socket (`muon.permission`), and `allow` refuses the next socket
-  // (`muon.auth`).
-  const isLoggedOut = error.id === "muon.permission" ||
-    error.id === "muon.auth" && error.status === "unauthenticated";
-  return isLoggedOut ? POLICY_VIOLATION : INTERNAL_ERROR;
+  // `muon.permission` also ends a socket whose caller can no longer be checked, with `unavailable`.
+  const isRefused = error.status === "permission_denied" || error.status === "unauthenticated" ||
+    error.id === "muon.permission";
+  return isRefused ? POLICY_VIOLATION : INTERNAL_ERROR;
 }
