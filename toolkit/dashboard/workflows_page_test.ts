@@ -273,6 +273,7 @@ function testPage(kv) {
       await shows("Paused since");
       await run.send("go");
       await page.waitForSelector(".runs [data-state=queued]");
+      await shows('{"done":3,"total":8}');
       await open("/videos/encode/1");
       await shows('{"done":3,"total":8}');
       await open("/videos/encode");

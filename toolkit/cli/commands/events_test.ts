@@ -259,7 +259,7 @@ test("muon events pauses, lists, purges and resumes a queue, and muon doctor rep
   assert.match(await muon("events"), /mail \(paused\) +1 +2 /);
   assert.match(
     await muon("doctor"),
-    /2 events in the queue mail, which is paused\n +→ muon events --resume mail/,
+    /the queue mail of \S+ is paused, with 2 events\n +→ muon events --resume mail/,
   );
   assert.match(await service.metrics(), /^muon_queue_paused{topic="order.placed",queue="mail"} 1$/m);
 

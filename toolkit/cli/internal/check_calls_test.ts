@@ -245,6 +245,18 @@ test("doctor shows the last error of a method and of a job, and prefers a fault 
   ]);
 });
 
+test("doctor names the different errors of a method, the latest first", async () => {
+  await using world = await openMesh();
+  await world.start(payments((isLate) => {
+    if (isLate) throw new Error("the vault is shut");
+    fail();
+  }));
+  await world.calls(2, charge(world, false));
+  await world.clock.advance(1_000);
+  await world.calls(2, charge(world, true));
+  assert.match(await world.doctor(), /cause: the vault is shut; the bank is away\n/);
+});
+
 test("the last run of a job is found after its node has stopped, and is forgotten after a run on another node", async () => {
   const reports = (run) => {
     @Service("reports")

@@ -154,7 +154,7 @@ function* queueFindings(
       };
     } else if (queueState.paused) {
       yield {
-        what: `${problemText}, which is paused`,
+        what: `the queue ${queue} of ${topic} is paused, with ${eventCountText(waitingCount)}`,
         next: shell`muon events --resume ${queue} --topic ${topic}`,
       };
     } else if (consumerCount === 0 && waitingCount > 0) {

@@ -10,8 +10,11 @@ import { isCallersMistake } from "../../../runtime/base/model/call_stats.ts";
 import type { Finding, MeshSnapshot } from "../findings.ts";
 import { nodeAccessOf } from "./recordings.ts";
 
+/** The number of different errors that a finding names. */
+const MAX_CAUSES = 3;
+
 /**
- * Adds the text of the last error to each finding about a method, a job or a subscription. A finding stays unchanged if
+ * Adds the texts of the last errors to each finding about a method, a job or a subscription. A finding stays unchanged if
  * the current user may not read the recorded calls of its nodes.
  */
 export async function withCauses(
@@ -42,8 +45,9 @@ export async function withCauses(
     const matchingFailedSpans = failedSpans.filter((span) =>
       span.service === serviceName && span.endpoint === endpointName
     );
-    const lastFailedSpan = matchingFailedSpans.findLast(({ status }) => !isCallersMistake(status)) ??
-      matchingFailedSpans.at(-1);
-    return { ...finding, cause: finding.cause ?? lastFailedSpan?.detail };
+    const faults = matchingFailedSpans.filter(({ status }) => !isCallersMistake(status));
+    const details = (faults.length > 0 ? faults : matchingFailedSpans).flatMap(({ detail }) => detail ?? []);
+    const causes = [...new Set(details.reverse())].slice(0, MAX_CAUSES);
+    return { ...finding, cause: finding.cause ?? (causes.join("; ") || undefined) };
   });
 }

@@ -10,6 +10,7 @@ import { ActionButton, ConfirmPrompt } from "./buttons.js";
 import { formatAge, formatCount, formatNumber } from "./format.js";
 import { Pager } from "./pager.js";
 import { html, useState } from "./preact.js";
+import { stateTag } from "./run.js";
 import { FoldedText, Table } from "./table.js";
 
 /** @import { WaitingEvents } from "../../../runtime/mesh/queue.ts" */
@@ -58,9 +59,7 @@ export function QueueTable({ queues, now }) {
         html`
           <tr key=${`${topic} ${queue}`}>
             <td><b>${topic}</b></td>
-            <td>${queue || "–"}${paused && " "}${paused && html`
-              <span class="broken">paused</span>
-            `}</td>
+            <td>${queue || "–"}${paused && " "}${paused && stateTag({ state: "paused" })}</td>
             <td class=${`number ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
             <td class="number">
               ${queue === "" ? formatNumber(waiting) : html`

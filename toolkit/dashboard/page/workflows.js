@@ -227,7 +227,7 @@ function Runs({ overview, recount }) {
     refresh();
     recount();
   };
-  const rows = runs.map(({ id, account, isOwned, state, queued, started, reason, open }) => {
+  const rows = runs.map(({ id, account, isOwned, state, queued, started, reason, progress, open }) => {
     const details = reason ??
       open.map((task) => `${task.name}: ${describeWait(task, { state, now: Date.now() })}`).join("; ");
     const link = workflowLinkOf(service, workflow, id, isOwned && account) + queryOf(filters);
@@ -236,7 +236,8 @@ function Runs({ overview, recount }) {
         <td><a class="row" href=${link}>${id}</a><small>${account}</small></td>
         <td>${stateTag({ state, queued })}</td>
         <td class="time">${formatDateTime(started)}</td>
-        <td class="wide">${details}</td>
+        <td class="wide">${details} ${progress !== undefined &&
+          html`<code>${JSON.stringify(progress)}</code>`}</td>
       </tr>
     `;
   });
