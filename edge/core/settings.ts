@@ -9,6 +9,7 @@
 
 import {
   checkOptions,
+  CodeSettings,
   configurePlugin,
   findSetting,
   findVariable,
@@ -73,7 +74,9 @@ export class EdgeSettings implements ResourceSettings {
   readonly #plugins: readonly PluginDefinition[];
   /** The `MUON_*` variables that have been looked up, and those of the stores, which are often opened late. */
   readonly #knownNames = new Set(["MUON_KV", "MUON_DB"]);
+  readonly #inCode: CodeSettings;
   readonly #sources: Sources = {
+    setting: (name) => this.#inCode.get(name),
     variable: (name, kind) => {
       // A name without one of these prefixes is the `env` of a flag, with which a plugin may ask for such a variable.
       if (/^(?:MUON|MICRO)_/.test(name) && this.#isSetByKubernetes(name)) return undefined;
@@ -89,6 +92,10 @@ export class EdgeSettings implements ResourceSettings {
     const options: Record<string, unknown> & EdgeOptions = ownOptions;
     this.host = edgeHost;
     this.options = options;
+    this.#inCode = new CodeSettings(options.settings, {
+      optionFlags: Object.values(EDGE_OPTIONS).flatMap(({ flag }) => flag ?? []),
+      known: ["kv", "db"],
+    });
     this.#variables = options.environment === false ? {} : environment;
     this.#plugins = [...options.plugins ?? [], ...this.host?.plugins ?? []];
     for (const [name, option] of Object.entries(EDGE_OPTIONS)) {
@@ -106,7 +113,9 @@ export class EdgeSettings implements ResourceSettings {
   }
 
   setting(name: string): Written | undefined {
-    return this.#variableForFlag(name) ?? settingInCode(this.options.settings ?? {}, name) ??
+    // Look the name up even if a variable overrides it, so that it is known.
+    const inCode = this.#inCode.get(name);
+    return this.#variableForFlag(name) ?? inCode ??
       settingInCode(this.host?.defaults ?? {}, name);
   }
 
@@ -121,8 +130,12 @@ export class EdgeSettings implements ResourceSettings {
     );
   }
 
-  /** @throws {StartError} If a variable looks like a misspelling of one that has been looked up, and is not set. */
+  /**
+   * @throws {StartError} If a variable looks like a misspelling of one that has been looked up, and is not set. The same
+   *   holds for a key of the option `settings`, which also must not be the flag of an option.
+   */
   checkSpelling(): void {
+    this.#inCode.check();
     const setNames = Object.keys(this.#variables).filter((name) =>
       name.startsWith(VARIABLE_PREFIX) && this.#variables[name] !== ""
     );

@@ -216,8 +216,8 @@ export interface MeshOptions {
    */
   readonly renewTls?: () => MeshTls | Promise<MeshTls>;
   /**
-   * Settings of resources by name, such as `{ kv: "redis://10.0.0.2" }`. Flags, variables and the config file override
-   * them.
+   * Settings of resources and flags of plugins, by name, such as `{ kv: "redis://10.0.0.2", broker_retention: "30d" }`.
+   * Flags, variables and the config file override them. A misspelt name, or that of an option's flag, fails the start.
    *
    * @default {{}}
    */

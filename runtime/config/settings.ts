@@ -21,4 +21,4 @@ export { listOf } from "./internal/flag_values.ts";
 export { readOwnFlags, readSettings, type Settings, withSettings } from "./internal/flags.ts";
 export { OptionError, withOptionErrors } from "./internal/option_error.ts";
 export { Origins, type Setting } from "./internal/setting_source.ts";
-export { COMMAND_VARIABLES, type TrackedVariables, variableOf } from "./internal/unknown_variables.ts";
+export { COMMAND_VARIABLES, variableOf } from "./internal/unknown_variables.ts";

@@ -6,6 +6,7 @@
 
 export { advertisedAddress } from "./internal/address.ts";
 export { checkOptions, METHODS } from "./internal/check_options.ts";
+export { CodeSettings } from "./internal/code_settings.ts";
 export { MAX_DURATION, parsePlainValue, parseValue, type PlainKind } from "./internal/flag_values.ts";
 export { isSetByKubernetes } from "./internal/kubernetes_variables.ts";
 export { refuseMisspelt, VARIABLE_PREFIX } from "./internal/misspelt_variables.ts";

@@ -70,6 +70,7 @@ export async function openMesh(
   const readTls = tlsReader(setup.settings.readTls, options);
   const warnings = checkTls(system, { tls: options.tls, origins });
   setup.settings.variables.checkSpelling();
+  setup.settings.inCode.check();
   await checkProjectNamespace(system.platform, setup);
   const components = await assembler.assemble(options, {
     system,

@@ -12,6 +12,7 @@ import type { Platform } from "../../base/system/platform.ts";
 import type { CallPolicy } from "../../base/model/policy.ts";
 import { fixedPolicy, type PolicyProvider } from "../../base/model/policy_provider.ts";
 import { chooseParts, ignoredInSandbox, type Lookup, type Written } from "../choices.ts";
+import { CodeSettings } from "./code_settings.ts";
 import { EMPTY_LINE, findFlag, findFlags, type Line, parseLine } from "./command_line.ts";
 import { checkConfig, readConfig, readPem, textIn } from "./config_file.ts";
 import { FLAGS, SERVICE_OPTIONS } from "./flag_table.ts";
@@ -31,7 +32,7 @@ import { UsageError } from "./usage_error.ts";
 import type { OwnFlags, OwnFlagValues } from "../../base/model/custom_flags.ts";
 import { type ConfiguredPlugin, isConfigured, type PluginDefinition } from "../../plugin/plugin.ts";
 import type { PluginCatalog } from "../plugin_catalog.ts";
-import { type ResourceSettings, resourceSettings, settingInCode } from "./resource_settings.ts";
+import { type ResourceSettings, resourceSettings } from "./resource_settings.ts";
 import { NODE_NAME } from "../../base/http/fetch.ts";
 
 /** Options of {@link readSettings}. */
@@ -76,6 +77,8 @@ export interface Settings {
   readonly notes: readonly string[];
   /** Finds the variables that have no effect. */
   readonly variables: TrackedVariables;
+  /** Finds the keys of the option `settings` that have no effect. */
+  readonly inCode: CodeSettings;
 }
 
 /**
@@ -130,7 +133,11 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const known = Object.keys(FLAGS).filter(isRead);
   const line = args === undefined ? EMPTY_LINE : parseLine(args, { options, known });
   const file = content === undefined ? undefined : checkConfig(content, catalog);
-  const sources = { line: line.given, variable, file };
+  const inCode = new CodeSettings(code.settings, {
+    optionFlags: Object.keys(FLAGS).filter((name) => FLAGS[name]!.sets !== undefined && !isReplaced(name)),
+    known: Object.keys(FLAGS).filter((name) => FLAGS[name]!.sets === undefined && !FLAGS[name]!.unused),
+  });
+  const sources: Sources = { line: line.given, variable, file, setting: (name) => inCode.get(name) };
   const configure = (plugin: ConfiguredPlugin) => configurePlugin(plugin, sources);
   const plugins = withPluginFlags(choices.options, { code, catalog, line, configure });
 
@@ -203,18 +210,23 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     resources: resourceSettings({
       lookups: [
         ...codeOnly ? outside.map(withoutStores) : outside,
-        (name) => settingInCode(code.settings ?? {}, name),
+        (name) => inCode.get(name),
         (name) => sandboxed && name === "kv" ? { value: "memory:", from: "inMemory()" } : undefined,
       ],
       catalog,
       configure,
       variables,
-      asked: (name) => variables.expect(variableOf(name)),
+      asked(name) {
+        // Mark the name as known in both places, even if a flag overrides them.
+        variables.expect(variableOf(name));
+        inCode.get(name);
+      },
       isReplaced,
     }),
     words: line.words,
     notes,
     variables,
+    inCode,
   };
 }
 

@@ -37,7 +37,7 @@ export function refuseMisspelt(
  * Whether `name` is probably a misspelling of `knownName`. The test is stricter than the one that suggests a flag,
  * because an unknown variable may be correct: `SENDER` is not a misspelling of `SERVER`.
  */
-function isMisspelling(name: string, knownName: string): boolean {
+export function isMisspelling(name: string, knownName: string): boolean {
   const sortLetters = (word: string): string => [...word].sort().join("");
   const isReordered = sortLetters(name) === sortLetters(knownName);
   const maxDistance = isReordered || knownName.length >= MIN_LENGTH_FOR_TWO_TYPOS

@@ -21,6 +21,8 @@ export interface Sources {
   readonly variable: (name: string, kind?: FlagKind) => Written | undefined;
   /** The config file, by flag. */
   readonly file?: ReadonlyMap<string, Given> | undefined;
+  /** Reads a key of the option `settings`, which may set the flag of a plugin. */
+  readonly setting?: (name: string) => Written | undefined;
 }
 
 /** Returns the text of a flag from the first source that has one: the command line, its variables, the config file. */
@@ -50,8 +52,10 @@ export function customValue(
   { sources, inCode }: { readonly sources: Sources; readonly inCode?: unknown },
 ): unknown {
   const kind = kindOf(flag);
-  // Look the variables up even if code overrides them, so that they are known, and not taken for misspellings.
-  const found = findSetting(name, { kind, alias: flag.env }, sources);
+  // Look these up even if something overrides them, so that they are known, and not taken for misspellings.
+  const setting = sources.setting?.(name);
+  const found = findSetting(name, { kind, alias: flag.env }, sources) ??
+    (setting && given({ kind }, setting.value, setting.from));
   const isSetInCode = inCode !== undefined && inCode !== null;
   if (isSetInCode && !sources.line?.has(name)) return inCode;
   if (found !== undefined) return parsePlainValue(kind, found.values, found.from);

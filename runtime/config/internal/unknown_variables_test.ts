@@ -1,3 +1,5 @@
+import { definePlugin } from "../../plugin/plugin.ts";
+import { createMemoryBroker } from "../../broker/memory/memory.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -132,4 +134,47 @@ test("the variables of resources, own flags, config, commands and Kubernetes are
   shop.use(reading("sender"));
   await clock.advance(60_000);
   assert.deepEqual(reports(), []);
+});
+
+test("a key of settings that is an option's flag, or is misspelt, fails the start", async () => {
+  const { service, options } = processWith([]);
+  const broker = { settings: { broker: "postgres://db/shop" } };
+  await assert.rejects(service(broker).start(), /settings\.broker has no effect.*MUON_BROKER/);
+  await assert.rejects(connect({ ...options, ...broker }), /settings\.broker has no effect/);
+  await assert.rejects(service({ settings: { vk: "memory:" } }).start(), /settings\.vk .*did you mean kv\?/);
+
+  await using shop = service({ ...broker, uses: [reading("broker")] });
+  await shop.start();
+});
+
+test("a key of settings sets a plugin's flag, unless a variable does", async () => {
+  const received: unknown[] = [];
+  const plugin = definePlugin({
+    kind: "broker",
+    name: "acme",
+    flags: { acme_retention: { type: "duration", help: "how long events stay" } },
+    create({ options, system }) {
+      received.push(options.acme_retention);
+      return createMemoryBroker({ system });
+    },
+  });
+  const start = async (settings, variables = {}) => {
+    await using shop = processWith([], variables).service({ broker: "acme", plugins: [plugin], settings });
+    await shop.start();
+  };
+  await start({ acme_retention: "30s" });
+  await start({ acme_retention: "30s" }, { MUON_ACME_RETENTION: "5s" });
+  assert.deepEqual(received, [30_000, 5_000]);
+  await assert.rejects(start({ acme_retention: "banana" }), /settings\.acme_retention/);
+  await assert.rejects(start({ acme_retension: "30s" }), /did you mean acme_retention\?/);
+});
+
+test("another key of settings that nothing has read gets a line", async () => {
+  const lines: string[] = [];
+  const log = lineLogger((line) => lines.push(line), { time: false });
+  const settings = { kv: "memory:", colour: "red", sql: "shop.db" };
+  await using shop = processWith([]).service({ log, settings, uses: [reading("sql")] });
+  await shop.start();
+  await shop.stop();
+  assert.match(lines.join(), /has not read these settings so far.*settings=\W*colour\W*$/m);
 });

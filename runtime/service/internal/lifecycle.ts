@@ -191,7 +191,10 @@ export class Lifecycle {
       await waitForServices(options, { mesh, clock: system.clock, log, signal: cancelSignal });
       // Check the variables only now, because the resources in `uses` have read their settings by this point. A misspelt
       // variable is also the likely cause if a resource has failed to open.
-      await runtime.open(cancelSignal).finally(() => settings.variables.checkSpelling());
+      await runtime.open(cancelSignal).finally(() => {
+        settings.variables.checkSpelling();
+        settings.inCode.check();
+      });
       await phases.do(
         "beforeStart",
         () => until(cancelSignal, runStartHooks("beforeStart", { service, options, signal: cancelSignal })),
@@ -204,7 +207,7 @@ export class Lifecycle {
       }
       throw error;
     }
-    this.#unreadVariablesReport = listUnreadLater(settings.variables, { log, clock: system.clock });
+    this.#unreadVariablesReport = listUnreadLater(settings, { log, clock: system.clock });
     this.#state = "running";
     try {
       // Start the hooks in a microtask, so that `#afterStartPromise` is already set if a hook stops the service.

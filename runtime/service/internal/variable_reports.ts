@@ -1,10 +1,10 @@
 /**
- * Logs the `MUON_*` variables that have no effect on a service.
+ * Logs the `MUON_*` variables and the keys of the option `settings` that have no effect on a service.
  *
  * @module
  */
 
-import type { TrackedVariables } from "../../config/settings.ts";
+import type { Settings } from "../../config/settings.ts";
 import type { Clock } from "../../base/system/clock.ts";
 import type { Logger } from "../../base/log/log.ts";
 
@@ -19,11 +19,15 @@ const UNREAD_REPORT_DELAY = 60_000;
  * warning, because several services often share one environment.
  */
 export function listUnreadLater(
-  variables: TrackedVariables,
+  { variables, inCode }: Pick<Settings, "variables" | "inCode">,
   { log, clock }: { readonly log: Logger; readonly clock: Clock },
 ): Disposable {
+  let hasLogged = false;
   const logUnreadVariables = (): void => {
     timer.cancel();
+    const settings = hasLogged ? [] : inCode.unread();
+    hasLogged = true;
+    if (settings.length > 0) log.info("this service has not read these settings so far", { settings });
     const unreadVariables = variables.takeUnread();
     if (unreadVariables.length > 0) {
       log.info("this process has not read these variables so far", { variables: unreadVariables });
