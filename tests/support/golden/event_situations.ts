@@ -60,7 +60,8 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
     const broker = createMemoryBroker({ system: shop.options({ seed: 61 }).system });
     const subscribe = broker.subscribe.bind(broker);
     const problem = new Error("connection refused");
-    broker.subscribe = async (...what) => Object.assign(await subscribe(...what), { problem });
+    broker.subscribe = async (...what) =>
+      Object.defineProperty(await subscribe(...what), "problem", { value: problem });
     await shop.start((service) => service.subscribe("order.placed", () => {}, { everyNode: true }), {
       name: "shop.mailer",
       broker,
