@@ -215,6 +215,16 @@ test("a misspelt variable fails the first request, and the variables of Kubernet
   await assert.rejects(ask({ MUON_VK: "memory:" }), /MUON_VK.*MUON_KV/);
 });
 
+test("a key of settings that is misspelt, or is an option's flag, fails the first request", async () => {
+  @Service("shop")
+  class Shop {}
+  const ask = (settings) =>
+    edge(Shop, { log: SILENT, settings }).fetch(new Request("http://localhost/healthz"), {}, CONTEXT);
+  assert.equal((await ask({ kv: "memory:" })).status, 200);
+  await assert.rejects(ask({ vk: "memory:" }), /settings\.vk .*did you mean kv/);
+  await assert.rejects(ask({ namespace: "staging" }), /settings\.namespace has no effect/);
+});
+
 test("everyNode is refused on Deno Deploy, and accepted on a machine of one's own", (t) => {
   @Service("board")
   class Board {
