@@ -13,8 +13,8 @@ export type Kept = Readonly<Record<string, string | undefined>>;
 
 /** One kind of stored data. Do not change what it writes once a fixture has it: add a part. */
 export interface Part {
-  /** The first release that has written it. */
-  readonly since: ReleaseName;
+  /** The first release that has written it, or `next` if none has yet. */
+  readonly since: ReleaseName | "next";
   /** The first release that no longer writes it. @default {none} */
   readonly before?: ReleaseName;
   write(muon: Release, options: MeshOptions): Promise<Kept>;
@@ -43,7 +43,9 @@ export function order(cents: number): Order {
 export function joined(parts: readonly Part[], release: ReleaseName): Omit<Part, "since"> {
   const isReached = (name?: ReleaseName): boolean =>
     name !== undefined && RELEASES.indexOf(name) <= RELEASES.indexOf(release);
-  const known = parts.filter(({ since, before }) => isReached(since) && !isReached(before));
+  const known = parts.filter(({ since, before }) =>
+    since !== "next" && isReached(since) && !isReached(before)
+  );
   return {
     async write(muon, options) {
       const kept = {};

@@ -24,6 +24,7 @@ import {
   TRANSACTION_EVENTS,
 } from "./outbox_parts.ts";
 import { LONG, type Part } from "./part.ts";
+import { PAUSED_QUEUE, PAUSED_WORKFLOW } from "./pause_parts.ts";
 import type { ReleaseName } from "./release.ts";
 import { RUN_INDEX } from "./run_index_parts.ts";
 import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED, SESSIONS } from "./store_parts.ts";
@@ -92,6 +93,7 @@ export const ALL_RUNS: readonly Part[] = [
   RUNS_OF_THE_EDITION,
   RUN_WITH_NEW_KEY,
   RUN_INDEX,
+  PAUSED_WORKFLOW,
 ];
 
 /** The sample of a store that can run workflows. */
@@ -112,7 +114,15 @@ export const STORE_WITH_TABLES: Sample = store([
 export const BACKUP: Sample = store(STORE_WITH_TABLES.parts.filter((part) => part !== LOCK));
 
 /** The sample of a broker that has all abilities. */
-export const BROKER: Sample = broker([HISTORY, QUEUE, DEAD_LETTER, RETRY, BLOCKED_KEY, FOR_LATER]);
+export const BROKER: Sample = broker([
+  HISTORY,
+  QUEUE,
+  DEAD_LETTER,
+  RETRY,
+  BLOCKED_KEY,
+  FOR_LATER,
+  PAUSED_QUEUE,
+]);
 
 /** The sample of an outbox in a program's own database. */
 export const OUTBOX: Sample = {
