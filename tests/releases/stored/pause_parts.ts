@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { z } from "zod";
 import type { Mesh, MeshOptions } from "../../../mod.ts";
 import type { Flow, Workflows } from "../../../os/mod.ts";
+import type { Broker } from "../../../runtime/broker/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { failingBroker } from "./outbox_parts.ts";
 import { LONG, order, type Part } from "./part.ts";
@@ -43,7 +44,8 @@ export const PAUSED_QUEUE: Part = {
     const { events } = await queue.waiting();
     assert.deepEqual(events.map(({ attempts }) => attempts), [1, 0]);
     assert.match(events[0]!.lastError!, /the endpoint is down/);
-    const states = await service.broker.queues!();
+    // No public method says whether a queue is paused.
+    const states = await (service as unknown as { readonly broker: Broker }).broker.queues!();
     assert.equal(states.find(({ topic }) => topic === "hooked")?.paused, true);
     assert.deepEqual(received, []);
     await queue.resume();
