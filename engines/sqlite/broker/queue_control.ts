@@ -10,6 +10,7 @@ import { checkSequencePosition } from "../../../runtime/broker/create_broker.ts"
 import {
   FIRST_PAUSABLE_CONSUMER_ID,
   type QueueControl,
+  type WaitingMessage,
   waitingStateOf,
 } from "../../../runtime/broker/queue_control.ts";
 import type { EventsFile } from "./file.ts";
@@ -86,22 +87,24 @@ export async function controlSqliteQueue(
       return Promise.resolve(file.repairAndRead(() => {
         const rows = sql(PAGE_SQL).all(id, Number(after), limit, topic, Number(after), id, limit, limit);
         const count = countToReachBytes(rows.map(({ size }) => Number(size)), PAGE_BYTES);
-        return rows.slice(0, count).flatMap(({ position, due, attempt, owner, last_error: lastError }) => {
-          const event = sql("SELECT * FROM event WHERE position=?").get(position!);
-          if (event === undefined) return [];
-          const stored = {
-            due: due as number | null,
-            time: Number(event.time),
-            isReserved: Number(owner) > 0,
-          };
-          return {
-            position: String(position),
-            message: messageOf(event),
-            attempts: Number(attempt),
-            lastError: lastError?.toString(),
-            ...waitingStateOf(stored, clock.wall()),
-          };
-        });
+        return rows.slice(0, count).flatMap<WaitingMessage>(
+          ({ position, due, attempt, owner, last_error: lastError }) => {
+            const event = sql("SELECT * FROM event WHERE position=?").get(position!);
+            if (event === undefined) return [];
+            const stored = {
+              due: due as number | null,
+              time: Number(event.time),
+              isReserved: Number(owner) > 0,
+            };
+            return {
+              position: String(position),
+              message: messageOf(event),
+              attempts: Number(attempt),
+              lastError: lastError?.toString(),
+              ...waitingStateOf(stored, clock.wall()),
+            };
+          },
+        );
       }));
     },
 

@@ -47,7 +47,7 @@ export function declareBucket(resource: BucketResource, bucket: DeclaredBucket):
 
 /** Returns the buckets and tables in `uses`, and those with other names that the process has declared so far. */
 export function declaredBuckets(uses: readonly BucketResource[] = []): readonly DeclaredBucket[] {
-  const listedBuckets = uses.flatMap(({ declaredBucket }) => declaredBucket ?? []);
+  const listedBuckets = uses.flatMap<DeclaredBucket>(({ declaredBucket }) => declaredBucket ?? []);
   const listedBucketNames = new Set(listedBuckets.map(({ name }) => name));
   return [...listedBuckets, ...processBuckets.filter(({ name }) => !listedBucketNames.has(name))];
 }

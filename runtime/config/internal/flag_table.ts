@@ -94,7 +94,7 @@ function flagsOf(options: OptionTable, { mesh }: { readonly mesh: boolean }): Re
   const flags: Record<string, Flag> = {};
   for (const [name, option] of Object.entries(options)) {
     if (option.flag === undefined) continue;
-    flags[option.flag] = { ...option, sets: name as keyof ServiceOptions, mesh };
+    flags[option.flag] = { ...option, sets: name as keyof ServiceOptions, mesh } as Flag;
   }
   return flags;
 }

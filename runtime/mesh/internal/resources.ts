@@ -199,9 +199,9 @@ export class Resources implements AsyncDisposable {
 
   /** The open configurations, each with the number of its sources whose last change was ignored. */
   get ignoredChanges(): readonly { readonly config: string; readonly count: number }[] {
-    return [...this.#instancesByResource].flatMap(([resource, opened]) =>
-      (resource as OwnResource).ignoredChanges?.(opened) ?? []
-    );
+    return [...this.#instancesByResource].map(([resource, opened]) =>
+      (resource as OwnResource).ignoredChanges?.(opened)
+    ).filter((changes) => changes !== undefined);
   }
 
   /** Resolves if a resource is open and ready, and the resources that it has opened are ready, too. */
