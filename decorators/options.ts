@@ -4,14 +4,13 @@
  * @module
  */
 
+import type { SubscriptionDefinition } from "../runtime/base/model/definition.ts";
 import type { ErrorDeclarations } from "../runtime/base/model/declared_errors.ts";
 import type { Edition } from "../runtime/base/model/edition.ts";
 import type { Kind } from "../runtime/base/model/endpoint.ts";
 import type { Status } from "../runtime/base/model/errors.ts";
-import type { ReadFrom } from "../runtime/base/model/event.ts";
 import type { HttpOptions } from "../runtime/base/model/http_route.ts";
 import type { Interceptor } from "../runtime/base/model/interceptor.ts";
-import type { RetryPolicy } from "../runtime/base/model/policy.ts";
 import type { AnyResource } from "../runtime/base/model/resource.ts";
 import type { StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
 import type { MaybeSchema } from "./types.ts";
@@ -136,66 +135,18 @@ export interface MethodOptions<
 }
 
 /** Options of `@Subscribe`. */
-export interface SubscribeTopicOptions {
-  /**
-   * Name of a group of subscribers that share the events: only one subscriber of the group receives each event.
-   * @default {none: every node receives every event}
-   */
-  readonly queue?: string;
-  /**
-   * States explicitly that every node receives every event. A subscription needs either
-   * this option or a `queue`. @default {false}
-   */
-  readonly everyNode?: boolean;
-  /**
-   * Says that another service may have the same queue on this topic, so that each gets only some of the events, as while
-   * a service is renamed. Without this option in one of the two, the second service fails at its start. @default {false}
-   */
-  readonly sharedQueue?: boolean;
-  /**
-   * Requires a broker that stores events while no subscriber of the queue is running; with any other broker, the start
-   * fails. A broker that stores events does so for every queue, even without this option. `nsq` does not count as a
-   * broker that stores events.
-   *
-   * @default {true for a queue, otherwise false}
-   */
-  readonly durable?: boolean;
-  /**
-   * Maximum number of events handled at the same time. Methods with the same topic and queue use the lowest of their values.
-   *
-   * @default {the broker's: 64}
-   */
-  readonly concurrency?: number;
-  /**
-   * Timeout for handling one event, in ms; `Infinity`: no limit. When it expires, `ctx.signal` is aborted, and the
-   * delivery has failed. It is retried as if the handler had thrown an error. Without a limit, handlers that never end can
-   * block the subscription.
-   *
-   * @default {300_000}
-   */
-  readonly timeout?: number;
-  /**
-   * Redelivery after the handler failed, such as `{ attempts: 20, backoff: 1_000, maxBackoff: 60_000 }`. The delays, in ms,
-   * double from `backoff` up to `maxBackoff`. Each is shortened at random by up to half. Methods with the same topic and queue
-   * use the highest of their values.
-   *
-   * @default {`eventRetry` of the service, else the broker's}
-   */
-  readonly retry?: Partial<RetryPolicy>;
-  /**
-   * Where a new queue starts to read: `"first"` delivers all events that the broker has retained. A subscription
-   * without a queue starts at this position each time the service starts. This option needs a broker that retains
-   * events.
-   *
-   * @default {"new", but ten minutes back for the first queue that a topic has ever had}
-   */
-  readonly from?: ReadFrom;
-  /**
-   * Interceptors that run around the event handler; the first is the outermost. The interceptors of `@Service` do not
-   * run for events. @default {[]}
-   */
-  readonly interceptors?: readonly Interceptor[];
-}
+export type SubscribeTopicOptions = Pick<
+  SubscriptionDefinition,
+  | "queue"
+  | "everyNode"
+  | "sharedQueue"
+  | "durable"
+  | "concurrency"
+  | "timeout"
+  | "retry"
+  | "from"
+  | "interceptors"
+>;
 
 /** Options of `@Subscribe` for a topic given by its name. */
 export interface SubscribeNameOptions<S extends StandardSchemaV1> extends SubscribeTopicOptions {

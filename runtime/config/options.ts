@@ -11,7 +11,7 @@ import type { MuonError } from "../base/model/errors.ts";
 import type { Filter, Weight } from "../base/model/selection.ts";
 import type { Interceptor } from "../base/model/interceptor.ts";
 import type { LogFields, LogFormat, Logger, LogLevel } from "../base/log/log.ts";
-import type { System } from "../base/system/platform.ts";
+import type { DialTlsOptions, System } from "../base/system/platform.ts";
 import type { Packages } from "../base/system/packages.ts";
 import type { CallPolicy, Limits, RetryPolicy } from "../base/model/policy.ts";
 import type { PolicyProvider } from "../base/model/policy_provider.ts";
@@ -27,14 +27,7 @@ import type { Service } from "../service/service.ts";
 import type { Web } from "../service/web.ts";
 
 /** Keys and certificates for outgoing calls, in PEM. */
-export interface MeshTls {
-  /** Certificate authorities for verifying the nodes that are called. They replace the system's. */
-  readonly ca?: string;
-  /** Client certificate chain of this process. */
-  readonly cert?: string;
-  /** Private key of that certificate. */
-  readonly key?: string;
-}
+export type MeshTls = DialTlsOptions;
 
 /** Keys and certificates of a service, in PEM. With `cert` and `key`, the service listens with TLS. */
 export interface ServiceTls extends MeshTls {

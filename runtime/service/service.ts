@@ -8,58 +8,27 @@ import type { DeadLetters } from "../broker/broker.ts";
 import type { Queue } from "../mesh/queue.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import type { Context, Topic } from "../base/model/context.ts";
-import type { ImplementedBy } from "../base/model/definition.ts";
-import type { OrTombstone, ReadFrom, RecordOptions } from "../base/model/event.ts";
-import type { Interceptor } from "../base/model/interceptor.ts";
-import type { RetryPolicy } from "../base/model/policy.ts";
+import type { ImplementedBy, SubscriptionDefinition } from "../base/model/definition.ts";
+import type { OrTombstone, RecordOptions } from "../base/model/event.ts";
 import type { AnySchema, StandardSchemaV1 } from "../base/schema/schema.ts";
 import type { Routes } from "./routes.ts";
 
 /** Options of {@link Service.subscribe}. */
-export interface SubscribeToOptions {
-  /** Group of subscribers; only one of them receives each event. @default {none: every node receives it} */
-  readonly queue?: string;
-  /** Says that every node receives every event. A subscription needs this or a `queue`. @default {false} */
-  readonly everyNode?: boolean;
-  /**
-   * Says that another service may have the same queue on this topic, so that each gets only some of the events, as while
-   * a service is renamed. Without this option in one of the two, the second service fails at its start. @default {false}
-   */
-  readonly sharedQueue?: boolean;
-  /**
-   * Requires a broker that keeps events while no subscriber of the queue is running; with another broker, the start
-   * fails. `sqlite` keeps the events of every queue.
-   *
-   * @default {true for a queue, otherwise false}
-   */
-  readonly durable?: boolean;
-  /** Maximum number of events handled at the same time. @default {the broker's: 64} */
-  readonly concurrency?: number;
+export interface SubscribeToOptions extends
+  Pick<
+    SubscriptionDefinition,
+    | "queue"
+    | "everyNode"
+    | "sharedQueue"
+    | "durable"
+    | "concurrency"
+    | "timeout"
+    | "retry"
+    | "from"
+    | "interceptors"
+  > {
   /** Schema of the events, for a topic given by its name. */
   readonly input?: AnySchema;
-  /**
-   * Timeout for handling one event, in ms; `Infinity`: no limit. When it expires, `ctx.signal` is aborted, and the
-   * delivery has failed.
-   *
-   * @default {300_000}
-   */
-  readonly timeout?: number;
-  /**
-   * Redelivery after the handler failed, such as `{ attempts: 20, backoff: 1_000, maxBackoff: 60_000 }`. The delays, in
-   * ms, double from `backoff` up to `maxBackoff`. Each is shortened at random by up to half.
-   *
-   * @default {`eventRetry` of the service, else the broker's}
-   */
-  readonly retry?: Partial<RetryPolicy>;
-  /**
-   * Where a new queue starts: `"first"` delivers all events that the broker has kept. A subscription without a queue
-   * starts there each time the service starts. The broker must keep events.
-   *
-   * @default {"new", but ten minutes back for the first queue that a topic has ever had}
-   */
-  readonly from?: ReadFrom;
-  /** Run around the handler, inside the `interceptors` of `createService`; the first is the outermost. @default {[]} */
-  readonly interceptors?: readonly Interceptor[];
 }
 
 /**

@@ -5,8 +5,7 @@
  */
 
 import type { DatagramSource } from "../../../runtime/base/system/platform.ts";
-import type { Random } from "../../../runtime/base/system/random.ts";
-import { below } from "../../../runtime/base/system/random.ts";
+import { below, type Random } from "../../../runtime/base/system/random.ts";
 import { type DnsMessage, TYPE } from "../../../runtime/base/util/dns_message.ts";
 import {
   announcement,

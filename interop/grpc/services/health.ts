@@ -4,13 +4,14 @@
  * @module
  */
 
+import type { Handled } from "../../../runtime/server/served.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
 import { valueText } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { MessageType } from "../../protobuf/derived/message_type.ts";
 import { enumType, SCALARS } from "../../protobuf/derived/scalars.ts";
-import { standardDefinition, type StandardService } from "./standard_service.ts";
+import { standardDefinition } from "./standard_service.ts";
 
 /** Options of {@link healthService}. */
 export interface HealthOptions {
@@ -62,7 +63,7 @@ type Request = { readonly service?: string } | undefined;
  * Creates `grpc.health.v1.Health`. The empty service name stands for the whole process. The names `liveness` and
  * `readiness` respond as `/healthz` and `/readyz` do, unless a service has that name.
  */
-export function healthService({ clock, health, isReady, services }: HealthOptions): StandardService {
+export function healthService({ clock, health, isReady, services }: HealthOptions): Handled {
   const statusOf = async (request: Request): Promise<string> => {
     const name = request?.service ?? "";
     if (name !== "" && name !== "readiness" && !services.has(name)) {

@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { Handled } from "../../../runtime/server/served.ts";
 import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
 import type { Endpoint } from "../../../runtime/base/model/endpoint.ts";
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
@@ -19,12 +20,11 @@ import {
 import { compileFile } from "../../protobuf/derived/descriptor.ts";
 import { type HealthOptions, healthService } from "./health.ts";
 import { ReflectionIndex, reflectionService } from "./reflection.ts";
-import type { StandardService } from "./standard_service.ts";
 
 /** The protobuf view of one server's services: their derived codecs, reflection and health checks. */
 export class ProtobufServices {
   /** gRPC's standard services: reflection and health checks. */
-  readonly standard: readonly StandardService[];
+  readonly standard: readonly Handled[];
   readonly #definitions: readonly ServiceDefinition[];
   readonly #derivedPackagesByName = new Map<string, DerivedPackage>();
   #index: ReflectionIndex | undefined;

@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { Handled } from "../../../runtime/server/served.ts";
 import type { Context } from "../../../runtime/base/model/context.ts";
 import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
 import type { ProtoFile } from "../../../runtime/base/model/proto_file.ts";
@@ -12,7 +13,7 @@ import { iterateUntil } from "../../../runtime/base/util/async.ts";
 import { type ProtoSymbol, symbolsOf } from "../../protobuf/derived/descriptor.ts";
 import { type Field, type Fields, MessageType } from "../../protobuf/derived/message_type.ts";
 import { SCALARS } from "../../protobuf/derived/scalars.ts";
-import { standardDefinition, type StandardService } from "./standard_service.ts";
+import { standardDefinition } from "./standard_service.ts";
 
 /** gRPC status codes. */
 const INVALID_ARGUMENT = 3;
@@ -116,7 +117,7 @@ function notFound(description: string): Fields {
  *
  * @param index Returns the server's index. Called for each request.
  */
-export function reflectionService(version: "v1" | "v1alpha", index: () => ReflectionIndex): StandardService {
+export function reflectionService(version: "v1" | "v1alpha", index: () => ReflectionIndex): Handled {
   const implementation = {
     async *ServerReflectionInfo(requests: AsyncIterable<Request | undefined>, { stopping }: Context) {
       const sentFileNames = new Set<string>();

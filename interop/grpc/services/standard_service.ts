@@ -26,14 +26,6 @@ export interface StandardMethod {
   readonly output: MessageType;
 }
 
-/** A standard service, ready to be served. */
-export interface StandardService {
-  /** The service's definition. */
-  readonly definition: ServiceDefinition;
-  /** The object with the service's handlers. */
-  readonly implementation: object;
-}
-
 /** Returns the definition of a standard service, which is the only service in its `.proto` file. */
 export function standardDefinition(
   declared: Omit<FileDeclaration, "services">,

@@ -5,11 +5,10 @@
  * @module
  */
 
-import type { RecordOptions } from "./event.ts";
+import { fromProblem, type ReadFrom, type RecordOptions } from "./event.ts";
 import type { Context } from "./context.ts";
 import type { Endpoint, Kind, ServiceContract } from "./endpoint.ts";
 import { type Status, textOf, valueText } from "./errors.ts";
-import { fromProblem, type ReadFrom } from "./event.ts";
 import type { Interceptor } from "./interceptor.ts";
 import type { JobDefinition } from "./job.ts";
 import { type RetryPolicy, retryPolicyOf } from "./policy.ts";
@@ -39,24 +38,62 @@ export interface SubscriptionDefinition extends RecordOptions {
   /** Schema of an event. */
   readonly input?: AnySchema | undefined;
   /**
-   * Name of a queue: only one of its subscribers receives each event. Without a queue, every node receives each event.
+   * Name of a group of subscribers that share the events: only one subscriber of the group receives each event.
+   * @default {none: every node receives every event}
    */
-  readonly queue?: string | undefined;
-  /** Says that every node receives every event. A subscription needs this or a `queue`. @default {false} */
-  readonly everyNode?: boolean | undefined;
-  /** Whether another service may have the same queue. @default {false} */
-  readonly sharedQueue?: boolean | undefined;
-  /** Whether events are kept while no subscriber of the queue runs. @default {true for a queue, otherwise false} */
-  readonly durable?: boolean | undefined;
-  /** Maximum number of events that are handled at the same time. @default {the broker's} */
-  readonly concurrency?: number | undefined;
-  /** Timeout of the handler for one event in ms; `Infinity`: no limit. @default {300_000} */
-  readonly timeout?: number | undefined;
-  /** How an event is redelivered after its handler failed. @default {the service's `eventRetry`, else the broker's} */
-  readonly retry?: Partial<RetryPolicy> | undefined;
-  /** Where to start reading, for a new queue or a subscription without a queue. @default {the broker's} */
-  readonly from?: ReadFrom | undefined;
-  /** Interceptors for the handler, outermost first. The interceptors of the service do not run for events. */
+  readonly queue?: string;
+  /**
+   * States explicitly that every node receives every event. A subscription needs either
+   * this option or a `queue`. @default {false}
+   */
+  readonly everyNode?: boolean;
+  /**
+   * Says that another service may have the same queue on this topic, so that each gets only some of the events, as while
+   * a service is renamed. Without this option in one of the two, the second service fails at its start. @default {false}
+   */
+  readonly sharedQueue?: boolean;
+  /**
+   * Requires a broker that stores events while no subscriber of the queue is running; with any other broker, the start
+   * fails. A broker that stores events does so for every queue, even without this option. `nsq` does not count as a
+   * broker that stores events.
+   *
+   * @default {true for a queue, otherwise false}
+   */
+  readonly durable?: boolean;
+  /**
+   * Maximum number of events handled at the same time. Methods with the same topic and queue use the lowest of their values.
+   *
+   * @default {the broker's: 64}
+   */
+  readonly concurrency?: number;
+  /**
+   * Timeout for handling one event, in ms; `Infinity`: no limit. When it expires, `ctx.signal` is aborted, and the
+   * delivery has failed. It is retried as if the handler had thrown an error. Without a limit, handlers that never end can
+   * block the subscription.
+   *
+   * @default {300_000}
+   */
+  readonly timeout?: number;
+  /**
+   * Redelivery after the handler failed, such as `{ attempts: 20, backoff: 1_000, maxBackoff: 60_000 }`. The delays, in ms,
+   * double from `backoff` up to `maxBackoff`. Each is shortened at random by up to half. Methods with the same topic and queue
+   * use the highest of their values.
+   *
+   * @default {`eventRetry` of the service, else the broker's}
+   */
+  readonly retry?: Partial<RetryPolicy>;
+  /**
+   * Where a new queue starts to read: `"first"` delivers all events that the broker has retained. A subscription
+   * without a queue starts at this position each time the service starts. This option needs a broker that retains
+   * events.
+   *
+   * @default {"new", but ten minutes back for the first queue that a topic has ever had}
+   */
+  readonly from?: ReadFrom;
+  /**
+   * Interceptors that run around the event handler, inside those of `createService`; the first is the outermost. The
+   * interceptors of `@Service` do not run for events. @default {[]}
+   */
   readonly interceptors?: readonly Interceptor[];
   /** @internal Whether an earlier subscription of the same service has the same queue. @default {false} */
   readonly isAdditional?: boolean;

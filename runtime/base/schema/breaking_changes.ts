@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { ErrorDescription } from "./description.ts";
+import type { EndpointDescription } from "./description.ts";
 import {
   type JsonSchemaObject,
   SchemaComparison,
@@ -23,26 +23,10 @@ export interface DescribedService {
 }
 
 /** An endpoint and its schemas. */
-export interface DescribedEndpoint {
-  /** The name of the endpoint, such as `Catalog.Find`. */
-  readonly name: string;
-  /** Which side streams, if that is known. */
-  readonly kind?: string | undefined;
-  /** JSON Schema (draft 2020-12) of the input; `{}`: unknown; `null`: no input. */
-  readonly input: JsonSchemaObject | null;
-  /** JSON Schema of the output; `{}`: unknown; `null`: no output. */
-  readonly output: JsonSchemaObject | null;
-  /** Whether the input is optional. @default {false} */
-  readonly inputOptional?: boolean | undefined;
-  /** Whether the endpoint honours idempotency keys. @default {false} */
-  readonly once?: boolean | undefined;
-  /** Whether the endpoint rejects calls without an idempotency key. @default {false} */
-  readonly requiresKey?: boolean | undefined;
-  /** The field of a stream's items from which a reader resumes. @default {none} */
-  readonly resumeBy?: string | undefined;
-  /** The errors that the endpoint declares, by name. @default {none} */
-  readonly errors?: Readonly<Record<string, ErrorDescription>> | undefined;
-}
+export type DescribedEndpoint = Pick<
+  EndpointDescription,
+  "name" | "kind" | "input" | "output" | "inputOptional" | "once" | "requiresKey" | "resumeBy" | "errors"
+>;
 
 /** A change that breaks callers. */
 export interface BreakingChange {

@@ -7,8 +7,7 @@
 
 import type { Clock, Timer } from "../../base/system/clock.ts";
 import { MuonError } from "../../base/model/errors.ts";
-import { AUTHORITY, SERVER_NAMES } from "../../base/model/record/foreign_nodes.ts";
-import { UNKNOWN_PROTOCOL } from "../../base/model/record/foreign_nodes.ts";
+import { AUTHORITY, SERVER_NAMES, UNKNOWN_PROTOCOL } from "../../base/model/record/foreign_nodes.ts";
 import { untilAborted } from "../../base/util/async.ts";
 import type { RunInContext } from "../../base/system/platform.ts";
 import type { Node } from "../../base/model/record/record.ts";

@@ -7,15 +7,16 @@
 import type { PluginByUrl, ResourceSettings } from "../../config/values.ts";
 import type { Caller, Context } from "../../base/model/context.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";
-import type {
-  AnyResource,
-  OwnResource,
-  PluginChoice,
-  Resource,
-  ResourceContext,
-  ResourcePluginKind,
+import {
+  type AnyResource,
+  isOnlyBound,
+  type OwnResource,
+  type PluginChoice,
+  type Resource,
+  type ResourceContext,
+  type ResourcePluginKind,
+  resourceProblem,
 } from "../../base/model/resource.ts";
-import { isOnlyBound, resourceProblem } from "../../base/model/resource.ts";
 import { captureContext, type RunInContext } from "../../base/system/async_context.ts";
 import { neverConnected } from "../../base/http/fetch.ts";
 import { hideQueryValues } from "../../base/log/error_texts.ts";

@@ -4,8 +4,7 @@
  * @module
  */
 
-import type { Limits } from "../../base/model/policy.ts";
-import { LIMITS } from "../../base/model/policy.ts";
+import { LIMITS, type Limits } from "../../base/model/policy.ts";
 
 /** Smallest `fragment` and `window` that a peer may have, in bytes. They apply until its HELLO arrives. */
 export const FLOOR = 16_384;
