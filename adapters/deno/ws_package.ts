@@ -10,15 +10,11 @@ import { loadOnce } from "../../runtime/base/util/async.ts";
 /** Variables that `ws` reads when it is loaded. They disable its optional native packages. */
 const WS_ENV_VARIABLES = ["WS_NO_BUFFER_UTIL", "WS_NO_UTF_8_VALIDATE"];
 
-const loadWs = loadOnce(loadWsPackage);
-
 /**
  * Loads `ws` in advance if the program may not read the environment variables of `ws`, and pretends that they are set.
  * Otherwise a later import of `ws` would fail. With the permission, this does nothing.
  */
-export function prepareWs(): Promise<unknown> {
-  return loadWs();
-}
+export const prepareWs: () => Promise<unknown> = loadOnce(loadWsPackage);
 
 async function loadWsPackage(): Promise<void> {
   const deniedVariables = WS_ENV_VARIABLES.filter((variable) =>

@@ -22,10 +22,10 @@ import type {
   Platform,
   System,
 } from "../../runtime/base/system/platform.ts";
-import type { Random } from "../../runtime/base/system/random.ts";
+import { type Random, seededBy } from "../../runtime/base/system/random.ts";
 import { useInstaller } from "../../runtime/base/system/installer.ts";
 import { machineInstallCommand } from "./installer.ts";
-import { machineEntropy, machineRandom } from "./random.ts";
+import { machineEntropy } from "./random.ts";
 import { machineClock } from "./clock.ts";
 import { logFileWriter, standardOutputAt } from "./log_file.ts";
 import { outputWriter, surviveLostOutput } from "./output_writer.ts";
@@ -104,7 +104,7 @@ export function machineSystem(own: Own, options: SystemOptions = {}): System {
   useInstaller(machineInstallCommand);
   return {
     clock: options.clock ?? machineClock,
-    random: options.random ?? machineRandom(),
+    random: options.random ?? seededBy(machineEntropy),
     entropy: options.entropy ?? machineEntropy,
     platform: machinePlatform(own, options),
   };

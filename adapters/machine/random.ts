@@ -1,11 +1,10 @@
 /**
- * Random numbers of the machine: its CSPRNG, and a generator that it seeds.
+ * Random numbers of the machine: its CSPRNG.
  *
  * @module
  */
 
 import type { Entropy } from "../../runtime/base/system/entropy.ts";
-import { type Random, seeded } from "../../runtime/base/system/random.ts";
 
 /** Size of an id. A call of the CSPRNG costs microseconds, and each event needs two ids, so they come from a pool. */
 const ID = 16;
@@ -25,12 +24,3 @@ export const machineEntropy: Entropy = {
     return bytes;
   },
 };
-
-/** Creates a generator. The CSPRNG seeds it when the first number is needed, as Node loads WebCrypto for that. */
-export function machineRandom(): Random {
-  let random: Random | undefined;
-  return {
-    next: () =>
-      (random ??= seeded(new DataView(machineEntropy.fill(new Uint8Array(4)).buffer).getInt32(0))).next(),
-  };
-}

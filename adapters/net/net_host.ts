@@ -6,6 +6,7 @@
  * @module
  */
 
+import { seededBy } from "../../runtime/base/system/random.ts";
 import type { AddressInfo, Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import process from "node:process";
@@ -28,7 +29,7 @@ import { peekVersion } from "./peek.ts";
 import { type Connection, NetHttp1, type NetHttp1Options } from "./net_http1.ts";
 import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "../machine/clock.ts";
-import { machineRandom } from "../machine/random.ts";
+import { machineEntropy } from "../machine/random.ts";
 import { probeWithTcp } from "./tcp_keepalive.ts";
 import { watchSlowClients } from "./slow_clients.ts";
 import { isBunBefore } from "../machine/old_bun.ts";
@@ -109,7 +110,7 @@ class NetHost implements Host {
   readonly #clock: Clock;
   /** Runs the events of sockets on Deno, where they would have the async context of the latest `import()`. */
   readonly #inEvents: RunInContext | undefined;
-  readonly #random = machineRandom();
+  readonly #random = seededBy(machineEntropy);
   readonly #report: Report;
   readonly #mounts: ProtocolRouter;
   readonly #http1: NetHttp1;

@@ -5,10 +5,11 @@
  * @module
  */
 
+import { seededBy } from "../../runtime/base/system/random.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import { type AsyncVariable, supportTransactions } from "../../runtime/base/model/open_transaction.ts";
 import type { Platform, RunInContext, System } from "../../runtime/base/system/platform.ts";
-import { webEntropy, webRandom } from "./random.ts";
+import { webEntropy } from "./random.ts";
 import { webClock } from "./clock.ts";
 import { isHosted, isWorkerd } from "./hosting.ts";
 
@@ -34,7 +35,7 @@ export function createSystem(
     typeof bindings[name] === "string" ? bindings[name] : undefined;
   return {
     clock: webClock,
-    random: webRandom(),
+    random: seededBy(webEntropy),
     entropy: webEntropy,
     platform: {
       ...platform,

@@ -6,8 +6,7 @@
  * @module
  */
 
-import { MuonError } from "../../mod.ts";
-import { refuseRestRequest } from "../rest/rest_server.ts";
+import { callByName } from "./methods_by_name.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 
 const VERSION_SEGMENT_PATTERN = /^v\d+$/;
@@ -64,17 +63,9 @@ function toPascalCase(part: string): string {
 
 /** Serves exposed methods at Go Micro's paths. */
 export function seedPaths(namespace: string): GatewayHandler {
-  return ({ request, path, routes, call }) => {
-    const { service, endpoint } = goMicroTargetOf(path, namespace);
-    const method = routes.find(service, endpoint);
-    if (method === undefined) return undefined;
-    const allowedHttpMethods = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
-    if (allowedHttpMethods.includes(request.method)) return call(method);
-    const detail = `${service} ${endpoint} is called with ${allowedHttpMethods.join(" or ")}`;
-    const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
-    return refuseRestRequest(request, error, {
-      status: 405,
-      headers: { allow: allowedHttpMethods.join(", ") },
-    });
+  return (unrouted) => {
+    const { service, endpoint } = goMicroTargetOf(unrouted.path, namespace);
+    const method = unrouted.routes.find(service, endpoint);
+    return method && callByName(method, unrouted, `${service} ${endpoint}`);
   };
 }

@@ -22,14 +22,23 @@ export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
     const method = unrouted.routes.named(unrouted.path);
     const isServed = method !== undefined && method.route === undefined &&
       !isTaggedCallByName(unrouted.request);
-    return isServed ? callByName(method, unrouted) : undefined;
+    return isServed ? callByName(method, unrouted, `${method.service} ${method.member}`) : undefined;
   },
 ));
 
-function callByName(method: ExposedMethod, { request, call }: Unrouted): ResponseOrPromise {
+/**
+ * Calls a method that a path names, or responds with 405 if the HTTP method does not fit.
+ *
+ * @param name The name of the method in the error.
+ */
+export function callByName(
+  method: ExposedMethod,
+  { request, call }: Unrouted,
+  name: string,
+): ResponseOrPromise {
   const allowedHttpMethods = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
   if (allowedHttpMethods.includes(request.method)) return call(method);
-  const detail = `${method.service} ${method.member} is called with ${allowedHttpMethods.join(" or ")}`;
+  const detail = `${name} is called with ${allowedHttpMethods.join(" or ")}`;
   const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
   return refuseRestRequest(request, error, {
     status: 405,

@@ -4,6 +4,8 @@
  * @module
  */
 
+import type { Entropy } from "./entropy.ts";
+
 /** A source of random numbers that need not be secret. For ids, nonces and keys, use `Entropy`. */
 export interface Random {
   /** Returns a number from 0 (included) to 1 (not included). */
@@ -52,4 +54,15 @@ export function seeded(seed: number): Random {
  */
 export function below(random: Random, limit: number): number {
   return Math.floor(random.next() * limit);
+}
+
+/**
+ * Creates a generator that takes its seed from `entropy` when the first number is needed. Node loads WebCrypto for that,
+ * and workerd provides no random bytes while a module is loaded.
+ */
+export function seededBy(entropy: Entropy): Random {
+  let random: Random | undefined;
+  return {
+    next: () => (random ??= seeded(new DataView(entropy.fill(new Uint8Array(4)).buffer).getInt32(0))).next(),
+  };
 }

@@ -32,20 +32,12 @@ export interface Metric {
 
 /** Writes a counter: a metric that only grows. Its name ends in `_total`. */
 export function counter(metric: Metric, samples: readonly Sample[]): string {
-  return formatFamily(
-    metric,
-    "counter",
-    samples.map(({ labels, value }) => formatSample(metric.name, labels, value)),
-  );
+  return formatSamples(metric, "counter", samples);
 }
 
 /** Writes a gauge: a metric that can go up and down. */
 export function gauge(metric: Metric, samples: readonly Sample[]): string {
-  return formatFamily(
-    metric,
-    "gauge",
-    samples.map(({ labels, value }) => formatSample(metric.name, labels, value)),
-  );
+  return formatSamples(metric, "gauge", samples);
 }
 
 /** Writes a histogram of durations. Its name ends in `_seconds`. */
@@ -77,6 +69,11 @@ export function histogram(
 export function byStatus(labels: Labels, { ok, failed }: Pick<CallStats, "ok" | "failed">): Sample[] {
   const countsByStatus = new Map<string, number>([["ok", ok], ["internal", 0], ...failed]);
   return Array.from(countsByStatus, ([status, value]) => ({ labels: { ...labels, status }, value }));
+}
+
+function formatSamples(metric: Metric, type: "counter" | "gauge", samples: readonly Sample[]): string {
+  const lines = samples.map(({ labels, value }) => formatSample(metric.name, labels, value));
+  return formatFamily(metric, type, lines);
 }
 
 function formatFamily({ name, help }: Metric, type: string, lines: readonly string[]): string {

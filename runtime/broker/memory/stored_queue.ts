@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "../../base/system/clock.ts";
+import { type Clock, MAX_DELAY } from "../../base/system/clock.ts";
 import { type HeapTimer, TimerHeap } from "../../base/util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
 import { ChangeNotifier } from "../internal/changes.ts";
@@ -16,7 +16,7 @@ import type { RetryShare } from "../internal/retry_share.ts";
  * The longest delay that a timer accepts, in ms. It serves as the maximum wait, because in memory no change
  * notification gets lost, so polling is unnecessary.
  */
-export const MAX_CHANGE_WAIT: number = 2 ** 31 - 1;
+export const MAX_CHANGE_WAIT: number = MAX_DELAY;
 
 /** A message that its queue has not handled yet. */
 export interface MemoryQueueEntry extends StoredMessage {

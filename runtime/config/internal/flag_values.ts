@@ -13,7 +13,7 @@ import { ejectionOf, type EjectionPolicy } from "../../selector/ejection.ts";
 import { EVERY_ADDRESS } from "./address.ts";
 import { isNamespace, NAMESPACE_RULE } from "../../base/system/namespace.ts";
 import { didYouMean } from "../../base/util/suggest.ts";
-import { UsageError } from "./usage_error.ts";
+import { UsageError, wrong } from "./usage_error.ts";
 import { parseFilters, parseWeights } from "./selector_flags.ts";
 
 /** Type of a flag's value; an array lists the allowed words. */
@@ -278,10 +278,6 @@ function originOf(value: string, from: string): string {
 function portOf(place: string): number | undefined {
   const port = Number(place.slice(place.lastIndexOf(":") + 1));
   return port >= 1 && port <= 65_535 ? port : undefined;
-}
-
-function wrong(from: string, what: string, value: string): UsageError {
-  return new UsageError(`${from} must be ${what}: current value is ${JSON.stringify(value)}`);
 }
 
 /** The text of a flag's value, and where it was set. */

@@ -7,7 +7,7 @@
 import { byAddress, byEndpoint, byLabel, byVersion } from "../../selector/filters.ts";
 import type { Filter, Weight } from "../../selector/selector.ts";
 import { byLabelWeight, byOwnWeight } from "../../selector/weights.ts";
-import { UsageError } from "./usage_error.ts";
+import { UsageError, wrong } from "./usage_error.ts";
 
 const FILTERS = "version=V, label:KEY=VALUE, address=HOST[:PORT], endpoint or endpoint=NAME";
 const WEIGHTS = "label:KEY=VALUE:SHARE, own or own=KEY";
@@ -87,8 +87,4 @@ function split(value: string): { what: string; key?: string | undefined; is?: st
   const is = equals < 0 ? undefined : value.slice(equals + 1).trim();
   if (left.startsWith("label:")) return { what: "label", key: left.slice("label:".length), is };
   return { what: left === "label" ? "" : left, is };
-}
-
-function wrong(from: string, what: string, value: string): UsageError {
-  return new UsageError(`${from} must be ${what}: current value is ${JSON.stringify(value)}`);
 }

@@ -15,3 +15,8 @@ export class UsageError extends TypeError {
     super(withoutLaterLines(message), options);
   }
 }
+
+/** Returns the error for a value that is not `what` it must be. `from` is the flag, variable or file that set it. */
+export function wrong(from: string, what: string, value: string): UsageError {
+  return new UsageError(`${from} must be ${what}: current value is ${JSON.stringify(value)}`);
+}
