@@ -23,3 +23,10 @@ export const LINGER = 30_000;
 
 /** The longest time that a handover gives clients for a last request, in ms. */
 export const HANDOVER = 1_000;
+
+/**
+ * How long a stopping public port keeps its idle connections open, in ms. A client that sends a request within that
+ * time gets `Connection: close`. Closing immediately could race with a request in transit, and clients do not retry a
+ * `POST`.
+ */
+export const LAST_REQUESTS = 100;

@@ -5,11 +5,10 @@
  * @module
  */
 
-import { LAST_REQUESTS } from "../../runtime/base/http/hand_over.ts";
+import { HANDOVER, LAST_REQUESTS } from "./bounds.ts";
 import type { RequestHead } from "../../runtime/base/http/host.ts";
 import { asksForSocket, draining, toResponse } from "../../runtime/base/http/protocol_router.ts";
 import { Arrivals, pollUntil } from "./arrivals.ts";
-import { HANDOVER } from "./bounds.ts";
 
 /** If the port was still open when the stop timed out, the last requests get this much extra time to finish, in ms. */
 const LAST_REQUESTS_GRACE_PERIOD = 500;

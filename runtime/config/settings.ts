@@ -5,7 +5,7 @@
  */
 
 export { checkOwn } from "./internal/check_flags.ts";
-export { CommandError } from "./internal/command_error.ts";
+export { CommandError, OptionError, withOptionErrors } from "./internal/command_error.ts";
 export {
   argsBeforeDoubleDash,
   asksForDescription,
@@ -19,6 +19,5 @@ export {
 export { FLAGS, MESH_OPTIONS, SERVICE_OPTIONS } from "./internal/flag_table.ts";
 export { listOf } from "./internal/flag_values.ts";
 export { readOwnFlags, readSettings, type Settings, withSettings } from "./internal/flags.ts";
-export { OptionError, withOptionErrors } from "./internal/option_error.ts";
 export { Origins, type Setting } from "./internal/setting_source.ts";
 export { COMMAND_VARIABLES, variableOf } from "./internal/unknown_variables.ts";

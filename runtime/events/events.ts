@@ -13,8 +13,6 @@ export {
   type FindElsewhere,
   readRegisteredServices,
 } from "./internal/other_brokers.ts";
-export { withoutPostponing } from "./internal/postponing.ts";
-export { Publisher } from "./internal/publisher.ts";
 export {
   combineHandlers,
   deliveryOptionsOf,
@@ -23,5 +21,7 @@ export {
   keyedTopicsWatcher,
   mergeSubscriptionOptions,
   withDurableDefault,
+  withoutPostponing,
 } from "./internal/queue_handlers.ts";
+export { Publisher } from "./internal/publisher.ts";
 export { readEvents } from "./internal/stored_events.ts";

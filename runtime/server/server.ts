@@ -18,12 +18,11 @@ import { asksForOptions } from "./internal/method_options.ts";
 import type { ServerOptions } from "./internal/server_options.ts";
 import { type ServiceEntry, serviceEntry } from "./internal/table.ts";
 
-export { CallLog } from "./internal/call_log.ts";
+export { CallLog, notFoundLogger } from "./internal/call_log.ts";
 export { joinSpan } from "./internal/call_span.ts";
 export { completeInvocationOf, interceptOnServer } from "./internal/copied_calls.ts";
 export { declared, declaredError } from "./internal/declared_error.ts";
 export { HANDLER_STARTED } from "./internal/handler_start.ts";
-export { notFoundLogger } from "./internal/not_found.ts";
 export { asReply } from "./internal/reply_error.ts";
 export { asRequestPeer, isRequestPeer } from "./internal/request_peer.ts";
 export type { LoadProtobuf } from "./internal/server_options.ts";

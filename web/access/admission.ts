@@ -5,9 +5,8 @@
  * @module
  */
 
-import { ACCOUNT_ISSUER } from "../../runtime/base/model/authorization.ts";
+import { ACCOUNT_ISSUER, IGNORES_TOKEN } from "../../runtime/base/model/authorization.ts";
 import type { Logger, Peer } from "../../mod.ts";
-import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Clock } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/guard.ts";
 import type { BareRequest } from "../../runtime/base/http/host.ts";
@@ -23,10 +22,10 @@ import type { Account, Authorize, Called } from "./authorize.ts";
 import { networkOf } from "../../runtime/base/system/private_network.ts";
 import { forwardedAddress, ipOf } from "./client_address.ts";
 import type { Passed } from "../routing/handler.ts";
-import { withPublicMethods } from "./internal/public_methods.ts";
 import { parseRate } from "./rate_limit.ts";
 import { rememberHeaders } from "./internal/sent_headers.ts";
 import { checkProxiesForRate, PROXY_HEADERS, unknownAddressOf } from "./unknown_address.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
 
 /** The options that decide who may call a gateway, and how often. */
 export interface AdmissionOptions {
@@ -191,4 +190,27 @@ export class Admission {
     return forwardedAddress(headers, this.#trustedProxies ?? 0) ?? ipOf(address) ??
       address.replace(/:\d+$/, "");
   }
+}
+
+/**
+ * Lets a caller whose token is no longer valid reach the methods with `allowPublic`, such as a login.
+ *
+ * Wraps an {@link Authorize}: if it refuses the `authorization` header for a method that ignores tokens, it is called
+ * again without that header. This admits nobody who would not be admitted without the header.
+ */
+function withPublicMethods(authorize: Authorize): Authorize {
+  const ignoringRefusedToken: Authorize = async (request, called) => {
+    try {
+      return await authorize(request, called);
+    } catch (error) {
+      if (MuonError.from(error).status !== "unauthenticated") throw error;
+      const readHeaderWithoutToken = (name: string): string | null =>
+        name === "authorization" ? null : request.header(name);
+      return await authorize({ ...request, header: readHeaderWithoutToken }, called);
+    }
+  };
+  return (request, called) =>
+    called.method.metadata[IGNORES_TOKEN] === "true" && request.header("authorization") !== null
+      ? ignoringRefusedToken(request, called)
+      : authorize(request, called);
 }

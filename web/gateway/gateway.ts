@@ -8,7 +8,7 @@ import { READINESS_PATH } from "../rest/readiness_probe.ts";
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock, ServiceRecord } from "../../plugin.ts";
 import { isUnlisted } from "../../runtime/base/model/record/foreign_nodes.ts";
-import { Exclusions } from "./internal/exclusions.ts";
+import { Exclusions, gatewayExposureOf } from "./internal/gateway_exposure.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
@@ -16,7 +16,6 @@ import type { NativeConnection } from "../../runtime/base/http/native_server.ts"
 import { routeProcess } from "../../runtime/mesh/process.ts";
 import { BackgroundWork } from "../../runtime/base/system/phases.ts";
 import type { Exposure } from "../routing/exposure.ts";
-import { gatewayExposureOf } from "./internal/gateway_exposure.ts";
 import { Admission, type AdmissionOptions } from "../access/admission.ts";
 import type { GatewayCatalog, GatewayHandler } from "../routing/handler.ts";
 import { createCallQueue, createRequestQueue } from "./internal/queued_calls.ts";

@@ -6,7 +6,8 @@
 
 import { errorReason, MuonError, type Status, withReason } from "./errors.ts";
 import { redactForCaller } from "../log/redact.ts";
-import { withoutAddresses } from "./internal/without_addresses.ts";
+import { declaredOf } from "./declared_detail.ts";
+import { ownError } from "./own_errors.ts";
 
 /** Generic texts, by status. They replace error texts that may name nodes, files or queries. */
 const GENERIC_TEXTS: Partial<Record<Status, string>> = {
@@ -102,4 +103,24 @@ function inputErrorOf(error: MuonError): MuonError | undefined {
   return !answered && isFromInputHandling && hasClientErrorStatus
     ? withReason(new MuonError(status, detail, { id: "muon.rest", notProcessed: true }), reason)
     : undefined;
+}
+
+/**
+ * Replaces the error of a muon component, such as a store or a broker, with a generic error, because its text may
+ * contain an address.
+ */
+function withoutAddresses(error: MuonError, service: string): MuonError {
+  const { id, status, code } = error;
+  const hasFailed = status === "unavailable" || status === "failed_precondition" ||
+    errorReason(error) === "engine_full";
+  if (
+    !hasFailed || !/^muon\.(?!service$|server$|endless$|rest$)/.test(id) || declaredOf(error) !== undefined
+  ) {
+    return error;
+  }
+  return ownError(status, "Something that this service depends on has failed", {
+    id: service,
+    code,
+    cause: error,
+  });
 }

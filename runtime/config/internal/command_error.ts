@@ -1,5 +1,5 @@
 /**
- * The error with which a command of the `muon` tool fails and advises the user what to do.
+ * The errors with which a command of the `muon` tool fails and advises the user what to do.
  *
  * @module
  */
@@ -32,5 +32,29 @@ export class CommandError extends Error {
     this.next = options.next;
     this.exitCode = options.exitCode ?? 1;
     this.status = options.status ?? (this.exitCode === 2 ? "invalid_argument" : "not_found");
+  }
+}
+
+/**
+ * An option of the gateway or of the toolkit's libraries, or the flag that it comes from, has a wrong value. A command
+ * reports this error as a mistake in its command line.
+ */
+export class OptionError extends CommandError {
+  /** @param next A value or a command line to try instead. */
+  constructor(message: string, next: string) {
+    super(message, { next, exitCode: 2 });
+  }
+}
+
+/**
+ * Runs code that uses an option. If the code throws a `TypeError` or `RangeError`, throws an {@link OptionError} with
+ * the advice `next` instead.
+ */
+export async function withOptionErrors<T>(action: () => T | Promise<T>, next: string): Promise<T> {
+  try {
+    return await action();
+  } catch (error) {
+    if (error instanceof TypeError || error instanceof RangeError) throw new OptionError(error.message, next);
+    throw error;
   }
 }

@@ -181,3 +181,18 @@ export function keyedTopicsWatcher(log: Logger): (queue: string, delivery: Deliv
     }
   };
 }
+
+/** Wraps a handler for a broker that cannot postpone: each such request is logged, and becomes an ordinary retry. */
+export function withoutPostponing(handle: HandleDelivery, log: Logger): HandleDelivery {
+  return async (delivery) => {
+    const verdict = await handle(delivery);
+    if (!isPostponement(verdict)) return verdict;
+    const { topic, message: { id }, attempt } = delivery;
+    log.warn("the broker cannot postpone an event, so this delivery uses up an attempt", {
+      topic,
+      id,
+      attempt,
+    });
+    return { retry: verdict.retry };
+  };
+}

@@ -1,12 +1,12 @@
 /**
- * Logs calls: those that failed, and at level `debug` also those that succeeded.
+ * Logs calls: those that failed, and at level `debug` also those that succeeded, and requests that nothing serves.
  *
  * @module
  */
 
 import type { Clock, Timer } from "../../base/system/clock.ts";
 import type { Entropy } from "../../base/system/entropy.ts";
-import type { Peer } from "../../base/http/host.ts";
+import type { Peer, RequestHead } from "../../base/http/host.ts";
 import type { Status } from "../../base/model/errors.ts";
 import { newTraceparent, traceIdOf } from "../../base/model/trace.ts";
 import { type LogFields, type Logger, type LogLevel, mayWrite, roundMs, writes } from "../../base/log/log.ts";
@@ -180,4 +180,12 @@ export class CallLog {
       detail,
     });
   }
+}
+
+/**
+ * Returns a function that logs requests that got a 404. It uses the level `debug`, because scanners send many such
+ * requests. The query string is left out, because it may contain secrets.
+ */
+export function notFoundLogger(log: Logger): (request: Pick<RequestHead, "method" | "path">) => void {
+  return ({ method, path }) => log.debug("nothing is served here", { method, path: path.split("?", 1)[0] });
 }

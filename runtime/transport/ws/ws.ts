@@ -12,8 +12,7 @@ import type { DialTlsOptions } from "../../base/system/platform.ts";
 import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import { SLACK } from "../muon_v1/limits.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
-import { authorityUrlOf } from "../internal/node_authority.ts";
-import { tlsFor } from "../internal/node_tls.ts";
+import { authorityUrlOf, tlsFor } from "../internal/node_tls.ts";
 import type { ServedProtocol, Transport } from "../transport.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 
