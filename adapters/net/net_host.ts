@@ -6,6 +6,7 @@
  * @module
  */
 
+import { Wakeup } from "../../runtime/base/util/async.ts";
 import { seededBy } from "../../runtime/base/system/random.ts";
 import type { AddressInfo, Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
@@ -129,7 +130,7 @@ class NetHost implements Host {
    * Whether new connections are closed at once. While draining, the host still accepts some, to respond to their requests.
    */
   #closed = false;
-  #idle: (() => void) | undefined;
+  readonly #idle = new Wakeup();
 
   constructor(options: SiteHostOptions, { clock, captureContext = captureOnNode, resetContext }: NetRuntime) {
     this.#options = options;
@@ -242,7 +243,7 @@ class NetHost implements Host {
     socket.on("error", () => {});
     socket.on("close", () => {
       this.#connections.delete(socket);
-      if (this.#connections.size === 0) this.#idle?.();
+      if (this.#connections.size === 0) this.#idle.wake();
     });
     const [run, emit] = [this.#inEvents, socket.emit];
     if (run !== undefined) socket.emit = (...args: unknown[]) => run(Reflect.apply, emit, socket, args);
@@ -322,10 +323,7 @@ class NetHost implements Host {
     this.#closeIdle(({ served }) => served > 0);
     if (this.#connections.size === 0 || signal.aborted) return;
     const newcomers = machineClock.after(NEWCOMER, () => this.#closeIdle(() => true));
-    await new Promise<void>((resolve) => {
-      this.#idle = resolve;
-      signal.addEventListener("abort", () => resolve(), { once: true });
-    });
+    await this.#idle.wait(signal);
     newcomers.cancel();
   }
 

@@ -29,7 +29,7 @@ import {
   SERVER_SENT_EVENTS,
   timeoutOf,
 } from "../../runtime/transport/http_calls.ts";
-import { isPromise } from "../../runtime/base/util/async.ts";
+import { isPromise, Wakeup } from "../../runtime/base/util/async.ts";
 import { EMPTY, utf8 } from "../../runtime/base/util/bytes.ts";
 import {
   bufferedBodyOf,
@@ -180,9 +180,9 @@ export class RestServer<T extends RestTarget> {
   readonly #limits: Required<Limits>;
   readonly #streamingCalls = new Set<HttpCall>();
   #runningCalls = 0;
-  #idle: PromiseWithResolvers<void> | undefined;
+  readonly #idle = new Wakeup();
   readonly #onCallFinished = () => {
-    if (--this.#runningCalls === 0) this.#idle?.resolve();
+    if (--this.#runningCalls === 0) this.#idle.wake();
   };
 
   constructor(options: RestServerOptions<T>) {
@@ -213,14 +213,7 @@ export class RestServer<T extends RestTarget> {
 
   /** Waits until the running calls have finished or the signal aborts. Then ends the streams that are still open. */
   async drain(signal: AbortSignal): Promise<void> {
-    if (this.#runningCalls > 0) {
-      const idle = this.#idle ??= Promise.withResolvers();
-      const stopWaiting = () => idle.resolve();
-      signal.addEventListener("abort", stopWaiting, { once: true });
-      if (!signal.aborted) await idle.promise;
-      signal.removeEventListener("abort", stopWaiting);
-      this.#idle = undefined;
-    }
+    if (this.#runningCalls > 0) await this.#idle.wait(signal);
     for (const call of this.#streamingCalls) call.stop(refusal("unavailable", "this node stops"));
   }
 

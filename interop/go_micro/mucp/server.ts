@@ -5,6 +5,7 @@
  * @module
  */
 
+import { Wakeup } from "../../../runtime/base/util/async.ts";
 import { readBody } from "../../../runtime/base/http/body.ts";
 import { looseText } from "../../../runtime/base/util/bytes.ts";
 import { type Clock, QuietPeriod } from "../../../runtime/base/system/clock.ts";
@@ -68,7 +69,7 @@ export class MucpServer implements ServedProtocol {
   readonly #options: MucpServerOptions;
   #inflight = 0;
   readonly #quiet: QuietPeriod;
-  #idle: (() => void) | undefined;
+  readonly #idle = new Wakeup();
 
   constructor(options: MucpServerOptions) {
     this.#options = options;
@@ -96,7 +97,7 @@ export class MucpServer implements ServedProtocol {
     } finally {
       this.#inflight--;
       this.#quiet.extendTo(this.#options.clock.now() + QUIET);
-      if (this.#inflight === 0) this.#idle?.();
+      if (this.#inflight === 0) this.#idle.wake();
     }
   }
 
@@ -119,15 +120,9 @@ export class MucpServer implements ServedProtocol {
 
   async drain(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      if (this.#inflight > 0) {
-        await new Promise<void>((resolve) => {
-          this.#idle = resolve;
-          signal.addEventListener("abort", () => resolve(), { once: true });
-        });
-        continue;
-      }
-      if (this.#quiet.isOver) return;
-      await this.#quiet.step(signal);
+      if (this.#inflight > 0) await this.#idle.wait(signal);
+      else if (this.#quiet.isOver) return;
+      else await this.#quiet.step(signal);
     }
   }
 

@@ -31,6 +31,23 @@ export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal | undef
   });
 }
 
+/** Lets callers wait for something that can happen again and again, such as a server that becomes idle. */
+export class Wakeup {
+  #next: PromiseWithResolvers<void> | undefined;
+
+  /** Resolves at the next {@link wake}, or when the signal is aborted. */
+  wait(signal: AbortSignal): Promise<void> {
+    this.#next ??= Promise.withResolvers();
+    return untilAborted(this.#next.promise, signal).catch(() => {});
+  }
+
+  /** Ends all current waits. */
+  wake(): void {
+    this.#next?.resolve();
+    this.#next = undefined;
+  }
+}
+
 /**
  * Returns the values of an iterable until a signal is aborted. The iterable is then closed without waiting for it,
  * because it may ignore the signal.

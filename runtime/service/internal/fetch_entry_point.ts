@@ -4,8 +4,8 @@
  * @module
  */
 
+import { Wakeup } from "../../base/util/async.ts";
 import type { Unavailable } from "../../mesh/optional_parts.ts";
-import { until } from "../../base/system/phases.ts";
 import type { LocalDoor } from "../web.ts";
 import { asRequestPeer } from "../../server/server.ts";
 import type { RunInContext } from "../../base/system/async_context.ts";
@@ -42,7 +42,7 @@ export class FetchDoor {
   readonly #respond: (request: Request, peer: Peer) => Promise<Response>;
   /** How many requests have no response yet. */
   #pendingRequestCount = 0;
-  #whenIdle: PromiseWithResolvers<void> | undefined;
+  readonly #idle = new Wakeup();
 
   constructor(options: FetchDoorOptions) {
     const { site, inScope } = this.#options = options;
@@ -63,7 +63,7 @@ export class FetchDoor {
       const head: RequestHead = { method, path: pathOfUrl(url), header: (name) => headers.get(name) };
       return toResponse(failed(head, site));
     } finally {
-      if (--this.#pendingRequestCount === 0) this.#whenIdle?.resolve();
+      if (--this.#pendingRequestCount === 0) this.#idle.wake();
     }
   }
 
@@ -72,8 +72,6 @@ export class FetchDoor {
    * after `stopping` is aborted.
    */
   async drain(signal: AbortSignal): Promise<void> {
-    if (this.#pendingRequestCount > 0) {
-      await until(signal, (this.#whenIdle ??= Promise.withResolvers()).promise).catch(() => {});
-    }
+    if (this.#pendingRequestCount > 0) await this.#idle.wait(signal);
   }
 }

@@ -10,7 +10,7 @@ import { gunzip } from "../../base/util/compression.ts";
 import { type Clock, QuietPeriod } from "../../base/system/clock.ts";
 import { Cors, type CorsOptions, pageHeaders } from "../../base/http/cors.ts";
 import { MuonError, withReason } from "../../base/model/errors.ts";
-import { isPromise } from "../../base/util/async.ts";
+import { isPromise, Wakeup } from "../../base/util/async.ts";
 import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../base/http/host.ts";
 import type { Limits } from "../../base/model/policy.ts";
 import { TRACEPARENT } from "../../base/model/trace.ts";
@@ -74,9 +74,9 @@ export class HttpServer implements ServedProtocol, AdvisingProtocol {
   readonly #streams = new Set<HttpCall>();
   #draining = false;
   readonly #quiet: QuietPeriod;
-  #idle: PromiseWithResolvers<void> | undefined;
+  readonly #idle = new Wakeup();
   readonly #finished = () => {
-    if (--this.#calls === 0) this.#idle?.resolve();
+    if (--this.#calls === 0) this.#idle.wake();
   };
   readonly #refused = ({ head, peer }: HttpCall, error: MuonError) => {
     const { service, endpoint, metadata } = head;
@@ -168,22 +168,13 @@ export class HttpServer implements ServedProtocol, AdvisingProtocol {
   async drain(signal: AbortSignal): Promise<void> {
     this.#draining = true;
     while (!signal.aborted) {
-      if (this.#calls > 0) await this.#untilIdle(signal);
+      if (this.#calls > 0) await this.#idle.wait(signal);
       else if (this.#quiet.isOver) return;
       else await this.#quiet.step(signal);
     }
     for (const call of this.#streams) {
       call.stop(new MuonError("unavailable", STOPPED, { id: "muon.http" }));
     }
-  }
-
-  async #untilIdle(signal: AbortSignal): Promise<void> {
-    const idle = this.#idle ??= Promise.withResolvers();
-    const abort = () => idle.resolve();
-    signal.addEventListener("abort", abort, { once: true });
-    await idle.promise;
-    signal.removeEventListener("abort", abort);
-    this.#idle = undefined;
   }
 
   /** Handles a call with its input in the query, as Connect's clients and a browser's `EventSource` make it. */

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Wakeup } from "../../base/util/async.ts";
 import { errorReason, MuonError, withReason } from "../../base/model/errors.ts";
 import { Metadata } from "../../base/model/metadata.ts";
 import type { Limits } from "../../base/model/policy.ts";
@@ -34,7 +35,7 @@ export class RequestServer {
   readonly #calls = new Set<InboundCall>();
   #isDraining = false;
   /** Resolves when no call is left. */
-  #whenIdle: PromiseWithResolvers<void> | undefined;
+  readonly #idle = new Wakeup();
 
   constructor(options: RequestServerOptions) {
     this.#options = options;
@@ -125,16 +126,11 @@ export class RequestServer {
 
   #removeCall(call: InboundCall): void {
     this.#calls.delete(call);
-    if (this.#calls.size === 0) this.#whenIdle?.resolve();
+    if (this.#calls.size === 0) this.#idle.wake();
   }
 
   async #drain(signal: AbortSignal): Promise<void> {
     this.#isDraining = true;
-    if (this.#calls.size === 0 || signal.aborted) return;
-    const { promise, resolve } = this.#whenIdle ??= Promise.withResolvers<void>();
-    const onAbort = () => resolve();
-    signal.addEventListener("abort", onAbort, { once: true });
-    await promise;
-    signal.removeEventListener("abort", onAbort);
+    if (this.#calls.size > 0) await this.#idle.wait(signal);
   }
 }
