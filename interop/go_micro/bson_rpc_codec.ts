@@ -4,7 +4,7 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
+import { decodeError } from "../../runtime/codec/errors.ts";
 import { type Replacement, replaceScalars } from "../../runtime/base/schema/json_input.ts";
 import { Shape } from "../../runtime/base/schema/json_shape.ts";
 import { type AnySchema, jsonSchema } from "../../runtime/base/schema/schema.ts";
@@ -78,9 +78,6 @@ function decodeDocument(
     // BSON writes a list as a document with the keys 0, 1, 2 and so on.
     return isList && keys.every((key, index) => key === String(index)) ? Object.values(fields) : fields;
   } catch (cause) {
-    throw new MuonError("invalid_argument", `cannot read BSON: ${messageOf(cause)}`, {
-      id: "muon.codec",
-      cause,
-    });
+    throw decodeError("BSON", cause);
   }
 }

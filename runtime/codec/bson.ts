@@ -4,8 +4,9 @@
  * @module
  */
 
+import { decodeError } from "./errors.ts";
 import type { deserialize, serialize } from "bson";
-import { messageOf, MuonError } from "../base/model/errors.ts";
+import { messageOf } from "../base/model/errors.ts";
 import { LIMITS } from "../base/model/policy.ts";
 import { EMPTY, isBytes, plainBytes } from "../base/util/bytes.ts";
 import { serializable } from "../base/util/serializable.ts";
@@ -60,10 +61,7 @@ export async function createBsonCodec(options: BsonOptions = {}): Promise<Codec>
         const document = bsonPackage.deserialize(bytes, { useBigInt64: true, promoteBuffers: true });
         return toPlainValue(document, maxDepth);
       } catch (cause) {
-        throw new MuonError("invalid_argument", `cannot read BSON: ${messageOf(cause)}`, {
-          id: "muon.codec",
-          cause,
-        });
+        throw decodeError("BSON", cause);
       }
     },
   };

@@ -4,8 +4,8 @@
  * @module
  */
 
+import { decodeError } from "./errors.ts";
 import type { Decoder, Encoder, ExtensionCodec } from "@msgpack/msgpack";
-import { messageOf, MuonError } from "../base/model/errors.ts";
 import { LIMITS } from "../base/model/policy.ts";
 import { concat, EMPTY, looseText } from "../base/util/bytes.ts";
 import { serializable } from "../base/util/serializable.ts";
@@ -78,10 +78,7 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
       try {
         return decoder.decode(wrapBomTexts(bytes, checkMsgpack(bytes, maxDepth)));
       } catch (cause) {
-        throw new MuonError("invalid_argument", `cannot read MessagePack: ${messageOf(cause)}`, {
-          id: "muon.codec",
-          cause,
-        });
+        throw decodeError("MessagePack", cause);
       }
     },
   };

@@ -9,7 +9,7 @@ import type { ServiceDefinition } from "../../../runtime/base/model/definition.t
 import type { Endpoint } from "../../../runtime/base/model/endpoint.ts";
 import { packageOf } from "../../../runtime/base/model/proto_file.ts";
 import { type FileDeclaration, type MethodDeclaration, shortName } from "./descriptor.ts";
-import { protobufDecodeError } from "./errors.ts";
+import { decodeError } from "../../../runtime/codec/errors.ts";
 import type { MessageType } from "./message_type.ts";
 import { isSmallFieldNumber, SchemaTypes, takesBytes } from "./schema_types.ts";
 import { Reader } from "./wire.ts";
@@ -130,7 +130,7 @@ function withFieldNumberCheck(type: MessageType): Marshal {
         if (!isSmallFieldNumber(tag >>> 3)) return value;
         reader.skip(tag);
       }
-      throw protobufDecodeError(
+      throw decodeError(
         type.name,
         "the caller uses other field numbers. Generate it from the output of muon proto, set the numbers with " +
           ".meta({ proto: 1 }), or call it with application/json",

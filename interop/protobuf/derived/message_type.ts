@@ -12,7 +12,7 @@ import type { Marshal } from "../../../runtime/codec/codec.ts";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
 import { isPromise } from "../../../runtime/base/util/async.ts";
 import { EMPTY, isBytes } from "../../../runtime/base/util/bytes.ts";
-import { protobufDecodeError, protobufEncodeError } from "./errors.ts";
+import { decodeError, encodeError } from "../../../runtime/codec/errors.ts";
 import { type FieldType, MESSAGE_ID, SCALARS, throwExpected } from "./scalars.ts";
 import { descend, Reader, Wire, Writer } from "./wire.ts";
 
@@ -142,7 +142,7 @@ export class MessageType implements FieldType, Marshal {
     try {
       this.#writeFields(writer, value);
     } catch (cause) {
-      throw protobufEncodeError(this.name, cause);
+      throw encodeError(this.name, cause);
     }
     idleWriter = writer;
     return writer.finish();
@@ -152,7 +152,7 @@ export class MessageType implements FieldType, Marshal {
     try {
       return this.#readFields(new Reader(bytes), undefined);
     } catch (cause) {
-      throw protobufDecodeError(this.name, cause);
+      throw decodeError(this.name, cause);
     }
   }
 

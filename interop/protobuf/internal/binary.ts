@@ -14,7 +14,7 @@ import {
 } from "@bufbuild/protobuf";
 import { Edition, FeatureSet_FieldPresence as Presence, isWrapperDesc } from "@bufbuild/protobuf/wkt";
 import type { Marshal } from "../../../runtime/codec/codec.ts";
-import { protobufDecodeError, protobufEncodeError } from "../derived/errors.ts";
+import { decodeError, encodeError } from "../../../runtime/codec/errors.ts";
 import { type Field, fieldsOf, MessageType } from "../derived/message_type.ts";
 import { type FieldType, SCALARS } from "../derived/scalars.ts";
 import { checkKeys, keyCheckOf } from "./dropped_keys.ts";
@@ -34,14 +34,14 @@ export function binaryMarshal(desc: DescMessage): Marshal {
         checkKeys(desc, value);
         return toBinary(desc, create(desc, fieldsOf(value)));
       } catch (cause) {
-        throw protobufEncodeError(desc.typeName, cause);
+        throw encodeError(desc.typeName, cause);
       }
     },
     decode(bytes) {
       try {
         return fromBinary(desc, bytes);
       } catch (cause) {
-        throw protobufDecodeError(desc.typeName, cause);
+        throw decodeError(desc.typeName, cause);
       }
     },
   };

@@ -16,7 +16,7 @@ import {
 } from "@bufbuild/protobuf";
 import type { Marshal } from "../../../runtime/codec/codec.ts";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
-import { protobufDecodeError, protobufEncodeError } from "../derived/errors.ts";
+import { decodeError, encodeError } from "../../../runtime/codec/errors.ts";
 import { type Fields, fieldsOf, hasFields } from "../derived/message_type.ts";
 import { checkKeys } from "./dropped_keys.ts";
 import {
@@ -44,7 +44,7 @@ export function jsonMarshal(desc: DescMessage, { plain, registry }: JsonMarshalO
       checkKeys(desc, value);
       return toJson(desc, create(desc, fieldsOf(value)), { registry });
     } catch (cause) {
-      throw protobufEncodeError(desc.typeName, withTypesAdvice(cause));
+      throw encodeError(desc.typeName, withTypesAdvice(cause));
     }
   };
   return {
@@ -60,7 +60,7 @@ export function jsonMarshal(desc: DescMessage, { plain, registry }: JsonMarshalO
           ignoreUnknownFields: true,
         });
       } catch (cause) {
-        throw protobufDecodeError(desc.typeName, withTypesAdvice(cause));
+        throw decodeError(desc.typeName, withTypesAdvice(cause));
       }
     },
   };
