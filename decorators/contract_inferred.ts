@@ -17,31 +17,14 @@ export type {
   UnaryCall,
   UntypedCall,
 } from "../runtime/base/model/call.ts";
-export type { Caller, Context, Resource, Topic, ValueKey, Values } from "../runtime/base/model/context.ts";
+export type { Caller, Context, Resource, Topic, ValueKey } from "../runtime/base/model/context.ts";
 export type { ErrorDeclaration, ErrorDeclarations } from "../runtime/base/model/declared_errors.ts";
 export type { ServiceDefinition } from "../runtime/base/model/definition.ts";
 export type { Edition } from "../runtime/base/model/edition.ts";
-export type {
-  Attempt,
-  ErrorDetail,
-  MuonError,
-  MuonErrorOptions,
-  Where,
-} from "../runtime/base/model/errors.ts";
+export type { ErrorDetail, MuonError } from "../runtime/base/model/errors.ts";
 export type { ReadOptions, RecordOptions, StoredEvent } from "../runtime/base/model/event.ts";
 export type { Handler, Interceptor, Invocation } from "../runtime/base/model/interceptor.ts";
-export type { Metadata, MetadataInit } from "../runtime/base/model/metadata.ts";
-export type { EndpointRecord, Node, ServiceRecord } from "../runtime/base/model/record/record.ts";
-export type {
-  Candidate,
-  Decision,
-  Filter,
-  PickContext,
-  Strategy,
-  Weight,
-} from "../runtime/base/model/selection.ts";
+export type { Metadata } from "../runtime/base/model/metadata.ts";
+export type { Decision, Filter } from "../runtime/base/model/selection.ts";
 export type { Status } from "../runtime/base/model/status.ts";
-export type { Clock, Timer } from "../runtime/base/system/clock.ts";
 export type { LogFields, Logger } from "../runtime/base/log/logger.ts";
-export type { System } from "../runtime/base/system/platform.ts";
-export type { WithBlobs } from "../runtime/base/schema/input.ts";

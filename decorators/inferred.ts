@@ -7,7 +7,15 @@
 
 export type * from "./internal/shared_inferred.ts";
 export type { ServiceOptions as ServiceClassOptions } from "./options.ts";
-export type { Plugin } from "../runtime/plugin/plugin.ts";
+export type {
+  Advertised,
+  ConfiguredPlugin,
+  Plugin,
+  PluginContext,
+  PluginDefinition,
+  PluginKind,
+  PluginKinds,
+} from "../runtime/plugin/plugin.ts";
 export type { MethodContract } from "./contract_types.ts";
 export type { InterceptDecorator } from "./intercept.ts";
 export type {
@@ -40,7 +48,7 @@ export type {
 export type { Handed, History, Inbox, MemoryDeadLetters } from "../runtime/broker/inbox.ts";
 export type { DeliveryPolicy } from "../runtime/broker/rules.ts";
 export type { HttpPublisherOptions } from "../runtime/broker/http/publisher.ts";
-export type { CodecName, PackingLimits } from "../runtime/codec/codec.ts";
+export type { Codec, CodecName, Marshal, PackingLimits } from "../runtime/codec/codec.ts";
 export type {
   ActionContext,
   Hook,
@@ -68,18 +76,15 @@ export type {
   WorkflowDescription,
   WorkflowMethod,
 } from "../runtime/base/model/workflow.ts";
-export type {
-  Advertised,
-  ConfiguredPlugin,
-  PluginContext,
-  PluginDefinition,
-  PluginKind,
-  PluginKinds,
-} from "../runtime/plugin/plugin.ts";
 export type { DenoKvRegistryOptions } from "../runtime/registry/denokv/store.ts";
 export type { RecordHub } from "../runtime/registry/driver.ts";
 export type { Zlib } from "../interop/go_micro/mdns/payload.ts";
-export type { ExpiredRecords, RegisterOptions } from "../runtime/registry/registry.ts";
+export type {
+  ExpiredRecords,
+  RegisterOptions,
+  RegistryEvent,
+  WatchOptions,
+} from "../runtime/registry/registry.ts";
 export type {
   Arrival,
   EdgeArrival,
@@ -123,13 +128,7 @@ export type {
 } from "../runtime/transport/transport.ts";
 export type { CallParent, CallRepeater, SignalCalls } from "../runtime/client/client.ts";
 export type { Detachment, DetachmentOptions } from "../runtime/client/detachment.ts";
-export type { Codec, Marshal } from "../runtime/codec/codec.ts";
-export type { Values } from "../runtime/base/model/context.ts";
-export type { Attempt, MuonErrorOptions, Where } from "../runtime/base/model/errors.ts";
-export type { MetadataInit } from "../runtime/base/model/metadata.ts";
 export type { RecentTotals } from "../runtime/base/model/recent_counts.ts";
-export type { EndpointRecord, Node, ServiceRecord } from "../runtime/base/model/record/record.ts";
-export type { Candidate, PickContext, Strategy, Weight } from "../runtime/base/model/selection.ts";
 export type { SiteReport, SiteStats } from "../runtime/base/model/site_stats.ts";
 export type {
   OpenSpan,
@@ -144,16 +143,12 @@ export type {
   SpanStart,
   ValueCodec,
 } from "../runtime/base/model/span.ts";
-export type { RegistryEvent, WatchOptions } from "../runtime/registry/registry.ts";
 export type { Outgoing, Parent } from "../runtime/server/server_call.ts";
-export type { Clock, Timer } from "../runtime/base/system/clock.ts";
 export type {
   NativeConnection,
   NativeOptions,
   SocketAcceptance,
 } from "../runtime/base/http/native_server.ts";
-export type { System } from "../runtime/base/system/platform.ts";
 export type { SiteNeeds, SiteProtocol } from "../runtime/base/http/protocol_router.ts";
-export type { WithBlobs } from "../runtime/base/schema/input.ts";
 export type { QueueControl, WaitingMessage, WaitingState } from "../runtime/broker/queue_control.ts";
 export type { Queue, WaitingEvents, WaitingQuery } from "../runtime/mesh/queue.ts";

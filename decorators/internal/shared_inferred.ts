@@ -22,6 +22,7 @@ export type {
   ResourceContext,
   ResourceFact,
   ResourcePluginKind,
+  Values,
 } from "../../runtime/base/model/context.ts";
 export type {
   DataArgument,
@@ -37,13 +38,18 @@ export type { HttpOptions } from "../../runtime/base/model/http_route.ts";
 export type { JobDefinition, Scheduler } from "../../runtime/base/model/job.ts";
 export type { Limits, RetryPolicy } from "../../runtime/base/model/policy.ts";
 export type { ProtoFile } from "../../runtime/base/model/proto_file.ts";
-export type { ValueRecord } from "../../runtime/base/model/record/record.ts";
+export type {
+  EndpointRecord,
+  Node,
+  ServiceRecord,
+  ValueRecord,
+} from "../../runtime/base/model/record/record.ts";
 export type { RecordChange } from "../../runtime/base/model/record/record_set.ts";
 export type { RecordReader, RecordSource } from "../../runtime/base/model/record/record_watch.ts";
 export type { RecordEvent } from "../../runtime/base/model/record/validate_records.ts";
 export type { AnyResource } from "../../runtime/base/model/resource.ts";
 export type { Arrived, ArrivedParts } from "../../runtime/base/schema/arrived.ts";
-export type { Returned, Sendable, SentAs, Settled } from "../../runtime/base/schema/input.ts";
+export type { Returned, Sendable, SentAs, Settled, WithBlobs } from "../../runtime/base/schema/input.ts";
 export type {
   AnySchema,
   JsonSchemaOptions,
@@ -59,7 +65,7 @@ export type {
   WorkflowInspector,
   WorkflowOperation,
 } from "../../runtime/base/model/workflow.ts";
-export type { TimerOptions } from "../../runtime/base/system/clock.ts";
+export type { Clock, Timer, TimerOptions } from "../../runtime/base/system/clock.ts";
 export type { ConnectionTimes } from "../../runtime/base/http/connection_times.ts";
 export type { SqlDatabase, SqlStatement, SqlValue } from "../../runtime/base/system/database.ts";
 export type { Dns, DnsOptions, SrvRecord } from "../../runtime/base/system/dns.ts";
@@ -117,7 +123,11 @@ export type {
   Processes,
   RunInContext,
   StopSignal,
+  System,
   TlsFault,
   TlsMaterial,
 } from "../../runtime/base/system/platform.ts";
 export type { Random } from "../../runtime/base/system/random.ts";
+export type { Attempt, MuonErrorOptions, Where } from "../../runtime/base/model/errors.ts";
+export type { MetadataInit } from "../../runtime/base/model/metadata.ts";
+export type { Candidate, PickContext, Strategy, Weight } from "../../runtime/base/model/selection.ts";
