@@ -5,7 +5,7 @@
  * @module
  */
 
-import { sleep, type Timer } from "../../base/system/clock.ts";
+import { rejectAfter, sleep, type Timer } from "../../base/system/clock.ts";
 import { isError, messageOf, MuonError, type Status } from "../../base/model/errors.ts";
 import { type DenoKvStore, isRemoteKv } from "../../base/system/kv_store.ts";
 import type { System } from "../../base/system/platform.ts";
@@ -170,18 +170,12 @@ export class KvAccess {
     return this.#opened;
   }
 
-  async #within<T>(ms: number, work: Promise<T>, onTimeout?: () => void): Promise<T> {
-    const { promise, reject } = Promise.withResolvers<never>();
-    const timer = this.#options.system.clock.after(Math.max(0, ms), () => {
-      const why = "another process may hold it locked, or it cannot be reached";
-      reject(this.#error("unavailable", `has not answered within ${this.#options.timeout} ms: ${why}`));
+  #within<T>(ms: number, work: Promise<T>, onTimeout?: () => void): Promise<T> {
+    return rejectAfter(this.#options.system.clock, Math.max(0, ms), work, () => {
       onTimeout?.();
+      const why = "another process may hold it locked, or it cannot be reached";
+      return this.#error("unavailable", `has not answered within ${this.#options.timeout} ms: ${why}`);
     });
-    try {
-      return await Promise.race([work, promise]);
-    } finally {
-      timer.cancel();
-    }
   }
 
   /** Sources: SQLite's {@link https://www.sqlite.org/rescode.html | result codes}, and denokv, which hands them on. */
