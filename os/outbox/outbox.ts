@@ -8,14 +8,13 @@
 
 import { refuseInTransaction } from "../../runtime/base/model/open_transaction.ts";
 import { noBrokerError } from "../../runtime/broker/no_broker.ts";
-import { NO_BROKER } from "../../runtime/base/model/event.ts";
+import { checkEventId, NO_BROKER } from "../../runtime/base/model/event.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import { processOf } from "../../runtime/mesh/process.ts";
 import type { Topic } from "../../runtime/base/model/context.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
-import { checkEventId } from "../../runtime/base/model/event.ts";
 import { valueText } from "../../runtime/base/model/errors.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import type {

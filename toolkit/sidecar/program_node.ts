@@ -24,7 +24,7 @@ import { encodeValue } from "../../runtime/transport/driver.ts";
 import { isTransport } from "../../runtime/transport/http_calls.ts";
 import { withoutOwnRecord } from "../cli/own_record.ts";
 import { networkReason } from "../process/network_error.ts";
-import { Semaphore } from "./internal/semaphore.ts";
+import { Semaphore } from "../../runtime/base/util/semaphore.ts";
 import type { Workload } from "./internal/workload.ts";
 
 /** How long callers need to learn from the registry that a node has left, in ms. */

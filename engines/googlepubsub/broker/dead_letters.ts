@@ -5,6 +5,7 @@
  * @module
  */
 
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import type { DeadLetter, Message } from "../../../runtime/broker/broker.ts";
 import {
   LetterNotRemoved,
@@ -71,7 +72,7 @@ export class PubSubDeadLetters implements LetterStore {
   /** For each dead letter of the last listing, by its id: the subscription that dead-lettered the message. */
   #sourceSubscriptions = new Map<string, string>();
   #addedSinceListing = 0;
-  #lastScan: Promise<unknown> = Promise.resolve();
+  readonly #scans = new Semaphore(1);
 
   constructor(
     client: PubSubApi,
@@ -201,7 +202,7 @@ export class PubSubDeadLetters implements LetterStore {
   ): Promise<PulledMessage[]> {
     const client = this.#client;
     const { deadLetterTopic } = this.#names;
-    const pendingScan = this.#lastScan.then(async () => {
+    return this.#scans.run(async () => {
       const subscription = await this.inspect();
       if (typeof subscription !== "string" && subscription.deadLetterPolicy) {
         const reason =
@@ -255,8 +256,6 @@ export class PubSubDeadLetters implements LetterStore {
       }
       return [...pulledById.values()];
     });
-    this.#lastScan = pendingScan.catch(() => {});
-    return pendingScan;
   }
 }
 

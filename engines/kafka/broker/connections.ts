@@ -12,7 +12,7 @@ import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
 import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
 import { withCertificates } from "../../shared/rotation.ts";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
-import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { type Clock, rejectAfter } from "../../../runtime/base/system/clock.ts";
 import { loadPackage, PackageError, rethrow } from "../../../runtime/base/system/packages.ts";
 import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
 import type { KafkaAddress } from "./address.ts";
@@ -271,17 +271,16 @@ export class KafkaConnections {
   async #connect(node: KafkaNode): Promise<Package.Connection> {
     const existingConnection = this.#pool.getEstablishedConnection(node);
     if (existingConnection?.isConnected()) return existingConnection;
-    const timedOut = Promise.withResolvers<never>();
-    const timer = this.#options.clock.after(
-      KAFKA_REQUEST_TIMEOUT,
-      () => timedOut.reject(this.#timeoutError(node, KAFKA_REQUEST_TIMEOUT)),
-    );
+    const timeoutError = () => this.#timeoutError(node, KAFKA_REQUEST_TIMEOUT);
     try {
-      return await Promise.race([this.#pool.get(node), timedOut.promise]);
+      return await rejectAfter(
+        this.#options.clock,
+        KAFKA_REQUEST_TIMEOUT,
+        this.#pool.get(node),
+        timeoutError,
+      );
     } catch (error) {
       throw this.#toKafkaError(error, node);
-    } finally {
-      timer.cancel();
     }
   }
 

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { fetchPartition, type KafkaRecord } from "./records.ts";
 import type { OutgoingRecord, TopicWriter } from "./writer.ts";
@@ -27,7 +28,7 @@ export class CompactedTable {
   #readOffsets: number[] = [];
   /** The first offset of each partition at the last refresh. */
   #firstOffsets: readonly number[] = [];
-  #lastRefresh: Promise<unknown> = Promise.resolve();
+  readonly #refreshes = new Semaphore(1);
 
   constructor(cluster: KafkaCluster, name: string, writer: TopicWriter) {
     this.#cluster = cluster;
@@ -82,9 +83,7 @@ export class CompactedTable {
 
   /** Reads what other processes have written since the last refresh. */
   refresh(): Promise<void> {
-    const currentRefresh = this.#lastRefresh.then(() => this.#catchUp());
-    this.#lastRefresh = currentRefresh.catch(() => {});
-    return currentRefresh;
+    return this.#refreshes.run(() => this.#catchUp());
   }
 
   async #catchUp(): Promise<void> {

@@ -19,8 +19,7 @@ import { readNamedFile } from "../../../runtime/base/system/secret_files.ts";
 import { HttpCluster, type HttpResponse, type ResponseFailure } from "../../shared/http.ts";
 import { loadRotating, reloadingFetch, rotatingCertificates } from "../../shared/rotation.ts";
 import { errorReason } from "../../../runtime/base/model/errors.ts";
-import type { Clock } from "../../../runtime/base/system/clock.ts";
-import { sleep } from "../../../runtime/base/system/clock.ts";
+import { abortAfter, type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { fetchOf } from "../../../runtime/base/http/fetch.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import { StartError } from "../../../runtime/base/system/start_error.ts";
@@ -274,8 +273,7 @@ export class KubernetesClient {
       resourceVersion: version,
       timeoutSeconds: String(WATCH_DURATION / 1_000),
     });
-    const timeout = new AbortController();
-    const timer = clock.after(WATCH_DURATION * 1.25, () => timeout.abort());
+    using timeout = abortAfter(clock, WATCH_DURATION * 1.25);
     try {
       const request = {
         path,
@@ -296,8 +294,6 @@ export class KubernetesClient {
       if (errorReason(error) === "version_too_old") return undefined;
       // Do not throw if the watch has only timed out: the next request finds out whether the server is gone.
       if (!timeout.signal.aborted) throw error;
-    } finally {
-      timer.cancel();
     }
     return version;
   }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import { mergeRecords } from "../../../runtime/base/model/record/record_set.ts";
@@ -42,7 +43,7 @@ export class OwnPod implements RecordWriter {
   readonly attached = "a record lives in the pod of its process";
   readonly #options: OwnPodOptions;
   readonly #nodesByService = new Map<string, NodesByKey>();
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #writes = new Semaphore(1);
   #hasWarnedOfDuplicate = false;
   #hasWarnedOfLoopback = false;
 
@@ -51,7 +52,7 @@ export class OwnPod implements RecordWriter {
   }
 
   put(record: ServiceRecord): Promise<void> {
-    return this.#runExclusively(async () => {
+    return this.#writes.run(async () => {
       const nodes = new Map(this.#nodesByService.get(record.name));
       for (const nodeRecord of byNode(record)) nodes.set(keyOf(nodeRecord), nodeRecord);
       await this.#writeNodes(record.name, nodes);
@@ -61,7 +62,7 @@ export class OwnPod implements RecordWriter {
   }
 
   renew(record: ServiceRecord): Promise<boolean> {
-    return this.#runExclusively(async () => {
+    return this.#writes.run(async () => {
       const { name } = record;
       const nodes = this.#nodesByService.get(name);
       const isRegisteredHere = (nodeRecord: ServiceRecord) =>
@@ -80,7 +81,7 @@ export class OwnPod implements RecordWriter {
   }
 
   remove(record: ServiceRecord): Promise<void> {
-    return this.#runExclusively(async () => {
+    return this.#writes.run(async () => {
       const nodes = new Map(this.#nodesByService.get(record.name));
       const removedRecords = byNode(record).filter((nodeRecord) => nodes.delete(keyOf(nodeRecord)));
       if (removedRecords.length === 0) return await this.#refuseIfForeignNode(record);
@@ -110,12 +111,6 @@ export class OwnPod implements RecordWriter {
       `The kubernetes registry cannot remove a node of another process: stop "${record.name}", or delete its pod`,
       { id: "muon.registry" },
     );
-  }
-
-  #runExclusively<T>(work: () => Promise<T>): Promise<T> {
-    const pendingResult = this.#queue.then(work);
-    this.#queue = pendingResult.catch(() => {});
-    return pendingResult;
   }
 
   async #writeNodes(service: string, nodes: NodesByKey): Promise<void> {

@@ -9,6 +9,7 @@
  * @module
  */
 
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import { codeOf } from "../client/errors.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import { backoff } from "../../../runtime/base/util/backoff.ts";
@@ -56,7 +57,7 @@ export interface AlterationsOptions {
 export class Alterations {
   readonly #options: AlterationsOptions;
   readonly #observerClient: MysqlClient<unknown>;
-  #lastAlteration: Promise<unknown> = Promise.resolve();
+  readonly #alterations = new Semaphore(1);
 
   constructor(options: AlterationsOptions) {
     this.#options = options;
@@ -68,9 +69,7 @@ export class Alterations {
    * other transactions hold the table's lock.
    */
   run(statement: string): Promise<void> {
-    const runningAlteration = this.#lastAlteration.then(() => this.#runWithRetries(statement));
-    this.#lastAlteration = runningAlteration.catch(() => {});
-    return runningAlteration;
+    return this.#alterations.run(() => this.#runWithRetries(statement));
   }
 
   async #runWithRetries(statement: string): Promise<void> {

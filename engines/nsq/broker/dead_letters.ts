@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import { ImpossibleLetter, writeNative } from "../../../runtime/broker/native.ts";
 import { EngineError, failureOf } from "../../../runtime/base/system/server_errors.ts";
@@ -23,7 +24,7 @@ export class NsqDeadLetters implements AsyncDisposable {
   readonly #connectOptions: NsqConnectOptions;
   readonly #writer: NsqWriter;
   readonly #topic: string;
-  #lastSend: Promise<unknown> = Promise.resolve();
+  readonly #sends = new Semaphore(1);
   #cachedRefusal: { readonly error: EngineError; readonly until: number } | undefined;
 
   /** @param options `writer` must be used only for dead letters. `prefix` is the topic prefix of the namespace. */
@@ -48,11 +49,9 @@ export class NsqDeadLetters implements AsyncDisposable {
       time: Math.floor(this.#connectOptions.clock.wall()),
     });
     const deadLetter = { ...message, header: { ...message.header, "Muon-Letter": metadata } };
-    const pendingSend = this.#lastSend.then(() =>
+    await this.#sends.run(() =>
       this.#sendDeadLetter(writeNative(topic, deadLetter, { format: "micro" }).body)
     );
-    this.#lastSend = pendingSend.catch(() => {});
-    await pendingSend;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

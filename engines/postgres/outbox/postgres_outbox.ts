@@ -5,7 +5,7 @@
  */
 
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
-import { sleep } from "../../../runtime/base/system/clock.ts";
+import { waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { fromBase64, toBase64 } from "../../../runtime/base/util/bytes.ts";
 import {
   BorrowedPool,
@@ -350,12 +350,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
    * that is not free, or that no longer responds.
    */
   async #waitBriefly(work: Promise<unknown>): Promise<void> {
-    const { clock } = this.#options;
-    const timerController = new AbortController();
-    await Promise.race([work, sleep(clock, BRIEF_WAIT_TIMEOUT, { signal: timerController.signal })]).catch(
-      () => {},
-    );
-    timerController.abort();
+    await waitAtMost(this.#options.clock, BRIEF_WAIT_TIMEOUT, work.catch(() => {}), { background: false });
   }
 }
 

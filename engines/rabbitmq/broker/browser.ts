@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import type { Channel, Message as AmqpMessage } from "amqplib";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
@@ -54,7 +55,7 @@ export interface BrowseCursor {
  */
 export class QueueBrowser {
   readonly #context: RabbitBrokerContext;
-  #lastBrowse: Promise<unknown> = Promise.resolve();
+  readonly #browses = new Semaphore(1);
 
   constructor(context: RabbitBrokerContext) {
     this.#context = context;
@@ -62,11 +63,9 @@ export class QueueBrowser {
 
   /** Calls `read` with a cursor over the messages of some queues. Returns `undefined` if none of the queues exists. */
   browse<T>(options: BrowseOptions, read: (cursor: BrowseCursor) => Promise<T> | T): Promise<T | undefined> {
-    const result = this.#lastBrowse.then(() => this.#browse(options, read)).catch((error) => {
+    return this.#browses.run(() => this.#browse(options, read)).catch((error) => {
       throw this.#context.rabbit.error(`read the queue "${options.queues[0]}"`, error);
     });
-    this.#lastBrowse = result.catch(() => {});
-    return result;
   }
 
   async #browse<T>(

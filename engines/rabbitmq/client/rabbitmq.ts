@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import type { Channel, ChannelModel, ConfirmChannel } from "amqplib";
 import { type Address, parseAddress, type Server } from "../../../runtime/base/system/server_address.ts";
 import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
@@ -172,8 +173,7 @@ export class RabbitMq implements AsyncDisposable {
   /** An idle open channel, which the next request reuses. */
   #idleChannel: Channel | undefined;
   readonly #closedChannels = new WeakSet<Channel>();
-  #activeRequestCount = 0;
-  readonly #requestWaiters: (() => void)[] = [];
+  readonly #requests = new Semaphore(MAX_CONCURRENT_REQUESTS);
   #isLost = false;
   #isClosed = false;
 
@@ -210,16 +210,8 @@ export class RabbitMq implements AsyncDisposable {
    * Runs `work` with exclusive use of a channel, and with a timeout of 15 seconds. If too many requests are running, it
    * first waits for one to finish.
    */
-  async use<T>(work: (channel: Channel) => Promise<T>): Promise<T> {
-    if (this.#activeRequestCount < MAX_CONCURRENT_REQUESTS) this.#activeRequestCount++;
-    else await new Promise<void>((resolve) => this.#requestWaiters.push(resolve));
-    try {
-      return await this.#request(work);
-    } finally {
-      const nextWaiter = this.#requestWaiters.shift();
-      if (nextWaiter === undefined) this.#activeRequestCount--;
-      else nextWaiter();
-    }
+  use<T>(work: (channel: Channel) => Promise<T>): Promise<T> {
+    return this.#requests.run(() => this.#request(work));
   }
 
   /** Runs a passive declaration and returns its result, or `undefined` if the queue or exchange does not exist. */

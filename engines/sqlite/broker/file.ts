@@ -6,7 +6,7 @@
  */
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import { sleep, type Timer } from "../../../runtime/base/system/clock.ts";
+import type { Timer } from "../../../runtime/base/system/clock.ts";
 import { type SqlDatabase, sqlFailure } from "../../../runtime/base/system/database.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
@@ -21,13 +21,11 @@ import { Repairs } from "./repairs.ts";
 import { prepareTables, type StatementCache, statementsOf } from "./schema.ts";
 import { shrinkDatabaseFile } from "./space.ts";
 import { EventStore } from "./store.ts";
-import { fileError, replacedError, SqliteWriter } from "../client/writer.ts";
+import { fileError, replacedError, retryWhileLocked, SqliteWriter } from "../client/writer.ts";
 import { folderToCreate } from "../../../runtime/base/system/file_path.ts";
 
 /** How often a subscriber polls the file if no change is reported, in ms. */
 const POLL_INTERVAL = 1_000;
-/** Maximum wait for another process that sets up the file, in ms. */
-const OPEN_TIMEOUT = 5_000;
 /**
  * Maximum time between two retention sweeps, which delete expired data, in ms. The first sweep starts within a tenth of
  * this time.
@@ -240,22 +238,16 @@ export class EventsFile implements AsyncDisposable {
   async #open(): Promise<OpenFile> {
     const { system, log } = this.#options;
     const { path } = this;
-    const { clock, random, platform } = system;
+    const { random, platform } = system;
     await platform.files!.makeDirectory(folderToCreate(path), { mode: 0o700 });
     const database = await platform.openDatabase!(path);
     const sql = statementsOf(database);
     const repairs = new Repairs({ database, sql, path, log });
     try {
-      for (const deadline = clock.now() + OPEN_TIMEOUT;;) {
-        try {
-          prepareTables(database, path);
-          repairs.run();
-          break;
-        } catch (error) {
-          if (sqlFailure(error) !== "locked" || clock.now() >= deadline) throw error;
-          await sleep(clock, 1 + 10 * random.next());
-        }
-      }
+      await retryWhileLocked(system, () => {
+        prepareTables(database, path);
+        repairs.run();
+      });
       const store = new EventStore(sql);
       const writer = new SqliteWriter({
         database,

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { sleep } from "../../../runtime/base/system/clock.ts";
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import { type SqlDatabase, type SqlFailure, sqlFailure } from "../../../runtime/base/system/database.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
@@ -260,4 +261,19 @@ export function fileError(
   const advice = /^(?:EACCES|EPERM|EROFS)$/.test(Object(error).code) ? CANNOT_CREATE_ADVICE : generalAdvice;
   const text = `The ${name} "${path}": ${advice.replace("FLAG", flag)} (${messageOf(error)})`;
   return new MuonError(status, text, { id, cause: error, notProcessed });
+}
+
+/** Runs the work that prepares a newly opened file. Repeats it while another process has locked the file. */
+export async function retryWhileLocked<T>(
+  { clock, random }: Pick<System, "clock" | "random">,
+  work: () => T,
+): Promise<T> {
+  for (const deadline = clock.now() + LOCK_TIMEOUT;;) {
+    try {
+      return work();
+    } catch (error) {
+      if (sqlFailure(error) !== "locked" || clock.now() >= deadline) throw error;
+      await sleep(clock, 1 + 10 * random.next());
+    }
+  }
 }

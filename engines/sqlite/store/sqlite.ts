@@ -5,17 +5,12 @@
  */
 
 import { FairLoop } from "../../../runtime/base/util/fair_loop.ts";
-import { fileError, type FileKind, replacedError, SqliteWriter } from "../client/writer.ts";
+import { fileError, type FileKind, replacedError, retryWhileLocked, SqliteWriter } from "../client/writer.ts";
 import type { DataLossOptions } from "../../shared/data_loss.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
-import {
-  missingTables,
-  type SqlDatabase,
-  sqlFailure,
-  writeAtomically,
-} from "../../../runtime/base/system/database.ts";
+import { missingTables, type SqlDatabase, writeAtomically } from "../../../runtime/base/system/database.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { SqlUniqueFields } from "../../../os/store/sql.ts";
@@ -40,6 +35,7 @@ import {
   type RecentWrites,
   type RecentWritesQuery,
   SharedWatches,
+  SingleFlight,
   WatchRunner,
   type WithOrigin,
   writePositionOf,
@@ -50,8 +46,6 @@ import { readPage } from "./pages.ts";
 import { TimeBudget } from "./time_budget.ts";
 import { folderToCreate } from "../../../runtime/base/system/file_path.ts";
 
-/** How long to wait for another process that creates the tables, in ms. */
-const OPEN_TIMEOUT = 5_000;
 /** How often a watch polls the file if it gets no notification of a change, in ms. */
 const WATCH_POLL_INTERVAL = 1_000;
 /** The delay before other processes are notified of changes, in ms. */
@@ -119,7 +113,7 @@ export class SqliteKv implements Db, WithOrigin {
   readonly #budget: TimeBudget;
   readonly #watchRunner: WatchRunner;
   readonly #sharedWatches: SharedWatches;
-  readonly #indexBuildsById = new Map<string, Promise<void>>();
+  readonly #indexCreations = new SingleFlight<void>();
   #pendingOpen: Promise<OpenFile> | undefined;
   #openedFile: OpenFile | undefined;
   /** The subscription to changes by other processes. It exists once there is a watch. */
@@ -284,11 +278,7 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   index(table: string, field: string): Promise<void> {
-    const id = `${table}/${field}`;
-    const indexBuild = this.#indexBuildsById.get(id) ??
-      this.#buildIndexInSlices(table, field).finally(() => this.#indexBuildsById.delete(id));
-    this.#indexBuildsById.set(id, indexBuild);
-    return indexBuild;
+    return this.#indexCreations.run(`${table}/${field}`, () => this.#buildIndexInSlices(table, field));
   }
 
   async #buildIndexInSlices(table: string, field: string): Promise<void> {
@@ -377,42 +367,37 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   async #openFile(): Promise<OpenFile> {
-    const { clock, random, platform } = this.#system;
+    const { platform } = this.#system;
     const path = this.#path;
     await platform.files!.makeDirectory(folderToCreate(path), { mode: 0o700 });
     const database = await platform.openDatabase!(path);
     try {
-      for (const deadline = clock.now() + OPEN_TIMEOUT;;) {
-        try {
-          prepareTables(database, path);
-          const table = new SqliteKvTable(database);
-          if (database.checkpoint !== undefined) {
-            database.exec(`PRAGMA wal_autocheckpoint=${WAL_PAGES.blocking}`);
-          }
-          const writer = new SqliteWriter({
-            database,
-            path,
-            kind: STORE_FILE_KIND,
-            system: this.#system,
-            began: () => {
-              if (!this.#watchRunner.closed && this.#currentFile()?.database !== database) {
-                throw replacedError(path, STORE_FILE_KIND);
-              }
-            },
-            committed: () => {
-              this.#sharedWatches.wake();
-              this.#scheduleNotification(database);
-              if ((this.#walPageCount += WAL_PAGES.transaction) < WAL_PAGES.background) return;
-              this.#walPageCount = 0;
-              this.#checkpoint = database.checkpoint?.();
-            },
-          });
-          return this.#openedFile = { database, table, writer, search: new SqliteSearch(database) };
-        } catch (error) {
-          if (sqlFailure(error) !== "locked" || clock.now() >= deadline) throw error;
-          await sleep(clock, 1 + 10 * random.next());
+      return await retryWhileLocked(this.#system, () => {
+        prepareTables(database, path);
+        const table = new SqliteKvTable(database);
+        if (database.checkpoint !== undefined) {
+          database.exec(`PRAGMA wal_autocheckpoint=${WAL_PAGES.blocking}`);
         }
-      }
+        const writer = new SqliteWriter({
+          database,
+          path,
+          kind: STORE_FILE_KIND,
+          system: this.#system,
+          began: () => {
+            if (!this.#watchRunner.closed && this.#currentFile()?.database !== database) {
+              throw replacedError(path, STORE_FILE_KIND);
+            }
+          },
+          committed: () => {
+            this.#sharedWatches.wake();
+            this.#scheduleNotification(database);
+            if ((this.#walPageCount += WAL_PAGES.transaction) < WAL_PAGES.background) return;
+            this.#walPageCount = 0;
+            this.#checkpoint = database.checkpoint?.();
+          },
+        });
+        return this.#openedFile = { database, table, writer, search: new SqliteSearch(database) };
+      });
     } catch (error) {
       database.close();
       throw error;

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import type { ServiceRecord } from "../../../runtime/base/model/record/record.ts";
 import {
@@ -61,7 +62,7 @@ export class EphemeralNodeWriter implements RecordWriter {
   readonly #maintainedSessions = new Set<ZooKeeperSession>();
   readonly #registeredNodes = new Map<string, RegisteredNode>();
   readonly #closeController = new AbortController();
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #writes = new Semaphore(1);
   #hasWarnedOfSharedId = false;
 
   constructor(options: EphemeralNodeWriterOptions) {
@@ -80,7 +81,7 @@ export class EphemeralNodeWriter implements RecordWriter {
         );
       }
       const connection = await session.connection();
-      await this.#runExclusively(async () => {
+      await this.#writes.run(async () => {
         await this.#writeNode(connection, registeredNode);
         this.#registeredNodes.set(keyOf(nodeRecord), registeredNode);
       });
@@ -115,7 +116,7 @@ export class EphemeralNodeWriter implements RecordWriter {
 
   async remove(record: ServiceRecord): Promise<void> {
     for (const nodeRecord of byNode(record)) {
-      await this.#runExclusively(async () => {
+      await this.#writes.run(async () => {
         const registeredNode = this.#registeredNodes.get(keyOf(nodeRecord));
         this.#registeredNodes.delete(keyOf(nodeRecord));
         const connection = await (registeredNode?.session.connection() ?? this.#options.connection());
@@ -138,12 +139,6 @@ export class EphemeralNodeWriter implements RecordWriter {
     await Promise.all([...this.#sessionsByTtl.values()].map((session) => session.close()));
   }
 
-  #runExclusively(work: () => Promise<void>): Promise<void> {
-    const pendingResult = this.#queue.then(work);
-    this.#queue = pendingResult.catch(() => {});
-    return pendingResult;
-  }
-
   /**
    * Reconnects a session after each loss of its connection, and writes its nodes again. Waiting for the next renewal
    * would be too late, because the session may expire before that.
@@ -156,7 +151,7 @@ export class EphemeralNodeWriter implements RecordWriter {
       try {
         await sleep(this.#options.ensemble.clock, RECONNECT_DELAY, { signal, background: true });
         const connection = await session.connection();
-        await this.#runExclusively(async () => {
+        await this.#writes.run(async () => {
           for (const registeredNode of this.#registeredNodes.values()) {
             if (registeredNode.session === session) await this.#writeNode(connection, registeredNode);
           }

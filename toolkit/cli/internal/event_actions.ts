@@ -4,9 +4,8 @@
  * @module
  */
 
-import { NO_BROKER } from "../../../runtime/base/model/event.ts";
+import { type LetterQuery, NO_BROKER } from "../../../runtime/base/model/event.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import type { LetterQuery } from "../../../runtime/base/model/event.ts";
 import { brokerNameOf, reassignEvents } from "../../inspect/backlog.ts";
 import type { UnreadBroker } from "../../inspect/brokers.ts";
 import type { CommandLine } from "../../process/command_line.ts";

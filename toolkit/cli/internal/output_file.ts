@@ -6,8 +6,7 @@
 
 import { writeFile } from "node:fs/promises";
 import { describeFileError } from "../../../runtime/base/system/file_error.ts";
-import type { Io } from "../command.ts";
-import { wrongUse } from "../command.ts";
+import { type Io, wrongUse } from "../command.ts";
 
 /** The flag `--out`, for commands that generate a file. */
 export const OUT_FLAG = { out: { type: "string", help: "File to write instead of stdout" } } as const;

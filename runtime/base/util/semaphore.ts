@@ -1,5 +1,5 @@
 /**
- * Limits how many events the sidecar posts at once.
+ * Limits how many operations run at once.
  *
  * @module
  */
@@ -24,5 +24,11 @@ export class Semaphore {
         else nextWaiter();
       },
     };
+  }
+
+  /** Runs `work` in a slot. With a single slot, each operation begins after the earlier ones have ended or failed. */
+  async run<T>(work: () => Promise<T>): Promise<T> {
+    using _slot = await this.take();
+    return await work();
   }
 }
