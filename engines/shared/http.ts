@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Semaphore } from "../../runtime/base/util/semaphore.ts";
 import type { ErrorReason } from "../../runtime/base/model/error_reason.ts";
 import { withReason } from "../../runtime/base/model/errors.ts";
 import type { Clock, Timer } from "../../runtime/base/system/clock.ts";
@@ -118,9 +119,7 @@ export class HttpCluster {
   readonly servers: string;
   readonly #options: HttpClusterOptions;
   readonly #origins: readonly string[];
-  /** Requests that wait for a free concurrency slot, oldest first. */
-  readonly #waitingRequests = new Set<() => void>();
-  #runningCount = 0;
+  readonly #requestSlots: Semaphore;
   #currentMember = 0;
   /** When the current member responded last. */
   #lastResponseAt = -Infinity;
@@ -128,6 +127,7 @@ export class HttpCluster {
 
   constructor(options: HttpClusterOptions) {
     this.#options = options;
+    this.#requestSlots = new Semaphore(options.concurrency ?? DEFAULT_CONCURRENCY);
     const { servers, base = "" } = options;
     this.#origins = servers.map(({ host, port, secure }) =>
       `${secure ? "https" : "http"}://${hostAndPort({ host, port })}${base}`
@@ -139,15 +139,11 @@ export class HttpCluster {
   }
 
   /** Sends an idempotent request, which may be executed any number of times. */
-  read(request: HttpRequest): Promise<HttpResponse> {
-    return this.#withConcurrencySlot(
+  async read(request: HttpRequest): Promise<HttpResponse> {
+    using _slot = await this.#requestSlots.take(request.signal);
+    return await this.#tryMembers(
+      (memberIndex, signal, arriving) => this.#exchange(memberIndex, { ...request, signal }, { arriving }),
       request.signal,
-      () =>
-        this.#tryMembers(
-          (memberIndex, signal, arriving) =>
-            this.#exchange(memberIndex, { ...request, signal }, { arriving }),
-          request.signal,
-        ),
     );
   }
 
@@ -155,28 +151,27 @@ export class HttpCluster {
    * Sends a request with a body that must not be executed twice. If the request may have been executed but is not
    * confirmed, its failure is `unknown`.
    */
-  write(request: HttpRequest): Promise<HttpResponse> {
-    return this.#withConcurrencySlot(request.signal, async () => {
-      for (let membersLeft = this.#origins.length;; membersLeft--) {
-        await this.#selectRunningMember(request.signal);
-        const memberIndex = this.#currentMember;
-        const slowTimer = this.#options.clock.after(
-          SLOW_MEMBER_DELAY,
-          () => this.#switchAwayFrom(memberIndex),
-        );
-        try {
-          const response = await this.#exchange(memberIndex, request, { once: true });
-          if (memberIndex === this.#currentMember) this.#lastResponseAt = this.#options.clock.now();
-          return response;
-        } catch (error) {
-          if (isSameOnAllMembers(error)) throw error;
-          this.#switchAwayFrom(memberIndex);
-          if (failureOf(error) !== "unreachable" || membersLeft === 1) throw error;
-        } finally {
-          slowTimer.cancel();
-        }
+  async write(request: HttpRequest): Promise<HttpResponse> {
+    using _slot = await this.#requestSlots.take(request.signal);
+    for (let membersLeft = this.#origins.length;; membersLeft--) {
+      await this.#selectRunningMember(request.signal);
+      const memberIndex = this.#currentMember;
+      const slowTimer = this.#options.clock.after(
+        SLOW_MEMBER_DELAY,
+        () => this.#switchAwayFrom(memberIndex),
+      );
+      try {
+        const response = await this.#exchange(memberIndex, request, { once: true });
+        if (memberIndex === this.#currentMember) this.#lastResponseAt = this.#options.clock.now();
+        return response;
+      } catch (error) {
+        if (isSameOnAllMembers(error)) throw error;
+        this.#switchAwayFrom(memberIndex);
+        if (failureOf(error) !== "unreachable" || membersLeft === 1) throw error;
+      } finally {
+        slowTimer.cancel();
       }
-    });
+    }
   }
 
   /** Sends a long-polling read, whose response the server may delay for up to `wait` ms. */
@@ -231,28 +226,6 @@ export class HttpCluster {
   /** Returns an error that names the cluster. */
   error(failure: EngineFailure, reason: string, cause?: unknown): EngineError {
     return new EngineError(failure, reason, { engine: this.#options.engine, servers: this.servers, cause });
-  }
-
-  async #withConcurrencySlot<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
-    signal?.throwIfAborted();
-    if (this.#runningCount < (this.#options.concurrency ?? DEFAULT_CONCURRENCY)) this.#runningCount++;
-    else {
-      const { promise, resolve } = Promise.withResolvers<void>();
-      this.#waitingRequests.add(resolve);
-      await untilAborted(promise, signal).catch((error) => {
-        if (this.#waitingRequests.delete(resolve)) throw error;
-      });
-    }
-    try {
-      return await work();
-    } finally {
-      const [resumeNextRequest] = this.#waitingRequests;
-      if (resumeNextRequest === undefined) this.#runningCount--;
-      else {
-        this.#waitingRequests.delete(resumeNextRequest);
-        resumeNextRequest();
-      }
-    }
   }
 
   /**

@@ -19,4 +19,9 @@ export {
   searchSql,
   type SqlSearchDialect,
 } from "./internal/sql_search.ts";
-export { SqlUniqueFields, type UniqueConstraint, type UniqueConstraints } from "./internal/sql_unique.ts";
+export {
+  SqlStore,
+  SqlUniqueFields,
+  type UniqueConstraint,
+  type UniqueConstraints,
+} from "./internal/sql_unique.ts";

@@ -23,7 +23,7 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
-import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
+import type { Db, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import {
   type KvAbilities,
   type KvChange,
@@ -35,7 +35,7 @@ import {
   markExpiring,
 } from "../../../os/store/kv.ts";
 import { listFieldOf } from "../../../os/store/names.ts";
-import { SqlUniqueFields } from "../../../os/store/sql.ts";
+import { SqlStore, SqlUniqueFields } from "../../../os/store/sql.ts";
 import { Alterations } from "./alterations.ts";
 import { MysqlConstraints } from "./constraints.ts";
 import { type ExpiringEntry, readEntries, readPage, type SelectRows } from "./pages.ts";
@@ -79,10 +79,8 @@ export interface MysqlKvOptions extends DataLossOptions {
 }
 
 /** A store in MySQL or MariaDB. */
-export class MysqlKv implements Db, WithOrigin {
+export class MysqlKv extends SqlStore implements Db, WithOrigin {
   readonly name = "mysql";
-  readonly queryOptions = ["has", "offset"] as const;
-  readonly hasCompoundIndexes = true;
   readonly #options: MysqlKvOptions;
   readonly #pool: MysqlPool;
   readonly #closeController = new AbortController();
@@ -90,7 +88,7 @@ export class MysqlKv implements Db, WithOrigin {
   readonly #writer: MysqlWriter;
   readonly #search: MysqlSearch;
   readonly #constraints: MysqlConstraints;
-  readonly #uniqueFields: SqlUniqueFields;
+  protected readonly uniqueFields: SqlUniqueFields;
   readonly #watchRunner: WatchRunner;
   readonly #mysqlWatches: MysqlWatches;
   readonly #indexCreations = new SingleFlight<void>();
@@ -119,6 +117,7 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   constructor(options: MysqlKvOptions) {
+    super();
     const { mysql, table, clock, address } = options;
     const maxConnections = address.max;
     this.#options = options;
@@ -140,7 +139,7 @@ export class MysqlKv implements Db, WithOrigin {
     this.#writer = new MysqlWriter(table, writer, { clock, warn });
     this.#search = new MysqlSearch(table, reader, alterations);
     this.#constraints = new MysqlConstraints(table, { reader, search: this.#search, alterations });
-    this.#uniqueFields = new SqlUniqueFields(this.#constraints, {
+    this.uniqueFields = new SqlUniqueFields(this.#constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#writer.commit(steps, options),
@@ -177,7 +176,7 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    const revision = await this.#uniqueFields.commit(steps, options);
+    const revision = await this.uniqueFields.commit(steps, options);
     this.#mysqlWatches.wake();
     return revision;
   }
@@ -244,18 +243,6 @@ export class MysqlKv implements Db, WithOrigin {
       options,
     );
     return countRow!.count;
-  }
-
-  addUnique(unique: DbField): Promise<void> {
-    return this.#uniqueFields.add(unique);
-  }
-
-  listUnique(): Promise<DbField[]> {
-    return this.#uniqueFields.list();
-  }
-
-  dropUnique(unique: DbField): Promise<boolean> {
-    return this.#uniqueFields.drop(unique);
   }
 
   index(table: string, field: string): Promise<void> {

@@ -43,7 +43,7 @@ import {
   readInPages,
 } from "../../../os/store/search.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { SqlUniqueFields } from "../../../os/store/sql.ts";
+import { SqlStore, SqlUniqueFields } from "../../../os/store/sql.ts";
 import {
   type KvChange,
   type KvDumped,
@@ -117,7 +117,7 @@ export interface PostgresKvOptions extends DataLossOptions {
 }
 
 /** A store in PostgreSQL. */
-export class PostgresKv implements Db, WithOrigin {
+export class PostgresKv extends SqlStore implements Db, WithOrigin {
   readonly name = "postgres";
   readonly can = {
     steps: 1_000,
@@ -128,8 +128,6 @@ export class PostgresKv implements Db, WithOrigin {
     keepTtl: true,
     ranges: true,
   };
-  readonly queryOptions = ["has", "offset"] as const;
-  readonly hasCompoundIndexes = true;
   readonly #options: PostgresKvOptions;
   readonly #clients = new PostgresClientGroup<StoreTables>();
   readonly #reader: PostgresStoreClient;
@@ -139,7 +137,7 @@ export class PostgresKv implements Db, WithOrigin {
   readonly #writer: PostgresWriter;
   /** The client that builds indexes, which may take minutes. Its connection closes soon after a build. */
   readonly #indexBuilder: PostgresStoreClient;
-  readonly #uniqueFields: SqlUniqueFields;
+  protected readonly uniqueFields: SqlUniqueFields;
   readonly #watchRunner: WatchRunner;
   readonly #postgresWatches: PostgresWatches;
   readonly #indexCreations = new SingleFlight<void>();
@@ -155,6 +153,7 @@ export class PostgresKv implements Db, WithOrigin {
   #origin: number | undefined;
 
   constructor(options: PostgresKvOptions) {
+    super();
     const { clock } = options.system;
     this.#options = options;
     this.#dataLoss = new DataLossCheck(options);
@@ -187,7 +186,7 @@ export class PostgresKv implements Db, WithOrigin {
       client: this.#indexBuilder,
       system: options.system,
     });
-    this.#uniqueFields = new SqlUniqueFields(constraints, {
+    this.uniqueFields = new SqlUniqueFields(constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#writer.commit(steps, options),
@@ -209,7 +208,7 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   commit(steps: readonly KvStep[], options?: CommitOptions): Promise<number | undefined> {
-    return this.#uniqueFields.commit(steps, options).catch((error) => {
+    return this.uniqueFields.commit(steps, options).catch((error) => {
       throw explainLongKey(error, steps);
     });
   }
@@ -331,17 +330,9 @@ export class PostgresKv implements Db, WithOrigin {
     );
   }
 
-  addUnique(unique: DbField): Promise<void> {
+  override addUnique(unique: DbField): Promise<void> {
     this.#writer.uniqueTables.add(unique.table);
-    return this.#uniqueFields.add(unique);
-  }
-
-  listUnique(): Promise<DbField[]> {
-    return this.#uniqueFields.list();
-  }
-
-  dropUnique(unique: DbField): Promise<boolean> {
-    return this.#uniqueFields.drop(unique);
+    return super.addUnique(unique);
   }
 
   index(table: string, field: string): Promise<void> {

@@ -12,8 +12,8 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { missingTables, type SqlDatabase, writeAtomically } from "../../../runtime/base/system/database.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
-import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { SqlUniqueFields } from "../../../os/store/sql.ts";
+import type { Db, DbFilter, DbQuery } from "../../../os/store/db.ts";
+import { SqlStore, SqlUniqueFields } from "../../../os/store/sql.ts";
 import { buildIndex, findIndex } from "./indexes.ts";
 import { SqliteSearch } from "./search.ts";
 import {
@@ -92,7 +92,7 @@ class AbortState {
 }
 
 /** A store in an SQLite file. */
-export class SqliteKv implements Db, WithOrigin {
+export class SqliteKv extends SqlStore implements Db, WithOrigin {
   readonly name = "sqlite";
   readonly can = {
     steps: 10_000,
@@ -103,9 +103,7 @@ export class SqliteKv implements Db, WithOrigin {
     keepTtl: true,
     ranges: true,
   };
-  readonly queryOptions = ["has", "offset"] as const;
-  readonly hasCompoundIndexes = true;
-  readonly #uniqueFields: SqlUniqueFields;
+  protected readonly uniqueFields: SqlUniqueFields;
   readonly #path: string;
   readonly #waitsForDisk: boolean;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
@@ -134,6 +132,7 @@ export class SqliteKv implements Db, WithOrigin {
     system: Pick<System, "clock" | "random" | "platform">,
     { acceptDataLoss = false }: DataLossOptions = {},
   ) {
+    super();
     this.#waitsForDisk = !acceptDataLoss;
     this.#path = path;
     this.#system = system;
@@ -153,7 +152,7 @@ export class SqliteKv implements Db, WithOrigin {
       index: (table, field) => this.index(table, field),
       now: () => system.clock.wall(),
     });
-    this.#uniqueFields = new SqlUniqueFields(constraints, {
+    this.uniqueFields = new SqlUniqueFields(constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#commit(steps, options),
@@ -167,7 +166,7 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    return this.#uniqueFields.commit(steps, options);
+    return this.uniqueFields.commit(steps, options);
   }
 
   async #commit(steps: readonly KvStep[], options: KvOptions = {}): Promise<number | undefined> {
@@ -263,18 +262,6 @@ export class SqliteKv implements Db, WithOrigin {
     // all.
     using snapshot = await this.#openSnapshot();
     return await this.#inSlices(new SqliteSearch(snapshot.database).count(filter, now), options);
-  }
-
-  addUnique(unique: DbField): Promise<void> {
-    return this.#uniqueFields.add(unique);
-  }
-
-  listUnique(): Promise<DbField[]> {
-    return this.#uniqueFields.list();
-  }
-
-  dropUnique(unique: DbField): Promise<boolean> {
-    return this.#uniqueFields.drop(unique);
   }
 
   index(table: string, field: string): Promise<void> {

@@ -50,6 +50,25 @@ export interface UniqueConstraints {
 /** The operations of the underlying store. Its `commit` rejects with the database's own error. */
 type RowStore = Pick<Db, "get" | "find" | "commit">;
 
+/** The members that the stores on SQL databases have in common. */
+export abstract class SqlStore {
+  readonly queryOptions = ["has", "offset"] as const;
+  readonly hasCompoundIndexes = true;
+  protected abstract readonly uniqueFields: SqlUniqueFields;
+
+  addUnique(unique: DbField): Promise<void> {
+    return this.uniqueFields.add(unique);
+  }
+
+  listUnique(): Promise<DbField[]> {
+    return this.uniqueFields.list();
+  }
+
+  dropUnique(unique: DbField): Promise<boolean> {
+    return this.uniqueFields.drop(unique);
+  }
+}
+
 /** Implements the unique fields of a {@link Db}. */
 export class SqlUniqueFields {
   readonly #constraints: UniqueConstraints;
