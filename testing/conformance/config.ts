@@ -4,9 +4,10 @@
  * @module
  */
 
+import { createTestDefiner } from "./store_user.ts";
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { describe, test } from "node:test";
+import { describe } from "node:test";
 import { type Config, config } from "../../os/config/config.ts";
 import type { ConfigStore } from "../../os/config/store.ts";
 import type { Caller } from "../../runtime/base/model/context.ts";
@@ -57,14 +58,9 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
     title: string,
     body: (store: ConfigStore, name: string, settings: Config<unknown>) => Promise<void>,
   ) =>
-    test(title, async () => {
-      await using harness = await create();
+    createTestDefiner(create)(title, ({ store, reader }) => {
       const name = randomUUID();
-      // Keep the process alive with a timer, because a watch alone does not.
-      const keepAliveTimer = setInterval(() => {}, 1_000);
-      await body(harness.store, name, harness.reader.use(config(name, SCHEMA))).finally(() =>
-        clearInterval(keepAliveTimer)
-      );
+      return body(store, name, reader.use(config(name, SCHEMA)));
     });
 
   describe(`settings in ${title}`, { skip }, () => {

@@ -467,10 +467,8 @@ function withTextValue(entry: KvEntry | undefined) {
   return entry === undefined ? undefined : { ...entry, value: text(entry.value) };
 }
 
-async function keysOf(entries: AsyncIterable<KvEntry>): Promise<string[]> {
-  const keys: string[] = [];
-  for await (const { key } of entries) keys.push(key);
-  return keys;
+function keysOf(entries: AsyncIterable<KvEntry>): Promise<string[]> {
+  return Array.fromAsync(entries, ({ key }) => key);
 }
 
 function describeChange(change: KvChange | undefined): string {

@@ -151,6 +151,22 @@ export function wrongUse(message: string, advice: string): CommandError {
   return new CommandError(message, { next: advice, exitCode: 2 });
 }
 
+/**
+ * Checks that a command which takes no name has got none.
+ *
+ * @param adviceFor Returns what to write instead of that name.
+ * @throws {CommandError} If there is an argument.
+ */
+export function refuseArguments(
+  commandName: string,
+  [name]: readonly string[],
+  adviceFor: (name: string) => string,
+): void {
+  if (name !== undefined) {
+    throw wrongUse(`${commandName} takes no name, and ${name} was given`, adviceFor(name));
+  }
+}
+
 /** Returns a promise that rejects at Ctrl-C. A command that runs a server waits for this promise. */
 export function untilInterrupted({ signal }: Pick<Io, "signal">): Promise<never> {
   return new Promise((_, reject) => {

@@ -5,16 +5,20 @@
  */
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import type { CommandLine } from "../process/command_line.ts";
 import {
   isWebServer,
   lacksEndpoint,
   pinToNodeOptions,
   queryEachNode,
+  type RegisteredNode,
   registeredNodesOf,
 } from "../../os/shared/registered_nodes.ts";
-import type { Node, ServiceRecord } from "../../plugin.ts";
-import { type DescribedRecord, describeRecord } from "../inspect/describe_record.ts";
+import type { ServiceRecord } from "../../plugin.ts";
+import {
+  type CommandLineWithTimeout,
+  type DescribedRecord,
+  describeRecord,
+} from "../inspect/describe_record.ts";
 import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 
 export { type DescribedRecord, describeRecord, pinToNodeOptions };
@@ -23,11 +27,7 @@ export { type DescribedRecord, describeRecord, pinToNodeOptions };
 const NODE_TIMEOUT = 2_000;
 
 /** The result of calling one node: its response, or an error. */
-export interface NodeResponse<T> {
-  /** The service record that lists the node. */
-  readonly record: ServiceRecord;
-  /** The node that was called. */
-  readonly node: Node;
+export interface NodeResponse<T> extends RegisteredNode {
   /** The node's response, if the call succeeded. */
   readonly value?: T;
   /** The error, if the call failed. */
@@ -38,7 +38,7 @@ export interface NodeResponse<T> {
 
 /** Calls an endpoint on every node directly, and returns the response or error of each node. */
 export async function callEachNode<T>(
-  commandLine: CommandLine<{ readonly timeout: { readonly type: "duration"; readonly help: string } }>,
+  commandLine: CommandLineWithTimeout,
   records: readonly ServiceRecord[],
   { endpoint, signal, warm: warmsUpConnection = false, patience: defaultTimeout = NODE_TIMEOUT }: {
     readonly endpoint: string;
@@ -97,4 +97,9 @@ export function withAllMethods(
   return Promise.all(
     records.map((record) => isUnlisted(record) ? describeRecord(commandLine, record, signal) : record),
   );
+}
+
+/** Returns a node's record without its other nodes, so that a query of that record reaches only this node. */
+export function recordWithOnlyNode({ record, node }: RegisteredNode): ServiceRecord {
+  return { ...record, nodes: [node] };
 }

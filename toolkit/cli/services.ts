@@ -48,6 +48,11 @@ export async function allServices(registry: Registry, signal?: AbortSignal): Pro
   });
 }
 
+/** Returns the records of {@link allServices}, sorted by name and version. */
+export async function allServiceRecords(registry: Registry, signal?: AbortSignal): Promise<ServiceRecord[]> {
+  return (await allServices(registry, signal)).flatMap(({ records }) => records);
+}
+
 /**
  * Returns the records of a service, sorted by version.
  *
@@ -120,7 +125,7 @@ export async function selectedServiceRecordsOf(
   }
   const registry = await commandLine.registry();
   if (serviceName === undefined) {
-    return (await allServices(registry, signal)).flatMap(({ records }) => records).filter(hasProtocol);
+    return (await allServiceRecords(registry, signal)).filter(hasProtocol);
   }
   const records = await findService(registry, serviceName, signal);
   if (!records.some(isDatabase)) return records;
@@ -238,6 +243,31 @@ export function methodNameOfEndpoint(endpoint: string): string {
   );
 }
 
+/**
+ * Keys of node metadata that are not shown as labels, because other columns show them, or because they mean nothing to
+ * people.
+ */
+const HIDDEN_METADATA_KEYS = new Set([
+  "muon",
+  "protocol",
+  "server",
+  "transport",
+  "broker",
+  "registry",
+  "secure",
+  "muon_event_schemas",
+  "muon_local_store",
+  "muon_realm",
+  "sidecar",
+]);
+
+/** Returns a node's labels: its metadata, without what muon and Go Micro write, and without what its record says too. */
+export function labelsOf(record: ServiceRecord, node: Node): [key: string, value: string][] {
+  return Object.entries(node.metadata).filter(([key, value]) =>
+    !HIDDEN_METADATA_KEYS.has(key) && record.metadata[key] !== value
+  );
+}
+
 /** The minimum length of a node's short id. Short ids get longer if that is needed to tell the nodes apart. */
 const MIN_SHORT_ID_LENGTH = 8;
 
@@ -300,6 +330,7 @@ function idWithoutService(serviceName: string, { id }: Node): string {
   return id.startsWith(`${serviceName}-`) ? id.slice(serviceName.length + 1) : id;
 }
 
-function compareNaturally(a: string, b: string): number {
+/** Compares names or versions, so that `1.10` comes after `1.9`. */
+export function compareNaturally(a: string, b: string): number {
   return a.localeCompare(b, "en", { numeric: true });
 }

@@ -4,6 +4,12 @@
  * @module
  */
 
+import {
+  directCallOptions,
+  processOf,
+  type RegisteredNode,
+  registeredNodesOf,
+} from "../../os/shared/registered_nodes.ts";
 import { BROKER_SERVICE } from "../../runtime/base/model/record/record.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import type { CommandLine } from "../process/command_line.ts";
@@ -14,7 +20,7 @@ import type { LetterList } from "../../runtime/base/model/event.ts";
 import { hasProtocol, isDatabase } from "../../runtime/base/model/record/foreign_nodes.ts";
 import { type Backlog, readBacklog } from "../inspect/backlog.ts";
 import { registryFailureFinding } from "../cli/check_records.ts";
-import { isAlive, type NodeResponse } from "../cli/nodes.ts";
+import { isAlive, type NodeResponse, recordWithOnlyNode } from "../cli/nodes.ts";
 import { allBrokersOf } from "../../runtime/broker/routes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
 import type { CommandLineWithTimeout } from "../inspect/describe_record.ts";
@@ -28,7 +34,7 @@ import { HISTORY_POINTS, PointAggregator } from "./internal/rates.ts";
 import { readSpans, RecordingStreams } from "./internal/recordings.ts";
 import { RequestStore } from "./requests.ts";
 import { type EndpointCounts, type NodeStatistics, readStats } from "./stats.ts";
-import { directCallOptions, processOf, type RegisteredNode, sampleNodes } from "./internal/targets.ts";
+import { sampleNodes } from "./internal/targets.ts";
 import { TraceStore } from "./internal/traces.ts";
 import { sumCounts, TrafficAggregator } from "./internal/traffic.ts";
 import { nodeViewsOf, serviceViewsOf, shortIdsByNodeOf } from "./internal/views.ts";
@@ -260,9 +266,7 @@ export class MeshMonitor implements AsyncDisposable {
     const records = (await Promise.all([...serviceNames].sort().map((name) => registry.getService(name))))
       .flat()
       .filter((record) => !isDatabase(record));
-    const registeredNodes = records.flatMap((record) =>
-      record.nodes.map((node): RegisteredNode => ({ record, node }))
-    );
+    const registeredNodes = registeredNodesOf(records);
     const polledNodes = sampleNodes(registeredNodes);
     if (!this.#isWatched) {
       const targets = polledNodes.filter(({ record }) => hasProtocol(record));
@@ -301,7 +305,7 @@ export class MeshMonitor implements AsyncDisposable {
       records: muonResponses.filter((response) =>
         isAlive(response) && !this.#nodesDenyingBacklog.has(response.node.id)
       )
-        .map(({ record, node }) => ({ ...record, nodes: [node] })),
+        .map(recordWithOnlyNode),
       answers: muonResponses,
       shortIdByNode: ids,
       signal,
@@ -352,7 +356,7 @@ export class MeshMonitor implements AsyncDisposable {
       ) {
         return;
       }
-      const records = polledNodes.map(({ record, node }) => ({ ...record, nodes: [node] }));
+      const records = polledNodes.map(recordWithOnlyNode);
       const pendingRead = readDeadLetters(this.#line, { records, signal, timeout: NODE_TIMEOUT, most: 1 });
       this.#latestReads.deadLetters = pendingRead;
       const list = await pendingRead;
@@ -368,12 +372,9 @@ export class MeshMonitor implements AsyncDisposable {
     const { clock } = this.#line.system;
     const startedAt = clock.now();
     this.#backlog = { ...this.#backlog, stale: Infinity };
-    const records = polledNodes.filter(({ node }) => !this.#nodesDenyingBacklog.has(node.id)).map((
-      { record, node },
-    ) => ({
-      ...record,
-      nodes: [node],
-    }));
+    const records = polledNodes.filter(({ node }) => !this.#nodesDenyingBacklog.has(node.id)).map(
+      recordWithOnlyNode,
+    );
     this.#latestReads.backlog = readBacklog(this.#line, { records, signal });
     const backlogView = await this.#latestReads.backlog.then(
       ({ unread, unreadBrokers: _, stranded: _stranded, ...backlogView }) => {

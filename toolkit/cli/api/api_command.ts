@@ -10,9 +10,16 @@ import { patternMatchesAnyRecord } from "../../../web/routing/exposure.ts";
 import type { Gateway } from "../../../web/gateway/gateway.ts";
 import type { Routes } from "../../../web/routing/routes.ts";
 import type { CommandLine } from "../../process/command_line.ts";
-import { type Command, defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
+import {
+  type Command,
+  defineCommand,
+  type Io,
+  listOf,
+  refuseArguments,
+  untilInterrupted,
+} from "../command.ts";
 import { writeNote } from "../internal/errors.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "./flags.ts";
 import { serveApi, type ServeOptions } from "./serve.ts";
@@ -57,13 +64,7 @@ export function apiCommand({ web, withScope, onStarted }: ApiCommandOptions = {}
     serves: true,
     needs: "mesh",
     async run(io, commandLine) {
-      const [unexpectedArgument] = commandLine.words;
-      if (unexpectedArgument !== undefined) {
-        throw wrongUse(
-          `api takes no name, and ${unexpectedArgument} was given`,
-          shell`muon api --expose ${unexpectedArgument}`,
-        );
-      }
+      refuseArguments("api", commandLine.words, (name) => shell`muon api --expose ${name}`);
       const { flags } = commandLine;
       const { platform } = commandLine.system;
       const isRunByDevCommand = platform.env(API_HANDOVER_VARIABLE) !== undefined;
@@ -115,7 +116,7 @@ function printRoutes(
   },
 ): void {
   const routeLines = routeLinesOf(routes);
-  if (io.json) return io.out(`${jsonLine({ url, routes: routeLines, paths })}\n`);
+  if (io.json) return printJson(io, { url, routes: routeLines, paths });
   const { bold, dim } = styleOf(io);
   io.out(`muon api on ${bold(url)}\n`);
   if (routeLines.length === 0 && !isWaitingForServices) {

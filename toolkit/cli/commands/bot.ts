@@ -8,7 +8,7 @@ import type { ChatAdapter, ChatAdapterContext } from "../../bot/chat_adapter.ts"
 import { runShell } from "../../bot/shell.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { openOps, STATS_ADDRESS_FLAG } from "../../serving/ops.ts";
-import { defineCommand, listOf, wrongUse } from "../command.ts";
+import { defineCommand, listOf, refuseArguments, wrongUse } from "../command.ts";
 import { reportBug } from "../internal/errors.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
@@ -47,13 +47,8 @@ export default defineCommand({
   serves: true,
   needs: "mesh",
   async run(io, commandLine) {
-    const { flags, words: [unexpectedArgument], system: { clock } } = commandLine;
-    if (unexpectedArgument !== undefined) {
-      throw wrongUse(
-        `bot takes no name, and ${unexpectedArgument} was given`,
-        shell`muon bot --inputs ${unexpectedArgument}`,
-      );
-    }
+    const { flags, system: { clock } } = commandLine;
+    refuseArguments("bot", commandLine.words, (name) => shell`muon bot --inputs ${name}`);
     const inputNames = [...new Set(listOf(flags.inputs))];
     const createBot = (exposePatterns: string | undefined, allowsChanges: boolean, isOutsideCaller = false) =>
       new Bot(

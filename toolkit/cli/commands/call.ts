@@ -1,4 +1,5 @@
 /** `muon call`, which also has the aliases `query` and `stream`. */
+import { countText } from "../view/count.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { formatDecision } from "../../../runtime/selector/registry_selector.ts";
 import { redact } from "../../../runtime/base/log/redact.ts";
@@ -149,8 +150,8 @@ export default defineCommand({
       }
     } finally {
       if (explainsRouting && routingDecision !== undefined) {
-        const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${printedValueCount} ${
-          printedValueCount === 1 ? "answer" : "answers"
+        const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${
+          countText(printedValueCount, "answer")
         }`;
         io.err(
           io.json

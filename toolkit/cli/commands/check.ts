@@ -2,7 +2,7 @@
 import { defineCommand } from "../command.ts";
 import { writeNote } from "../internal/errors.ts";
 import { saveServices } from "../internal/saved_services.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { pairsWithRunning, pairsWithSaved, withoutRepeats } from "../check/version_pairs.ts";
 import { dataFindings, findingsIn, warningsOf, withCallers } from "../check/breaking_changes.ts";
@@ -35,7 +35,7 @@ export default defineCommand({
       ...versionPairs.flatMap((versionPair) => dataFindings(versionPair, acceptedNames)),
     ];
     if (io.json) {
-      io.out(`${jsonLine(findings)}\n`);
+      printJson(io, findings);
       for (const versionPair of versionPairs) {
         for (const warning of warningsOf(versionPair, acceptedNames)) {
           writeNote(io, `${titleOf(versionPair)}: ${warning}`);

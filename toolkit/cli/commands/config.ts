@@ -16,7 +16,7 @@ import { reportConfigEffect } from "../internal/config_effect.ts";
 import { writeNote } from "../internal/errors.ts";
 import { readInput } from "../input.ts";
 import { warnOfOtherStores } from "../internal/other_backends.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { formatTable } from "../view/table.ts";
 
 const HELP_COMMAND = "muon help config";
@@ -208,7 +208,7 @@ async function fetchAllPages<T>(fetchPage: (lastItem: T | undefined) => Promise<
 }
 
 function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
-  if (io.json) return configs.forEach((config) => io.out(`${jsonLine(config)}\n`));
+  if (io.json) return configs.forEach((config) => printJson(io, config));
   const tableRows = configs.flatMap(({ name, version, values, authors: authorByPath }) =>
     [...leaves(values)].map((
       [path, value],
@@ -225,7 +225,7 @@ async function printAuditLog(io: Io, store: ConfigStore, configName: string): Pr
   const auditEntries = await fetchAllPages<AuditEntry>((lastItem) =>
     store.auditLog(configName, { limit: PAGE_SIZE, ...lastItem && { before: lastItem.version } })
   );
-  if (io.json) return auditEntries.forEach((auditEntry) => io.out(`${jsonLine(auditEntry)}\n`));
+  if (io.json) return auditEntries.forEach((auditEntry) => printJson(io, auditEntry));
   const tableRows = auditEntries.map(({ version, time, author, comment, paths, values }) => {
     const currentValues = leaves(values);
     const changeTexts = paths.map((path) =>

@@ -13,7 +13,7 @@ import { Watcher } from "../dev/watcher.ts";
 import { Workspace } from "../dev/workspace.ts";
 import { writeNote } from "../internal/errors.ts";
 import { projectFiles } from "../internal/project_defaults.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import { FileRuntimes } from "../dev/file_runtime.ts";
@@ -158,17 +158,13 @@ function reportServers(
   link: string,
 ): void {
   if (io.json) {
-    return io.out(
-      `${
-        jsonLine({
-          event: "serving",
-          web: dashboardUrl,
-          link,
-          api: apiUrl,
-          ...servedRoutes && { paths: servedRoutes },
-        })
-      }\n`,
-    );
+    return printJson(io, {
+      event: "serving",
+      web: dashboardUrl,
+      link,
+      api: apiUrl,
+      ...servedRoutes && { paths: servedRoutes },
+    });
   }
   const { bold, dim } = styleOf(io);
   const allMethodsNote = servedRoutes === undefined ? "every method, " : "";
@@ -190,9 +186,7 @@ function reportDevEvent(
   const file = relative("", event.file);
   const brokenFile = event.event === "failed" && event.broken ? relative("", event.broken) : undefined;
   if (io.json) {
-    return io.out(
-      `${jsonLine({ ...event, hint: undefined, file, ...brokenFile && { broken: brokenFile } })}\n`,
-    );
+    return printJson(io, { ...event, hint: undefined, file, ...brokenFile && { broken: brokenFile } });
   }
   const { green, red, yellow } = styleOf(io);
   const fileLabel = sanitize(file);

@@ -1,15 +1,16 @@
 /** `muon doctor` */
+import { countText } from "../view/count.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { hasProtocol } from "../../../runtime/base/model/record/foreign_nodes.ts";
 import { readStats } from "../../dashboard/stats.ts";
 import { registryFailureFinding } from "../check_records.ts";
 import { CHECKS } from "../checks.ts";
-import { defineCommand, wrongUse } from "../command.ts";
+import { defineCommand, refuseArguments } from "../command.ts";
 import { withCauses } from "../internal/finding_causes.ts";
 import type { Finding, MeshSnapshot } from "../findings.ts";
-import { callEachNode, isAlive } from "../nodes.ts";
-import { allServices, shortNodeIdsOf, unreadableRecordText } from "../services.ts";
-import { jsonLine } from "../view/json.ts";
+import { callEachNode, isAlive, recordWithOnlyNode } from "../nodes.ts";
+import { allServiceRecords, shortNodeIdsOf, unreadableRecordText } from "../services.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { shell } from "../../shell.ts";
 
@@ -23,13 +24,7 @@ export default defineCommand({
   details: "It ends with 1 if something is broken.",
   needs: "mesh",
   async run(io, commandLine) {
-    const [unexpectedArgument] = commandLine.words;
-    if (unexpectedArgument !== undefined) {
-      throw wrongUse(
-        `doctor takes no name, and ${unexpectedArgument} was given`,
-        shell`muon health ${unexpectedArgument}`,
-      );
-    }
+    refuseArguments("doctor", commandLine.words, (name) => shell`muon health ${name}`);
     const { clock, platform } = commandLine.system;
     const findings: Finding[] = commandLine.notes.map((findingText) => ({ ok: "warn", what: findingText }));
     const registry = await commandLine.registry();
@@ -42,13 +37,11 @@ export default defineCommand({
     const startedAt = clock.now();
     let records: readonly ServiceRecord[] = [];
     try {
-      records = (await allServices(registry, io.signal)).flatMap((service) => service.records).filter(
+      records = (await allServiceRecords(registry, io.signal)).filter(
         hasProtocol,
       );
       const durationMs = Math.round(clock.now() - startedAt);
-      const findingText = `${records.length} ${
-        records.length === 1 ? "record" : "records"
-      } read in ${durationMs} ms`;
+      const findingText = `${countText(records.length, "record")} read in ${durationMs} ms`;
       findings.push(
         records.length > 0 || unreadableRecordText(registry) !== undefined
           ? { ok: true, what: findingText }
@@ -74,7 +67,7 @@ export default defineCommand({
       commandLine,
       registry,
       registeredRecords: records,
-      records: statsResponses.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] })),
+      records: statsResponses.filter(isAlive).map(recordWithOnlyNode),
       answers: statsResponses,
       shortIdByNode: shortNodeIdsOf(records),
       signal: io.signal,
@@ -83,17 +76,14 @@ export default defineCommand({
     for (const { findProblems: runCheck } of CHECKS) findings.push(...await runCheck(snapshot));
     const findingsWithCauses = await withCauses(findings, { ...snapshot, commandLine });
     if (io.json) {
-      io.out(
-        `${
-          jsonLine(
-            findingsWithCauses.map(({ ok: severity, what: findingText, next: advice, cause: causeText }) => ({
-              ok: severity,
-              what: findingText,
-              next: advice,
-              cause: causeText,
-            })),
-          )
-        }\n`,
+      printJson(
+        io,
+        findingsWithCauses.map(({ ok: severity, what: findingText, next: advice, cause: causeText }) => ({
+          ok: severity,
+          what: findingText,
+          next: advice,
+          cause: causeText,
+        })),
       );
     } else {
       const { green, yellow, red, dim } = styleOf(io);

@@ -11,13 +11,13 @@ import { readStats } from "../../dashboard/stats.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import * as actions from "../internal/event_actions.ts";
 import { deliverDelayedEvent, printDelayedEvents } from "../internal/delayed_events.ts";
-import { callEachNode } from "../nodes.ts";
+import { callEachNode, recordWithOnlyNode } from "../nodes.ts";
 import { warnOfOtherBrokers } from "../internal/other_backends.ts";
 import { runQueueAction } from "../internal/queue_actions.ts";
 import { reportUnreadNodes } from "../internal/recordings.ts";
-import { allServices } from "../services.ts";
+import { allServiceRecords } from "../services.ts";
 import { backlogJson, backlogText } from "../view/backlog.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
 import { shell } from "../../shell.ts";
@@ -143,9 +143,7 @@ export default defineCommand({
     if (givenFilterFlag !== undefined) {
       throw wrongUse(`--${givenFilterFlag} needs topics: write them after events`, "muon events");
     }
-    const records = (await allServices(await commandLine.registry(), io.signal)).flatMap(({ records }) =>
-      records
-    );
+    const records = await allServiceRecords(await commandLine.registry(), io.signal);
     await warnOfOtherBrokers(io, commandLine);
     const queryOptions = { records, signal: io.signal, timeout };
     if (listsDelayedEvents) {
@@ -214,7 +212,7 @@ export default defineCommand({
         unreadSource,
       ) => [unreadSource.node, unreadSource]),
     );
-    reportUnreadNodes(io, [...readFailureByNode.values()], { all: false });
+    reportUnreadNodes(io, [...readFailureByNode.values()]);
     const unreadBrokers = mergeUnreadBrokers(
       deadLetterSummary?.unreadBrokers ?? [],
       backlog.unreadBrokers ?? [],
@@ -254,7 +252,7 @@ async function publishersOf(
   { records, signal }: { readonly records: readonly ServiceRecord[]; readonly signal: AbortSignal },
 ): Promise<ReadonlyMap<string, TopicPublishers>> {
   const processes = processesOf(records);
-  const processRecords = processes.map(({ record, node }) => ({ ...record, nodes: [node] }));
+  const processRecords = processes.map(recordWithOnlyNode);
   const publishersByTopic = new Map<string, TopicPublishers>();
   for (
     const { record, value: nodeStats } of await callEachNode<Stats>(commandLine, processRecords, {
@@ -319,7 +317,7 @@ function printTopics(
       ...deadLetter,
       time: new Date(deadLetter.time).toISOString(),
     })) ?? null;
-    return io.out(`${jsonLine({ topics: topicSummaries, deadLetters, ...backlogJson(backlog) })}\n`);
+    return printJson(io, { topics: topicSummaries, deadLetters, ...backlogJson(backlog) });
   }
   if (topicSummaries.length === 0) io.out("No service subscribes to a topic.\n");
   else {

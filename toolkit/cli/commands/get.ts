@@ -8,35 +8,18 @@ import { type DescribedRecord, describeRecord, withAllMethods } from "../nodes.t
 import {
   findMethod,
   findService,
+  labelsOf,
   methodNameOf,
   methodsOf,
   noSuchMethodError,
   shortNodeIdsOf,
   withoutLeadingWord,
 } from "../services.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { OS_SIGNATURES } from "../view/os_signatures.ts";
 import { sanitize, type Style, styleOf, truncateToWidth, widthOf } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
 import { typeText, valueRecordTypeText } from "../view/type.ts";
-
-/**
- * Keys of node metadata that are not shown as labels, because other columns show them, or because they mean nothing to
- * people.
- */
-const HIDDEN_METADATA_KEYS = new Set([
-  "muon",
-  "protocol",
-  "server",
-  "transport",
-  "broker",
-  "registry",
-  "secure",
-  "muon_event_schemas",
-  "muon_local_store",
-  "muon_realm",
-  "sidecar",
-]);
 
 /** Maximum width of a paragraph in columns. It also applies if the output is not a terminal. */
 const PARAGRAPH_WIDTH = 100;
@@ -66,7 +49,7 @@ export default defineCommand({
       ]);
       return { ...describedRecord, uses: resourceUsage };
     }));
-    if (io.json) io.out(`${jsonLine(describedRecords)}\n`);
+    if (io.json) printJson(io, describedRecords);
     else if (endpoint !== undefined) showMethod(io, describedRecords, endpoint);
     else {
       for (const [index, describedRecord] of describedRecords.entries()) {
@@ -88,10 +71,7 @@ function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): 
     shortIdByNode.get(node)!,
     node.address,
     node.metadata.muon ?? node.metadata.protocol ?? "",
-    Object.entries(node.metadata)
-      .filter(([key, value]) => !HIDDEN_METADATA_KEYS.has(key) && metadata[key] !== value)
-      .map(([key, value]) => `${key}=${value}`)
-      .join(" "),
+    labelsOf(record, node).map(([key, value]) => `${key}=${value}`).join(" "),
   ]);
   const columns = [
     "NODE",

@@ -6,7 +6,7 @@ import { healthOfNodes, type HealthResponse } from "../internal/node_health.ts";
 import { isAlive, shortReasonOf } from "../nodes.ts";
 import { emptyRegistryText, selectedServiceRecordsOf, shortNodeIdsOf } from "../services.ts";
 import { formatMillis } from "../view/duration.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
 
@@ -47,7 +47,7 @@ export default defineCommand({
           ...(healthReport?.warnings === undefined ? {} : { warnings: healthReport.warnings }),
           ...(healthReport?.stalled === undefined ? {} : { stalled: healthReport.stalled }),
         }));
-        io.out(`${jsonLine(nodeSummaries)}\n`);
+        printJson(io, nodeSummaries);
       } else if (records.length === 0) io.out(emptyRegistryText(await commandLine.registry()));
       else {
         const shortIdByNode = shortNodeIdsOf(records);

@@ -13,7 +13,7 @@ import {
 } from "../command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "../commands.ts";
 import { commandFlagLines, flagLines } from "../view/flag_lines.ts";
-import { jsonLine } from "../view/json.ts";
+import { jsonLine, printJson } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
 export default defineCommand({
@@ -46,10 +46,9 @@ async function showAllCommands(io: Io): Promise<void> {
     })),
   );
   if (io.json) {
-    return io.out(
-      `${
-        jsonLine(commands.map(({ entry: commandEntry, command }) => commandJsonOf(commandEntry, command)))
-      }\n`,
+    return printJson(
+      io,
+      commands.map(({ entry: commandEntry, command }) => commandJsonOf(commandEntry, command)),
     );
   }
   const { bold, dim } = styleOf(io);
@@ -77,7 +76,7 @@ export async function showCommandHelp(io: Io, commandName: string): Promise<void
     );
   }
   const { default: command } = await commandEntry.load();
-  if (io.json) return io.out(`${jsonLine(commandJsonOf(commandEntry, command))}\n`);
+  if (io.json) return printJson(io, commandJsonOf(commandEntry, command));
   const { summary, usage, details, examples } = command;
   const { bold, dim } = styleOf(io);
   io.out(`${bold(`muon ${commandEntry.name}`)}${usage === "" ? "" : ` ${usage}`}\n\n${summary}.\n`);

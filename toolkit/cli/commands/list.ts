@@ -1,7 +1,7 @@
 /** `muon list` */
 import { BROKER_SERVICE } from "../../../runtime/base/model/record/record.ts";
 import type { Registry } from "../../../plugin.ts";
-import { defineCommand, type Io, wrongUse } from "../command.ts";
+import { defineCommand, type Io, refuseArguments } from "../command.ts";
 import { writeNote } from "../internal/errors.ts";
 import {
   allServices,
@@ -11,7 +11,7 @@ import {
   methodsOf,
   unreadableRecordText,
 } from "../services.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
 import { shell } from "../../shell.ts";
@@ -25,13 +25,8 @@ export default defineCommand({
   details: "In a pipe it prints names, one a line.",
   needs: "registry",
   async run(io, commandLine) {
-    const unexpectedArgument = commandLine.words.find((argument) => argument !== "services");
-    if (unexpectedArgument !== undefined) {
-      throw wrongUse(
-        `list takes no name, and ${unexpectedArgument} was given`,
-        shell`muon get ${unexpectedArgument}`,
-      );
-    }
+    const unexpectedArguments = commandLine.words.filter((argument) => argument !== "services");
+    refuseArguments("list", unexpectedArguments, (name) => shell`muon get ${name}`);
     const registry = await commandLine.registry();
     const services = await allServices(registry, io.signal);
     const unreadableRecordMessage = unreadableRecordText(registry);
@@ -53,7 +48,7 @@ function printServices(io: Io, services: readonly KnownService[], registry: Regi
       versions: records.map(({ version, nodes }) => ({ version, nodes: nodes.length })),
       methods: methodsOf(records).map(methodNameOf),
     }));
-    return io.out(`${jsonLine(serviceSummaries)}\n`);
+    return printJson(io, serviceSummaries);
   }
   if (!io.terminal) return io.out(services.map(({ name }) => `${sanitize(name)}\n`).join(""));
   if (services.length === 0) {
@@ -100,16 +95,12 @@ async function watchRegistry(io: Io, registry: Registry): Promise<void> {
     if (name === BROKER_SERVICE) return;
     const eventLabel = EVENT_LABELS[changeType];
     if (io.json) {
-      return io.out(
-        `${
-          jsonLine({
-            event: eventLabel,
-            name,
-            version,
-            nodes: nodes.map(({ id, address }) => ({ id, address })),
-          })
-        }\n`,
-      );
+      return printJson(io, {
+        event: eventLabel,
+        name,
+        version,
+        nodes: nodes.map(({ id, address }) => ({ id, address })),
+      });
     }
     const colourize = changeType === "delete" ? red : green;
     const addressListText = nodes.map(({ address }) => address).join(", ");

@@ -76,7 +76,7 @@ export default defineCommand({
       signal: io.signal,
     });
     for await (const { lines, records, unread: unreadNodes } of logLineBatches) {
-      reportUnreadNodes(io, unreadNodes, { all: false });
+      reportUnreadNodes(io, unreadNodes);
       printLines(lines, records);
     }
     throw io.signal.reason;

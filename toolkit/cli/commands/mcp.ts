@@ -1,4 +1,5 @@
 /** `muon mcp` */
+import { countText } from "../view/count.ts";
 import type { Registry } from "../../../plugin.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { Catalog } from "../../../web/gateway/catalog.ts";
@@ -11,7 +12,7 @@ import { StdioTransport } from "../../mcp/stdio.ts";
 import { MeshTools } from "../../mcp/tools.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { authFlags, createCallerIdentifier } from "../internal/auth_flags.ts";
-import { defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
+import { defineCommand, type Io, listOf, refuseArguments, untilInterrupted, wrongUse } from "../command.ts";
 import { writeNote } from "../internal/errors.ts";
 import { registryLabelOf } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
@@ -47,13 +48,7 @@ export default defineCommand({
   serves: true,
   needs: "mesh",
   async run(io, commandLine) {
-    const [unexpectedArgument] = commandLine.words;
-    if (unexpectedArgument !== undefined) {
-      throw wrongUse(
-        `mcp takes no name, and ${unexpectedArgument} was given`,
-        shell`muon mcp --expose ${unexpectedArgument}`,
-      );
-    }
+    refuseArguments("mcp", commandLine.words, (name) => shell`muon mcp --expose ${name}`);
     const {
       expose: exposePatterns,
       allow_changes: allowChanges,
@@ -142,7 +137,6 @@ async function reportOfferedTools(
 ): Promise<void> {
   const offeredTools = await tools.list();
   const { omittedMethodCount } = tools;
-  const countText = (count: number, noun: string) => `${count} ${noun}${count === 1 ? "" : "s"}`;
   const toolCountMessage = `muon mcp: ${countText(offeredTools.length, "tool")}`;
   if (omittedMethodCount > 0) {
     writeNote(

@@ -11,7 +11,7 @@ import { dockerFilesOf } from "../internal/project_image.ts";
 import { readmeOf } from "../internal/project_readme.ts";
 import { namespaceOf, projectSourcesOf } from "../internal/project_sources.ts";
 import { EDGE_TEMPLATES, TEMPLATES } from "../internal/project_template.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
 export default defineCommand({
@@ -98,7 +98,7 @@ export default defineCommand({
       );
     }
     if (io.json) {
-      io.out(`${jsonLine({ files: createdPaths })}\n`);
+      printJson(io, { files: createdPaths });
       return 0;
     }
     const { bold } = styleOf(io);

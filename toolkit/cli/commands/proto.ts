@@ -8,7 +8,7 @@ import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../internal/describe_file.ts";
 import { readInputFile } from "../input.ts";
 import { OUT_FLAG, writeOutput } from "../internal/output_file.ts";
-import { jsonLine } from "../view/json.ts";
+import { jsonLine, printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { pathExists } from "../internal/local_file.ts";
 import { shell } from "../../shell.ts";
@@ -127,7 +127,7 @@ async function breakingChanges(
 }
 
 function printChanges(io: Io, breakingChangeMessages: readonly string[], baselinePath: string): void {
-  if (io.json) return io.out(`${jsonLine(breakingChangeMessages)}\n`);
+  if (io.json) return printJson(io, breakingChangeMessages);
   const { green, red } = styleOf(io);
   if (breakingChangeMessages.length === 0) io.out(`${green("✓")} breaks no client of ${baselinePath}\n`);
   for (const changeMessage of breakingChangeMessages) io.out(`${red("✗")} ${sanitize(changeMessage)}\n`);

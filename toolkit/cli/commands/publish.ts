@@ -5,7 +5,7 @@ import { encodeAccount } from "../../../runtime/events/credentials.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../internal/errors.ts";
 import { readInput } from "../input.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 
 export default defineCommand({
   summary: "Publishes an event",
@@ -51,7 +51,7 @@ export default defineCommand({
       () => mesh.publish(topic, event ?? {}, options),
       "muon help publish",
     );
-    if (io.json) io.out(`${jsonLine({ id: eventId, accepted: acceptedCount })}\n`);
+    if (io.json) printJson(io, { id: eventId, accepted: acceptedCount });
     else io.out(`${eventId} taken by ${acceptedCount}\n`);
     return 0;
   },

@@ -19,7 +19,7 @@ import { authFlags, createCallerIdentifier } from "../internal/auth_flags.ts";
 import { checked, defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
 import { reportBug } from "../internal/errors.ts";
 import { withoutOwnRecord } from "../own_record.ts";
-import { jsonLine } from "../view/json.ts";
+import { jsonLine, printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { quoteForShell } from "../../shell.ts";
 
@@ -260,7 +260,7 @@ function reportProgramEvent(
   messageText: string,
 ): void {
   const { green, red } = styleOf(io);
-  if (io.json) return io.out(`${jsonLine(jsonFields)}\n`);
+  if (io.json) return printJson(io, jsonFields);
   if (jsonFields.event === "ready") return io.out(`${green("ready")}  ${sanitize(messageText)}\n`);
   const advice = jsonFields.event === "failed"
     ? "muon doctor"

@@ -5,7 +5,7 @@ import { defineCommand } from "../command.ts";
 import { callEachNode, isAlive, type NodeResponse, shortReasonOf } from "../nodes.ts";
 import { emptyRegistryText, methodsOf, selectedServiceRecordsOf, shortNodeIdsOf } from "../services.ts";
 import { formatDuration, formatMillis, quantile } from "../view/duration.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { type Cell, formatTable } from "../view/table.ts";
 
 export default defineCommand({
@@ -31,7 +31,7 @@ export default defineCommand({
           node: node.id,
           ...(error === undefined ? value : { error: error.detail }),
         }));
-        io.out(`${jsonLine(nodeStats)}\n`);
+        printJson(io, nodeStats);
       } else if (records.length === 0) io.out(emptyRegistryText(await commandLine.registry()));
       else {
         const shortIdByNode = shortNodeIdsOf(records);

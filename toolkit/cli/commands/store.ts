@@ -1,4 +1,5 @@
 /** `muon store` */
+import { countText } from "../view/count.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { parseStoreUrls } from "../../../os/kv/urls.ts";
 import type { Db, DbField } from "../../../os/store/db.ts";
@@ -29,7 +30,7 @@ import { checkedForChanges } from "../../store/whole_source.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../internal/errors.ts";
 import { printBuckets, printEntry, printRows } from "../internal/store_entries.ts";
-import { jsonLine } from "../view/json.ts";
+import { jsonLine, printJson } from "../view/json.ts";
 
 const HELP_COMMAND = "muon help store";
 /** Time between two progress lines, in ms. */
@@ -348,16 +349,12 @@ async function migrateStore(
   const { from: oldFormatVersion, to: newFormatVersion } =
     await kvStore?.migrate?.({ dryRun, signal, progress: reportProgress }) ?? { from: 1, to: 1 };
   if (io.json) {
-    io.out(
-      `${
-        jsonLine({
-          store: url,
-          from: oldFormatVersion,
-          to: newFormatVersion,
-          migrated: oldFormatVersion !== newFormatVersion && !dryRun,
-        })
-      }\n`,
-    );
+    printJson(io, {
+      store: url,
+      from: oldFormatVersion,
+      to: newFormatVersion,
+      migrated: oldFormatVersion !== newFormatVersion && !dryRun,
+    });
   } else if (oldFormatVersion === newFormatVersion) io.out(`${url} needs no migration\n`);
   else {io.out(
       `${url} ${
@@ -424,8 +421,8 @@ function printTransferResult(
     `${
       io.json
         ? jsonLine(result)
-        : `${entryCount} ${
-          entryCount === 1 ? "entry" : "entries"
+        : `${
+          countText(entryCount, "entry", "entries")
         } from ${sourceLabel} to ${targetLabel}${extraCountsText}`
     }\n`,
   );

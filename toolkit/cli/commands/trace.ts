@@ -1,13 +1,13 @@
 /** `muon trace` */
 import type { RecordedLine, Span } from "../../../runtime/base/model/span.ts";
-import type { RegisteredNode } from "../../../os/shared/registered_nodes.ts";
+import { nodeNameOf } from "../../../os/shared/registered_nodes.ts";
 import { linesOf, type NodeSpan, spansOf } from "../../../os/shared/recordings.ts";
 import type { Node } from "../../../plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readRecordings } from "../internal/recordings.ts";
-import { allServices, shortNodeIdsOf } from "../services.ts";
+import { allServiceRecords, shortNodeIdsOf } from "../services.ts";
 import { formatMillis } from "../view/duration.ts";
-import { jsonLine } from "../view/json.ts";
+import { jsonLine, printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { type Cell, formatTable } from "../view/table.ts";
 import { formatNodeLogLine } from "./logs.ts";
@@ -30,8 +30,7 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
     if (traceArgument !== undefined && traceId === undefined || unexpectedArgument !== undefined) {
       throw wrongUse("trace takes the id of a trace: 32 digits and letters from a to f", "muon trace");
     }
-    const services = await allServices(await commandLine.registry(), io.signal);
-    const records = services.flatMap(({ records }) => records);
+    const records = await allServiceRecords(await commandLine.registry(), io.signal);
     if (traceId === undefined) {
       showLatestTraces(
         io,
@@ -48,22 +47,11 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       });
     }
     if (io.json) {
-      const recordedByFieldOf = ({ record, node }: RegisteredNode) => ({
-        recordedBy: { service: record.name, node: node.id },
+      printJson(io, {
+        trace: traceId,
+        spans: spans.map((nodeSpan) => ({ ...nodeSpan.span, recordedBy: nodeNameOf(nodeSpan) })),
+        lines: logLines.map((nodeLine) => ({ ...nodeLine.line, recordedBy: nodeNameOf(nodeLine) })),
       });
-      io.out(`${
-        jsonLine({
-          trace: traceId,
-          spans: spans.map((spanOrLogEntry) => ({
-            ...spanOrLogEntry.span,
-            ...recordedByFieldOf(spanOrLogEntry),
-          })),
-          lines: logLines.map((spanOrLogEntry) => ({
-            ...spanOrLogEntry.line,
-            ...recordedByFieldOf(spanOrLogEntry),
-          })),
-        })
-      }\n`);
       return 0;
     }
     const shortIdByNode = shortNodeIdsOf(records);
@@ -129,7 +117,7 @@ function showLatestTraces(io: Io, spans: readonly NodeSpan[]): void {
     count: similarSpans.length,
   }))
     .sort((a, b) => a.start - b.start).slice(-MAX_LISTED_TRACES);
-  if (io.json) return io.out(`${jsonLine(latestSpans)}\n`);
+  if (io.json) return printJson(io, latestSpans);
   if (latestSpans.length === 0) return io.out("No node has recorded a failed or slow call.\n");
   const { dim, red } = styleOf(io);
   for (const span of latestSpans) {

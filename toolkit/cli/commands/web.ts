@@ -5,8 +5,8 @@ import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { MeshMonitor } from "../../dashboard/monitor.ts";
 import { createDashboardHandler } from "../../dashboard/server.ts";
 import { dashboardAccess, WEB_TOKEN_FLAG } from "../../dashboard/token.ts";
-import { checked, defineCommand, listOf, untilInterrupted, wrongUse } from "../command.ts";
-import { jsonLine } from "../view/json.ts";
+import { checked, defineCommand, listOf, refuseArguments, untilInterrupted, wrongUse } from "../command.ts";
+import { printJson } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
 /** The default address of the dashboard, which is the same as Go Micro's. */
@@ -40,10 +40,7 @@ export default defineCommand({
   serves: true,
   needs: "mesh",
   async run(io, commandLine) {
-    const [unexpectedArgument] = commandLine.words;
-    if (unexpectedArgument !== undefined) {
-      throw wrongUse(`web takes no name, and ${unexpectedArgument} was given`, "muon help web");
-    }
+    refuseArguments("web", commandLine.words, () => "muon help web");
     const { web_address: address, web_host: host, web_token: token } = commandLine.flags;
     const { web_namespace: namespace, web_cors: corsOriginsText, web_apps_address: webAppsAddress } =
       commandLine.flags;
@@ -79,7 +76,7 @@ export default defineCommand({
       ops: opsEndpoints,
     });
     const { url } = server;
-    if (io.json) io.out(`${jsonLine({ url, link: access.linkTo(url), apps: webAppsServer?.url })}\n`);
+    if (io.json) printJson(io, { url, link: access.linkTo(url), apps: webAppsServer?.url });
     else {
       io.out(`muon web on ${styleOf(io).bold(access.linkTo(url))}\n`);
       if (webAppsServer !== undefined) {

@@ -1,10 +1,11 @@
 /** `muon why` */
+import { countText } from "../view/count.ts";
 import type { Decision } from "../../../mod.ts";
 import { callAsOwner } from "../../../os/shared/owner_call.ts";
 import { processesOf } from "../../../os/shared/registered_nodes.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { findMethod, findService, shortNodeIdsOf } from "../services.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 
 /** The strategies that spread calls evenly or by weight, so that each node's share of the calls can be predicted. */
@@ -77,7 +78,7 @@ export default defineCommand({
         ),
       );
     }
-    if (io.json) io.out(`${jsonLine(callerDecisions)}\n`);
+    if (io.json) printJson(io, callerDecisions);
     else {for (const callerDecision of callerDecisions) {
         io.out(formatDecisionText(callerDecision, { io, ids: shortIdByNodeId, method: methodName }));
       }}
@@ -109,8 +110,8 @@ function formatDecisionText(
   const callShareByNodeId = callSharesOf(decision);
   const title = knownNodeCount === 0
     ? `knows no node of ${serviceName}`
-    : `would call ${serviceName} ${methodName} on ${callShareByNodeId.size} of ${knownNodeCount} ${
-      knownNodeCount === 1 ? "node" : "nodes"
+    : `would call ${serviceName} ${methodName} on ${callShareByNodeId.size} of ${
+      countText(knownNodeCount, "node")
     }`;
   const versionWidth = Math.max(...nodes.map(({ version }) => version.length));
   const idWidth = Math.max(...nodes.map(({ id }) => (shortIdByNodeId.get(id) ?? id).length));

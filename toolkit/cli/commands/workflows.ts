@@ -13,7 +13,7 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ACTION_PAST_TENSE, changeManyRuns } from "../internal/change_runs.ts";
 import { CommandError, defineCommand, type Io } from "../command.ts";
 import { writeOutput } from "../internal/output_file.ts";
-import { allServices, findService } from "../services.ts";
+import { allServiceRecords, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import {
@@ -77,7 +77,7 @@ export default defineCommand({
     if (io.guest !== undefined) checkRemoteUserAction(workflowArguments, flags);
     const registry = await commandLine.registry();
     const records = serviceName === undefined
-      ? (await allServices(registry, io.signal)).flatMap(({ records }) => records)
+      ? await allServiceRecords(registry, io.signal)
       : await findService(registry, serviceName, io.signal);
     const operatorClient = new WorkflowOperatorClient(commandLine, io.signal);
     if (workflowName === undefined) {

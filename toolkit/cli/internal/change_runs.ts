@@ -5,6 +5,7 @@
  * @module
  */
 
+import { countText } from "../view/count.ts";
 import type { BulkAction, BulkOutcome } from "../../../os/workflow/inspect/messages.ts";
 import { EMPTY_BULK_OUTCOME } from "../../../os/workflow/inspect/outcomes.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
@@ -53,7 +54,7 @@ export async function changeManyRuns(
     writeNote(io, progressText);
   };
   const selectedRuns = await bulkChange.select((runCount) =>
-    reportProgress(`Searching: ${runCountText(runCount)} so far`)
+    reportProgress(`Searching: ${countText(runCount, "run")} so far`)
   );
   if (selectedRuns.length > 0 && !isConfirmed) {
     await confirmBulkChange(io, bulkChange, { runCount: selectedRuns.length, now: clock.wall() });
@@ -68,7 +69,7 @@ export async function changeManyRuns(
     for await (const outcome of bulkChange.apply(selectedRuns)) {
       summary = { ...summary, ...outcome };
       if (outcome.left > 0) {
-        reportProgress(`${selectedRuns.length - outcome.left} of ${runCountText(selectedRuns.length)}`);
+        reportProgress(`${selectedRuns.length - outcome.left} of ${countText(selectedRuns.length, "run")}`);
       }
     }
   } finally {
@@ -90,7 +91,7 @@ async function confirmBulkChange(
     ? " and repeat their calls with new keys"
     : "";
   const cutOffText = olderThan ? ` (ended by ${new Date(now - olderThan).toISOString().slice(0, 19)}Z)` : "";
-  const changeDescription = `${action} ${runCountText(runCount)}${effectText}${cutOffText}`;
+  const changeDescription = `${action} ${countText(runCount, "run")}${effectText}${cutOffText}`;
   await confirmChange(io, changeDescription);
 }
 
@@ -106,7 +107,7 @@ function summaryText(
 ): string {
   if (selectedCount === 0) return `There is no run to ${action} that fits the filter.\n`;
   return [
-    `${ACTION_PAST_TENSE[action]} ${doneCount} of ${runCountText(selectedCount)}`,
+    `${ACTION_PAST_TENSE[action]} ${doneCount} of ${countText(selectedCount, "run")}`,
     ...skippedCount === 0 ? [] : [`${skippedCount} skipped: no longer what was counted`],
     ...refusalGroups.flatMap(({ reason, count: runCount, ids: runIds }) => [
       `${runCount} refused: ${reason}`,
@@ -118,8 +119,4 @@ function summaryText(
 
 function runIdListText(runIds: readonly string[], runCount: number): string {
   return `${runIds.join(", ")}${runCount > runIds.length ? ", …" : ""}`;
-}
-
-function runCountText(runCount: number): string {
-  return `${runCount} ${runCount === 1 ? "run" : "runs"}`;
 }

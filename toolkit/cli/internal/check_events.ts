@@ -4,6 +4,7 @@
  * @module
  */
 
+import { countText } from "../view/count.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { failureOf as engineFailureOf } from "../../../runtime/base/system/server_errors.ts";
 import { ANY_BROKER, type LetterList, stuckSince } from "../../../runtime/base/model/event.ts";
@@ -15,7 +16,6 @@ import { failureOf } from "./errors.ts";
 import type { Finding, FindingSubject, MeshSnapshot } from "../findings.ts";
 import type { NodeResponse } from "../nodes.ts";
 import { servicesWithOtherBrokers } from "./other_backends.ts";
-import { eventCountText } from "../view/backlog.ts";
 import { formatDuration } from "../view/duration.ts";
 import { shell } from "../../shell.ts";
 
@@ -120,7 +120,7 @@ async function checkDeadLetters(deadLettersPromise: Promise<LetterList>): Promis
     const { topics: deadLetterCountsPerTopic, latest: latestDeadLetters } = await deadLettersPromise;
     return deadLetterCountsPerTopic.map(({ topic, count }) => ({
       ok: "warn",
-      what: `${topic} has ${count} dead ${count === 1 ? "letter" : "letters"}`,
+      what: `${topic} has ${countText(count, "dead letter")}`,
       cause: latestDeadLetters.findLast((deadLetter) => deadLetter.topic === topic)?.reason,
       next: "muon events",
     }));
@@ -139,14 +139,14 @@ function* queueFindings(
   const strandedAdvice = "run its subscriber without this external topic until they are handled";
   for (const { topic, count } of strandedBacklog?.scheduled ?? []) {
     yield {
-      what: `${topic} is external, and has ${eventCountText(count)} for later on muon's own broker`,
+      what: `${topic} is external, and has ${countText(count, "event")} for later on muon's own broker`,
       next: strandedAdvice,
     };
   }
   for (const queueState of queues) {
     const { topic, queue, members: consumerCount, waiting: waitingCount, oldest: oldestEventAt = now } =
       queueState;
-    const problemText = `${topic} has ${eventCountText(waitingCount)} in the queue ${queue}`;
+    const problemText = `${topic} has ${countText(waitingCount, "event")} in the queue ${queue}`;
     if (strandedBacklog?.queues.includes(queueState)) {
       yield {
         what: `${problemText} of muon's own broker, although the topic is external`,
@@ -154,7 +154,7 @@ function* queueFindings(
       };
     } else if (queueState.paused) {
       yield {
-        what: `the queue ${queue} of ${topic} is paused, with ${eventCountText(waitingCount)}`,
+        what: `the queue ${queue} of ${topic} is paused, with ${countText(waitingCount, "event")}`,
         next: shell`muon events --resume ${queue} --topic ${topic}`,
       };
     } else if (consumerCount === 0 && waitingCount > 0) {
@@ -182,7 +182,7 @@ function* queueFindings(
     0,
   );
   yield {
-    what: `${leftoverSqliteBacklog.path} still has ${eventCountText(waitingCount)} for ${
+    what: `${leftoverSqliteBacklog.path} still has ${countText(waitingCount, "event")} for ${
       [...new Set(leftoverSqliteBacklog.queues.map(({ queue }) => queue))].join(", ")
     }`,
     next: "run their subscribers with --broker sqlite until they are handled",
@@ -211,14 +211,14 @@ function* outboxFindings(
     for (const { table, events: strandedEventCount } of strandedTables) {
       yield {
         what: `${table} has ${
-          eventCountText(strandedEventCount)
+          countText(strandedEventCount, "event")
         } that the outbox ${outboxName} does not read`,
         next: "move its rows to the table of the outbox, unless another program publishes them",
       };
     }
     if (refusedCount > 0) {
       yield {
-        what: `the outbox ${outboxName} has ${eventCountText(refusedCount)} that cannot be published`,
+        what: `the outbox ${outboxName} has ${countText(refusedCount, "event")} that cannot be published`,
         next: "the reasons are in the column refused of muon_outbox, or in the bucket muon.outbox.refused",
       };
     }
@@ -228,7 +228,7 @@ function* outboxFindings(
       const { broker: brokerName, waiting: waitingCount, scheduled: scheduledCount } = lane;
       yield {
         what: `the outbox ${outboxName} has ${
-          eventCountText(waitingCount + scheduledCount)
+          countText(waitingCount + scheduledCount, "event")
         } for the broker ${brokerName}, the oldest due for ${formatDuration((now - stuckAt) / 1_000)}`,
         next: brokerName === ownBrokerName || brokerName === ANY_BROKER
           ? "start a service that uses the outbox, or look at its log"

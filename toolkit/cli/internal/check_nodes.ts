@@ -11,7 +11,7 @@ import { readResourceUsage } from "../../inspect/resources.ts";
 import { checkRelays, checkSubscriptions } from "./check_events.ts";
 import type { Finding, MeshSnapshot } from "../findings.ts";
 import { healthOfNodes } from "./node_health.ts";
-import { isAlive, type NodeResponse } from "../nodes.ts";
+import { isAlive, type NodeResponse, recordWithOnlyNode } from "../nodes.ts";
 
 /** The largest accepted difference between two clocks, in seconds. With more, registry records seem too old or too new. */
 const MAX_CLOCK_SKEW = 2;
@@ -75,10 +75,7 @@ function diagnoseNode(
 export async function checkHealth(
   { commandLine, answers: nodeResponses, shortIdByNode, signal, watching: dashboardState }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
-  const respondingRecords = nodeResponses.filter(isAlive).map(({ record, node }) => ({
-    ...record,
-    nodes: [node],
-  }));
+  const respondingRecords = nodeResponses.filter(isAlive).map(recordWithOnlyNode);
   // Do not trigger the nodes' health checks for the dashboard: an open page must not make them run more often.
   const nodeHealthResults = await healthOfNodes(commandLine, respondingRecords, {
     signal,

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { countText } from "../view/count.ts";
 import { isOnEdge } from "../../../os/shared/registered_nodes.ts";
 import type { FailureGroup, RunPage } from "../../../os/workflow/inspect/messages.ts";
 import { taskLabelOf } from "../../../os/workflow/replay/tasks.ts";
@@ -185,7 +186,7 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
   for (const failureGroup of alarmingGroups) {
     yield {
       ok: "warn",
-      what: `${workflowLabel} has ${runCountText(failureGroup.count, "failed")}${causeText(failureGroup)}`,
+      what: `${workflowLabel} has ${countText(failureGroup.count, "failed run")}${causeText(failureGroup)}`,
       next: `after the fix: ${retryCommandOf(overview, failureGroup)}`,
     };
   }
@@ -195,9 +196,9 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
   );
   if (otherFailedCount === 0) return;
   const largestOtherGroup = failureGroups.find((failureGroup) => !alarmingGroups.includes(failureGroup));
-  const countedRunsText = runCountText(
+  const countedRunsText = countText(
     otherFailedCount,
-    alarmingGroups.length === 0 ? "failed" : "other failed",
+    alarmingGroups.length === 0 ? "failed run" : "other failed run",
   );
   yield {
     ok: true,
@@ -209,10 +210,6 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
         }`
     }`,
   };
-}
-
-function runCountText(count: number, adjective: string): string {
-  return `${count} ${adjective} ${count === 1 ? "run" : "runs"}`;
 }
 
 function causeText({ step: stepName, error: errorMessage }: FailureGroup): string {

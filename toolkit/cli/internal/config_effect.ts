@@ -19,7 +19,7 @@ import type { COMMON_FLAGS, Io } from "../command.ts";
 import { writeNote } from "./errors.ts";
 import { describeRecord } from "../nodes.ts";
 import { hasMuonNodes } from "./other_backends.ts";
-import { allServices } from "../services.ts";
+import { allServiceRecords } from "../services.ts";
 
 type ConfigCommandLine = CommandLine<typeof COMMON_FLAGS>;
 type ResourceFacts = ResourceReport["facts"];
@@ -74,8 +74,9 @@ export async function reportConfigEffect(
   );
   const signal = AbortSignal.any([io.signal, deadline.signal]);
   const effectsPromise = commandLine.registry().then(async (registry) => {
-    const records = (await allServices(registry, signal)).flatMap(({ records }) => records)
-      .filter((record) => hasMuonNodes(record) && !change.servicesWithOtherStore.has(record.name));
+    const records = (await allServiceRecords(registry, signal)).filter((record) =>
+      hasMuonNodes(record) && !change.servicesWithOtherStore.has(record.name)
+    );
     return await Promise.all(
       records.map((record) => queryEffects(commandLine, record, { config: configName, change, signal })),
     );

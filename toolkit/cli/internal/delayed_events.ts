@@ -4,6 +4,7 @@
  * @module
  */
 
+import { printResult } from "./event_actions.ts";
 import { DELAYED_LIST_LIMITS } from "../../../runtime/events/operator.ts";
 import type { NodeQueryOptions } from "../../inspect/dead_letters.ts";
 import { deliverEventNow, readLater } from "../../inspect/delayed_events.ts";
@@ -11,8 +12,7 @@ import type { CommandLine } from "../../process/command_line.ts";
 import { CommandError, type Io } from "../command.ts";
 import { writeNote } from "./errors.ts";
 import { formatDuration } from "../view/duration.ts";
-import { jsonLine } from "../view/json.ts";
-import { sanitize } from "../view/style.ts";
+import { printJson } from "../view/json.ts";
 import { formatTable } from "../view/table.ts";
 
 /** The nodes to query, and the flags that select delayed events. */
@@ -50,7 +50,7 @@ export async function printDelayedEvents(
   const now = commandLine.system.clock.wall();
   if (io.json) {
     const eventsForJson = events.map((event) => ({ ...event, at: new Date(event.at).toISOString() }));
-    io.out(`${jsonLine({ later: eventsForJson })}\n`);
+    printJson(io, { later: eventsForJson });
   } else if (events.length === 0) {
     io.out("No event for later was found.\n");
   } else {
@@ -83,12 +83,6 @@ export async function deliverDelayedEvent(
     id: eventId,
     topic: await deliverEventNow(commandLine, { topic, id: eventId }, options),
   };
-  io.out(
-    `${
-      io.json
-        ? jsonLine({ delivered: deliveredEvent })
-        : sanitize(`Delivering ${eventId} of ${deliveredEvent.topic} now`)
-    }\n`,
-  );
+  printResult(io, { delivered: deliveredEvent }, `Delivering ${eventId} of ${deliveredEvent.topic} now`);
   return 0;
 }

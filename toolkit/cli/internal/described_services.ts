@@ -10,7 +10,7 @@ import { metadataOf } from "../../../web/gateway/unlisted_methods.ts";
 import { type COMMON_FLAGS, type Io, wrongUse } from "../command.ts";
 import { describeFile, type DescribeOptions } from "./describe_file.ts";
 import { type DescribedRecord, describeRecord } from "../nodes.ts";
-import { allServices, findService } from "../services.ts";
+import { allServiceRecords, findService } from "../services.ts";
 import { pathExists } from "./local_file.ts";
 
 /**
@@ -41,7 +41,7 @@ export async function describedServices(
   const describeRunningServices = async (serviceName?: string) => {
     const registry = await commandLine.registry();
     const records = serviceName === undefined
-      ? (await allServices(registry, signal)).flatMap((service) => service.records)
+      ? await allServiceRecords(registry, signal)
       : await findService(registry, serviceName, signal);
     return await Promise.all(records.map((record) => describeRecord(commandLine, record, signal)));
   };

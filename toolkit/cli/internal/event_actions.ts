@@ -4,6 +4,7 @@
  * @module
  */
 
+import { countText } from "../view/count.ts";
 import { type LetterQuery, NO_BROKER } from "../../../runtime/base/model/event.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { brokerNameOf, reassignEvents } from "../../inspect/backlog.ts";
@@ -19,7 +20,6 @@ import {
 import { CommandError, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "./errors.ts";
 import { reportUnreadNodes } from "./recordings.ts";
-import { eventCountText } from "../view/backlog.ts";
 import { jsonLine } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { shell } from "../../shell.ts";
@@ -55,7 +55,7 @@ export const redeliverAction: EventAction<DeadLetterSelection> = async (io, comm
     again: redeliveredCount,
     ...skippedCount > 0 && { skipped: skippedCount },
     ...unremovedDeadLetters.length > 0 && { notRemoved: unremovedDeadLetters.length },
-  }, `Delivering ${eventCountText(redeliveredCount)} again${skippedText}`);
+  }, `Delivering ${countText(redeliveredCount, "event")} again${skippedText}`);
   return skippedCount > 0 || unremovedDeadLetters.length > 0 || (options.id === "all" && hasUnreachedSources)
     ? 1
     : 0;
@@ -73,7 +73,7 @@ export const discardAction: EventAction<DeadLetterSelection> = async (io, comman
   printResult(
     io,
     { discarded: removedCount },
-    `Deleted ${removedCount} dead ${removedCount === 1 ? "letter" : "letters"}`,
+    `Deleted ${countText(removedCount, "dead letter")}`,
   );
   return options.id === "all" && hasUnreachedSources ? 1 : 0;
 };
@@ -98,14 +98,14 @@ export const reassignAction: EventAction<{ readonly from: string; readonly to: s
     ...options,
     to: targetBrokerName,
   });
-  reportUnreadNodes(io, unreadNodes, { all: false });
+  reportUnreadNodes(io, unreadNodes);
   if (movedCount === 0) {
     throw new CommandError(`No outbox has events for ${options.from}`, { next: "muon events" });
   }
   printResult(
     io,
     { reassigned: movedCount, to: targetBrokerName },
-    `Reassigned ${eventCountText(movedCount)} to ${targetBrokerName}`,
+    `Reassigned ${countText(movedCount, "event")} to ${targetBrokerName}`,
   );
   return unreadNodes.length > 0 ? 1 : 0;
 };
@@ -123,7 +123,7 @@ function reportUnreachedSources(
   { unread: unreadNodes, unreadBrokers, otherQueues: foreignQueueNames }: UnreachedDeadLetters,
   { flag: actionFlagName, topic }: DeadLetterSelection & { readonly flag: "again" | "discard" },
 ): boolean {
-  reportUnreadNodes(io, unreadNodes, { all: false });
+  reportUnreadNodes(io, unreadNodes);
   reportUnreadBrokers(io, unreadBrokers);
   for (const queue of [...foreignQueueNames].sort()) {
     const queueDescription = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;

@@ -7,7 +7,7 @@
 import type { ServiceRecord } from "../../../plugin.ts";
 import { isObject } from "../../../runtime/base/model/record/record.ts";
 import type { Health } from "../../../runtime/server/debug.ts";
-import { callEachNode, type NodeResponse } from "../nodes.ts";
+import { callEachNode, type NodeResponse, recordWithOnlyNode } from "../nodes.ts";
 
 /** A node's response to `Debug.Health`, together with its failing checks. */
 export interface HealthResponse extends NodeResponse<Health> {
@@ -35,7 +35,7 @@ export async function healthOfNodes(
   const recordsToCheck = responses.filter(({ value: responseBody }) =>
     runsChecks && responseBody?.status === "ok"
   )
-    .map(({ record, node }) => ({ ...record, nodes: [node] }));
+    .map(recordWithOnlyNode);
   const readinessResponses = await callEachNode<{ readonly failing?: unknown }>(commandLine, recordsToCheck, {
     endpoint: "Debug.Ready",
     signal: options.signal,

@@ -4,13 +4,14 @@
  * @module
  */
 
+import { countText } from "../view/count.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { Io } from "../command.ts";
 import { COMMANDS } from "../commands.ts";
 import { failureOf } from "./errors.ts";
 import { allServices, type KnownService } from "../services.ts";
 import { VERSION } from "../version.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 
 /** Prints the overview, and returns the exit code. */
@@ -31,17 +32,13 @@ export async function printOverview(io: Io, commandLine: CommandLine): Promise<n
     new Set(services.flatMap(({ records }) => records.flatMap((record) => record.nodes))).size;
   if (io.json) {
     const commandNames = COMMANDS.map(({ name }) => name);
-    io.out(
-      `${
-        jsonLine({
-          version: VERSION,
-          registry: registry.name,
-          services: services.length,
-          nodes: nodeCount,
-          commands: commandNames,
-        })
-      }\n`,
-    );
+    printJson(io, {
+      version: VERSION,
+      registry: registry.name,
+      services: services.length,
+      nodes: nodeCount,
+      commands: commandNames,
+    });
     return 0;
   }
   const commandsByGroup = Map.groupBy(
@@ -82,8 +79,4 @@ export async function printOverview(io: Io, commandLine: CommandLine): Promise<n
     }: registry, TLS, timeouts and the rest.\n`,
   );
   return registryErrorMessage === undefined ? 0 : 1;
-}
-
-function countText(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

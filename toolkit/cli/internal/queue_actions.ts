@@ -4,6 +4,7 @@
  * @module
  */
 
+import { countText } from "../view/count.ts";
 import type { QueueState } from "../../../runtime/broker/broker.ts";
 import { brokersForTopic } from "../../../runtime/broker/routes.ts";
 import { checkQueueAbility, QueueOperator } from "../../../runtime/events/queue_operator.ts";
@@ -12,9 +13,8 @@ import { shell } from "../../shell.ts";
 import { CommandError, type Io, wrongUse } from "../command.ts";
 import { confirmChange } from "./confirm.ts";
 import { printResult } from "./event_actions.ts";
-import { eventCountText } from "../view/backlog.ts";
 import { formatDuration } from "../view/duration.ts";
-import { jsonLine } from "../view/json.ts";
+import { printJson } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
 
@@ -63,17 +63,17 @@ export async function runQueueAction(io: Io, commandLine: CommandLine, request: 
   } else {
     const plan = await queue.planPurge();
     if (plan.count !== 0 && !request.yes) {
-      const countText = plan.count === undefined ? "all events" : eventCountText(plan.count);
+      const eventsText = plan.count === undefined ? "all events" : countText(plan.count, "event");
       await confirmChange(
         io,
-        sanitize(`delete ${countText} of ${queueText}, except those that a handler has now`),
+        sanitize(`delete ${eventsText} of ${queueText}, except those that a handler has now`),
       );
     }
     const events = await queue.purge(plan);
     printResult(
       io,
       { purged: { topic, queue: name, events } },
-      `Deleted ${eventCountText(events)} of ${queueText}`,
+      `Deleted ${countText(events, "event")} of ${queueText}`,
     );
   }
 }
@@ -98,7 +98,7 @@ async function printWaiting(
       ...event,
       due: event.due && new Date(event.due).toISOString(),
     }));
-    return io.out(`${jsonLine({ waiting, next })}\n`);
+    return printJson(io, { waiting, next });
   }
   if (events.length === 0) return io.out(`No ${after === undefined ? "" : "further "}event waits.\n`);
   const dueText = (due: number): string =>
@@ -130,7 +130,7 @@ async function deleteQueue(io: Io, commandLine: CommandLine, request: QueueReque
   printResult(
     io,
     { deleted: { topic, queue, events: waiting } },
-    `Deleted the queue ${queue} of ${topic}, with ${eventCountText(waiting)}`,
+    `Deleted the queue ${queue} of ${topic}, with ${countText(waiting, "event")}`,
   );
 }
 

@@ -53,7 +53,7 @@ export async function readRecordings(
 export function reportUnreadNodes(
   io: Io,
   readFailures: readonly NodeReadFailure[],
-  { all: haveAllFailed }: { readonly all: boolean },
+  { all: haveAllFailed = false }: { readonly all?: boolean } = {},
 ): void {
   const [firstFailure] = readFailures;
   if (haveAllFailed && firstFailure !== undefined) {

@@ -18,7 +18,7 @@ import { countEntriesByBucket, type OpenStore, type TransferContext } from "../.
 import { checked, CommandError, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "./errors.ts";
 import { readInput } from "../input.ts";
-import { jsonLine, jsonText } from "../view/json.ts";
+import { jsonLine, jsonText, printJson } from "../view/json.ts";
 import { sanitize } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
 import { shell } from "../../shell.ts";
@@ -57,7 +57,7 @@ export async function printBuckets(
   const tableRows = bucketCounts.map((
     { bucket, entries: entryCount, store: storeUrl },
   ) => [bucket, String(entryCount), storeUrl]);
-  if (io.json) io.out(`${jsonLine(bucketCounts)}\n`);
+  if (io.json) printJson(io, bucketCounts);
   else if (tableRows.length > 0) {
     io.out(formatTable(["BUCKET", { title: "ENTRIES", right: true }, "STORE"], tableRows, { io }));
   }

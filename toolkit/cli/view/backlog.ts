@@ -4,6 +4,7 @@
  * @module
  */
 
+import { countText } from "./count.ts";
 import type { ListedQueue } from "../../../runtime/base/model/event.ts";
 import type { Backlog } from "../../inspect/backlog.ts";
 import type { Io } from "../command.ts";
@@ -111,7 +112,9 @@ export function backlogText(
         ? `\n${sanitize(`The outbox ${outboxName} cannot be read: ${readErrorMessage}`)}\n`
         : refusedCount > 0
         ? `\n${
-          sanitize(`The outbox ${outboxName} has ${eventCountText(refusedCount)} that cannot be published.`)
+          sanitize(
+            `The outbox ${outboxName} has ${countText(refusedCount, "event")} that cannot be published.`,
+          )
         }\n`
         : ""
     ),
@@ -121,9 +124,4 @@ export function backlogText(
         formatQueueSection(leftoverSqliteBacklog.queues)
       }`,
   ].join("");
-}
-
-/** Formats a number of events: `1 event`, `2 events`. */
-export function eventCountText(count: number): string {
-  return `${count} ${count === 1 ? "event" : "events"}`;
 }

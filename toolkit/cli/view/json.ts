@@ -99,3 +99,8 @@ export function escapeControlCharacters(text: string): string {
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
 }
+
+/** Writes a value to a command's output, as one line of JSON. */
+export function printJson(io: { out(text: string): void }, value: unknown): void {
+  io.out(`${jsonLine(value)}\n`);
+}

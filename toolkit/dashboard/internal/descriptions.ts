@@ -5,15 +5,15 @@
  * @module
  */
 
+import { directCallOptions } from "../../../os/shared/registered_nodes.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { type Description, type EndpointRecord, MuonError, type ServiceRecord } from "../../../plugin.ts";
-import { methodNameOf, methodsOf } from "../../cli/services.ts";
+import { compareNaturally, methodNameOf, methodsOf } from "../../cli/services.ts";
 import { typeText } from "../../cli/view/type.ts";
 import { describeNodes } from "../../../web/gateway/describe_nodes.ts";
 import { schemaOfValueRecord } from "../../../web/routing/value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
 import { objectOrEmpty } from "../stats.ts";
-import { directCallOptions } from "./targets.ts";
 import { withDescribedMethods } from "../../../web/gateway/unlisted_methods.ts";
 
 /** How long a node has to respond, in ms. */
@@ -60,7 +60,7 @@ export class ServiceDescriptionCache {
   /** Returns the details of all versions of a service, the newest last. An unknown service has none. */
   async of(name: string): Promise<readonly VersionDetails[]> {
     const records = this.#records.filter((record) => record.name === name)
-      .sort((a, b) => a.version.localeCompare(b.version, "en", { numeric: true }));
+      .sort((a, b) => compareNaturally(a.version, b.version));
     return await Promise.all(
       records.map(async (record) =>
         this.#detailsByVersion.get(versionKeyOf(record)) ?? (await this.#fetchDetails(record)).details

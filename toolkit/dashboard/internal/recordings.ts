@@ -4,6 +4,7 @@
  * @module
  */
 
+import { processOf, type RegisteredNode } from "../../../os/shared/registered_nodes.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { readRecordings, recordingOf } from "../../../os/shared/recordings.ts";
 import { MuonError, type ServiceRecord } from "../../../plugin.ts";
@@ -11,7 +12,6 @@ import { isCallersMistake } from "../../../runtime/base/model/call_stats.ts";
 import type { RecordedLine, Span } from "../../../runtime/base/model/span.ts";
 import { formatLogFields, printable } from "./log_fields.ts";
 import type { Line, SpanView } from "./model.ts";
-import { processOf, type RegisteredNode } from "./targets.ts";
 
 /** How often a node sends its new records, in ms. It is just under the second between two updates of the pages. */
 const SEND_INTERVAL = 900;

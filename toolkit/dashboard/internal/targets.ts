@@ -6,8 +6,6 @@
 
 import type { RegisteredNode } from "../../../os/shared/registered_nodes.ts";
 
-export { directCallOptions, processOf, type RegisteredNode } from "../../../os/shared/registered_nodes.ts";
-
 /** With more nodes than this, only a sample of each service's nodes is polled. */
 const MAX_POLLED_NODES = 50;
 

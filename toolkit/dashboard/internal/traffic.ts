@@ -4,12 +4,12 @@
  * @module
  */
 
+import type { RegisteredNode } from "../../../os/shared/registered_nodes.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import type { ServiceDescriptionCache } from "./descriptions.ts";
 import type { Edge, SpanView, TopicView } from "./model.ts";
 import { RateAggregator, roundToThreeDigits } from "./rates.ts";
 import type { NodeStatistics } from "../stats.ts";
-import type { RegisteredNode } from "./targets.ts";
 
 /**
  * Calls that no known service made are shown as coming from outside only if they reach both this share of a service's

@@ -4,40 +4,22 @@
  * @module
  */
 
+import type { RegisteredNode } from "../../../os/shared/registered_nodes.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { UNREADY } from "../../../runtime/base/model/record/readiness.ts";
 import { sumOfTotals } from "../../../runtime/base/model/recent_counts.ts";
 import { isAlive, type NodeResponse, shortReasonOf } from "../../cli/nodes.ts";
-import { methodNameOf, methodsOf, shortNodeIdsOf } from "../../cli/services.ts";
+import { compareNaturally, labelsOf, methodNameOf, methodsOf, shortNodeIdsOf } from "../../cli/services.ts";
 import { isReadOnlyMethod } from "./descriptions.ts";
 import { roundToThreeDigits } from "./rates.ts";
 import type { NodeView, ServiceView } from "./model.ts";
 import { type NodeStatistics, recentActivityOf } from "../stats.ts";
-import type { RegisteredNode } from "./targets.ts";
-
-/** The keys of node metadata that muon and Go Micro write. All other keys are shown as labels. */
-const BUILT_IN_METADATA_KEYS = new Set([
-  "muon",
-  "secure",
-  "muon_event_schemas",
-  "muon_local_store",
-  "muon_realm",
-  UNREADY,
-  "server",
-  "broker",
-  "registry",
-  "transport",
-  "protocol",
-  "sidecar",
-]);
 
 /** Returns a view of each service in the records, with its versions merged. */
 export function serviceViewsOf(records: readonly ServiceRecord[]): readonly ServiceView[] {
   return [...Map.groupBy(records, ({ name }) => name)].map(([name, versions]) => ({
     name,
-    versions: versions.map(({ version }) => version).sort((a, b) =>
-      a.localeCompare(b, "en", { numeric: true })
-    ),
+    versions: versions.map(({ version }) => version).sort(compareNaturally),
     metadata: versions.at(-1)!.metadata,
     methods: methodsOf(versions).map((method) => ({
       endpoint: method.name,
@@ -76,16 +58,13 @@ export function nodeViewsOf(
       ? "plain"
       : "down";
     const failingChecks = state === "down" ? undefined : stats?.unready ?? node.metadata[UNREADY];
-    const customMetadataEntries = Object.entries(node.metadata).filter(([key, value]) =>
-      !BUILT_IN_METADATA_KEYS.has(key) && record.metadata[key] !== value
-    );
     return {
       service: record.name,
       version: record.version,
       id: node.id,
       short: shortIdsByNode.get(node)!,
       address: node.address,
-      labels: Object.fromEntries(customMetadataEntries),
+      labels: Object.fromEntries(labelsOf(record, node).filter(([key]) => key !== UNREADY)),
       ...(node.metadata.sidecar === undefined ? {} : { sidecar: true }),
       state,
       ...(failingChecks === undefined ? {} : { unready: failingChecks }),
