@@ -26,11 +26,11 @@ export const PROGRAMS = {
   git: { program: "git", debian: "git" },
   go: {
     program: "go",
-    hint: "Go 1.24 or later, from go.dev/dl",
+    hint: "Go 1.27 or later, from go.dev/dl",
     works: (path) => Number(/go1\.(\d+)/.exec(outputOf(path, "env", "GOVERSION") ?? "")?.[1]) >= 24,
   },
   java: { program: "java", debian: "default-jre-headless" },
-  maven: { program: "mvn", hint: "Maven, and Java 17 or later" },
+  maven: { program: "mvn", hint: "Maven, and Java 25 or later" },
   micromamba: { program: "micromamba", hint: "micromamba, from conda-forge" },
   namespaces: {
     program: "unshare",

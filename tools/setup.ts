@@ -87,7 +87,6 @@ async function readLock(path: string): Promise<Lock | undefined> {
 
 function npmCi(): Promise<void> {
   return new Promise((resolve, reject) => {
-    // Only errors. npm would also warn about Node 20, for example, which is only used to start the set-up.
     const npm = spawn("npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error"], {
       cwd: ROOT,
       stdio: ["ignore", "inherit", "inherit"],
@@ -96,7 +95,7 @@ function npmCi(): Promise<void> {
     npm.on("error", (error) => {
       reject(
         new Error(
-          `npm could not be started (${error.message}). It comes with Node: install Node 20 or later`,
+          `npm could not be started (${error.message}). It comes with Node: install Node 26 or later`,
         ),
       );
     });

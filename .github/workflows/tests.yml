@@ -22,7 +22,7 @@ jobs:
     # The tests use the servers of Debian 12. They create network namespaces, which needs --privileged, and
     # they wait for killed processes to disappear, which needs --init.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5
@@ -52,16 +52,16 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
-      - run: npx -y deno@2.9.6 task demo
-      - run: npx -y deno@2.9.6 task test:long platforms/this_system
+          node-version: 26
+      - run: npx -y deno@2.9.10 task demo
+      - run: npx -y deno@2.9.10 task test:long platforms/this_system
 
   long:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --shm-size=1g
     strategy:
       fail-fast: false
@@ -112,7 +112,7 @@ jobs:
         run: apt-get install -y -qq --no-install-recommends prometheus
       - run: .ci/setup
       # Few files at a time, because many of them start a cluster.
-      - run: npx -y deno@2.9.6 task test:long --group=${{ matrix.group }} --jobs=2
+      - run: npx -y deno@2.9.10 task test:long --group=${{ matrix.group }} --jobs=2
       # What .ci/run leaves out.
       - if: ${{ !cancelled() && matrix.group == 'others' }}
-        run: npx -y deno@2.9.6 task test:all --stage=rest
+        run: npx -y deno@2.9.10 task test:all --stage=rest

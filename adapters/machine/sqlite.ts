@@ -8,12 +8,7 @@ import { dirname } from "node:path";
 import process from "node:process";
 import type { DatabaseSync } from "node:sqlite";
 import { messageOf } from "../../runtime/base/model/errors.ts";
-import {
-  bindable,
-  type SqlDatabase,
-  sqlFailure,
-  type SqlStatement,
-} from "../../runtime/base/system/database.ts";
+import { type SqlDatabase, sqlFailure, type SqlStatement } from "../../runtime/base/system/database.ts";
 import { hasCode } from "../../runtime/base/system/system_error.ts";
 import { isBunBefore } from "./old_bun.ts";
 import { inodeOf, watchPath } from "./paths.ts";
@@ -32,34 +27,20 @@ const OPEN_CONNECTIONS = new Set<
   { readonly inode: number | undefined; hasLostLog(): boolean; close(): void }
 >();
 
-/** Loads `node:sqlite` without the ExperimentalWarning that Node 22 and 24 print. */
-export function loadSqlite(): typeof import("node:sqlite") {
-  const { emitWarning } = process;
-  process.emitWarning = ((warning: string | Error, ...rest: unknown[]) => {
-    if (String(warning).startsWith("SQLite is an experimental feature")) return;
-    (emitWarning as (...args: unknown[]) => void).call(process, warning, ...rest);
-  }) as typeof emitWarning;
-  try {
-    return process.getBuiltinModule("node:sqlite");
-  } finally {
-    process.emitWarning = emitWarning;
-  }
-}
-
 function connect(path: string): Connection {
-  const database = new (loadSqlite().DatabaseSync)(path) as unknown as Connection;
+  const database = new (process.getBuiltinModule("node:sqlite").DatabaseSync)(path) as unknown as Connection;
   return isBunBefore("1.4.4") ? finalizingOnClose(database) : database;
 }
 
 /**
- * Wraps a statement so that it converts its parameters and adds the system's reason to its errors. Statements need that
+ * Wraps a statement so that it adds the system's reason to its errors. Statements need that
  * reason too, because a statement may be the first to open SQLite's write-ahead log.
  */
 function wrapStatement(statement: SqlStatement, path: string): SqlStatement {
   return {
-    run: (...values) => withOpenFailureCause(path, () => statement.run(...values.map(bindable))),
-    get: (...values) => withOpenFailureCause(path, () => statement.get(...values.map(bindable))),
-    all: (...values) => withOpenFailureCause(path, () => statement.all(...values.map(bindable))),
+    run: (...values) => withOpenFailureCause(path, () => statement.run(...values)),
+    get: (...values) => withOpenFailureCause(path, () => statement.get(...values)),
+    all: (...values) => withOpenFailureCause(path, () => statement.all(...values)),
   };
 }
 
@@ -219,7 +200,7 @@ function findOpenError(folder: string): NodeJS.ErrnoException | undefined {
 function openReadOnly(path: string): Pick<SqlDatabase, "close"> | undefined {
   let database: DatabaseSync | undefined;
   try {
-    database = new (loadSqlite().DatabaseSync)(path, { readOnly: true });
+    database = new (process.getBuiltinModule("node:sqlite").DatabaseSync)(path, { readOnly: true });
     database.exec("BEGIN; PRAGMA user_version");
   } catch {
     // Ignore the error: the read uses the log's stale index and may fail, but the connection already holds the lock by

@@ -39,13 +39,7 @@ test("the log of one of muon's files shrinks after a long reader has ended", (t)
   assert.deepEqual([whileRead > 33, afterwards], [true, 32]);
 });
 
-test("empty bytes stay bytes on a runtime that binds them as NULL, as Node 22.18 does", () => {
-  const { prepare } = DatabaseSync.prototype;
-  DatabaseSync.prototype.prepare = function (sql) {
-    const statement = prepare.call(this, sql);
-    const lossy = (name) => (value) => statement[name](value.buffer?.byteLength === 0 ? null : value);
-    return { run: lossy("run"), get: lossy("get"), all: lossy("all") };
-  };
+test("empty bytes stay bytes", () => {
   const database = openSqlite(":memory:");
   database.exec("CREATE TABLE notes(body BLOB NOT NULL)");
   for (const value of [new Uint8Array(0), Uint8Array.of(1), ""]) {

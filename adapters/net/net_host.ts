@@ -13,7 +13,7 @@ import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
 import type { SiteHostOptions } from "../../runtime/base/http/native_server.ts";
-import { captureContext as captureOnNode, changesResource } from "../machine/async_context.ts";
+import { captureContext as captureOnNode } from "../machine/async_context.ts";
 import type { Clock, Timer } from "../../runtime/base/system/clock.ts";
 import { renewalAge } from "../../runtime/base/http/connection_times.ts";
 import { BACKLOG, HANDOVER, LAST_REQUESTS } from "../web/bounds.ts";
@@ -33,7 +33,6 @@ import { machineEntropy } from "../machine/random.ts";
 import { probeWithTcp } from "./tcp_keepalive.ts";
 import { watchSlowClients } from "./slow_clients.ts";
 import { isBunBefore } from "../machine/old_bun.ts";
-import { importWs } from "./import_ws.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup on every runtime. `node:http` and
 // `node:tls` are loaded when they are first needed.
@@ -77,8 +76,6 @@ export async function serveNet(
 ): Promise<Host> {
   const { hostname = "127.0.0.1", port = 0, reusePort = false, tls } = options;
   if (reusePort) await (await import("./shared_port.ts")).checkPortSharing();
-  // Node 22 never repeats a failed import. If the first caller took the last free file, no caller would get through.
-  if (process.versions.node.startsWith("22.")) importWs().catch(() => {});
   const host = new NetHost(options, runtime);
   const server = tls === undefined
     ? createNetServer({ noDelay: true, allowHalfOpen: true }, (socket) => host.accept(socket))
@@ -153,8 +150,8 @@ class NetHost implements Host {
       report: this.#report,
       draining: refuses,
     }, () => inStartContext ?? captureContext());
-    // Only newer versions of Node keep a value of `enterWith` from the next request of a connection.
-    const needsCopy = captureContext !== captureOnNode || changesResource();
+    // Only Node keeps a value of `enterWith` from the next request of a connection.
+    const needsCopy = captureContext !== captureOnNode;
     this.#http1 = new NetHttp1({
       clock,
       secure: tls !== undefined,

@@ -150,7 +150,6 @@ async function createWebSocketServer(maxMessage: number): Promise<WebSocketServe
  * {@link https://www.rfc-editor.org/rfc/rfc9110#section-7.8 | RFC 9110 §7.8}.
  */
 export function optionsIgnoringUnknownUpgrades(mounts: ProtocolRouter): ServerOptions {
-  const http = process.getBuiltinModule("node:http");
   const shouldUpgradeCallback = (message: IncomingMessage): boolean => {
     const offeredProtocol = message.headers.upgrade?.toLowerCase();
     // A `CONNECT` request has no `Upgrade` header, but counts as an upgrade.
@@ -158,20 +157,7 @@ export function optionsIgnoringUnknownUpgrades(mounts: ProtocolRouter): ServerOp
     const protocol: SiteProtocol | undefined = mounts.http(headOf(message));
     return offeredProtocol !== "h2c" && protocol?.upgrade !== undefined && !protocol.upgradesOnlySockets;
   };
-  if ("shouldUpgradeCallback" in http.createServer()) return { shouldUpgradeCallback } as ServerOptions;
-  // Node 22.18 and 24.2 lack `shouldUpgradeCallback`, and decide by the request's `upgrade` property. So override that
-  // property.
-  const upgradeRequests = new WeakSet<IncomingMessage>();
-  class Message extends http.IncomingMessage {
-    get upgrade(): boolean {
-      return upgradeRequests.has(this) && shouldUpgradeCallback(this);
-    }
-    set upgrade(isOffered: boolean) {
-      if (isOffered) upgradeRequests.add(this);
-      else upgradeRequests.delete(this);
-    }
-  }
-  return { IncomingMessage: Message };
+  return { shouldUpgradeCallback };
 }
 
 /** Refuses an upgrade, and closes the connection. */

@@ -69,7 +69,7 @@ export async function makeApp(
   const text = source ?? await readFile(join(ROOT, "bench", "cold_start", "apps", `${name}.ts`), "utf8");
   try {
     if (form === "package") {
-      const { code } = await transform(text, { loader: "ts", format: "esm", target: "node22" });
+      const { code } = await transform(text, { loader: "ts", format: "esm", target: "node26" });
       await writeFile(file, code);
     } else {
       const entry = join(directory, `${name}.ts`);
@@ -126,7 +126,7 @@ async function bundle(
     minify: true,
     platform: "node",
     format: "esm",
-    target: "node22",
+    target: "node26",
     external,
     // `ws` is CommonJS, and asks for Node's modules by `require`.
     banner: whole ? { js: require } : {},

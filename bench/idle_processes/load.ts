@@ -26,7 +26,7 @@ await build({
   bundle: true,
   platform: "node",
   format: "esm",
-  target: "node22",
+  target: "node26",
   external: [...PACKAGE_NAMES],
   banner: {
     js: `const require = globalThis.process.getBuiltinModule("module").createRequire(import.meta.url);`,

@@ -34,7 +34,8 @@ const BARE: Readonly<Record<string, (key: string) => Write | Promise<Write>>> = 
   etcd: (key) => (value) => send("POST", "v3/kv/put", { key: btoa(key), value: btoa(String(value)) }),
   consul: (key) => (value) => send("PUT", `v1/kv/${key}`, value),
   async nats(key) {
-    const bucket = await new Kvm(await connectNats({ servers: address, noAsyncTraces: true })).create("bare");
+    const bucket = await new Kvm(await connectNats({ servers: address, noAsyncTraces: true }) as never)
+      .create("bare");
     return (value) => bucket.put(key, String(value));
   },
   async postgres(key) {

@@ -142,7 +142,7 @@ for (
 ) {
   test(`with Hono ${version} by ${install}, routes have the right types and responses`, async () => {
     await using project = await Project.of("greeter");
-    await project.sh(`${install} ${(await builtPackage()).tarball} hono@${version} zod @types/node@24`);
+    await project.sh(`${install} ${(await builtPackage()).tarball} hono@${version} zod @types/node@26`);
     await project.write("tsconfig.json", await blockWith("docs/guides/install.md", "// tsconfig.json"));
     await project.write("routes.ts", PROGRAM);
     await project.sh(`node "${TSC}"`);

@@ -20,7 +20,7 @@ async function installed(by: string) {
 
 test("npm installs the packed file, for Deno's checker, too", async () => {
   await using project = await installed("npm install");
-  await project.sh("npm install --save-dev @types/node@24");
+  await project.sh("npm install --save-dev @types/node@26");
   await project.write("tsconfig.json", await blockWith("docs/guides/install.md", "// tsconfig.json"));
   await project.write("main_test.ts", `import "./main.ts";\nDeno.test("has Deno's types", () => {});`);
   await project.sh("deno check && deno test -A");

@@ -78,7 +78,7 @@ async function bundleForNode(script: string, { minify, out }: Parameters<Make>[1
     platform: "node",
     format: "esm",
     // Node has no decorators: without a target esbuild leaves them as they are.
-    target: "node22",
+    target: "node26",
     // `ws` is CommonJS and asks for Node's modules by `require`, which an ES module has not.
     banner: {
       js: `const require = globalThis.process.getBuiltinModule("module").createRequire(import.meta.url);`,

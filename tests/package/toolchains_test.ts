@@ -26,7 +26,7 @@ const { metafile } = await build({
   bundle: true,
   format: "cjs",
   platform: "node",
-  target: "node22",
+  target: "node26",
   supported: { "dynamic-import": false },
   external: [...PACKAGE_NAMES, "bufferutil"],
   metafile: true,

@@ -86,9 +86,8 @@ for (const [version, module] of [[lowest, "commonjs"], [lowestForNodeNext, "node
 const testing = await filesOf("testing.md");
 const asModules = { command: runJest.replace(/ --preset.*/, ""), config: jestConfig };
 const JEST_SETUPS = [
-  { type: "commonjs", node: "24.9.0", command: runJest, config: "{}" },
-  { type: "commonjs", node: "22.18.0", ...asModules },
-  { type: "module", node: "22.18.0", ...asModules },
+  { type: "commonjs", node: "26.0.0", command: runJest, config: "{}" },
+  { type: "module", node: "26.0.0", ...asModules },
 ];
 for (const { type, node, command, config } of JEST_SETUPS) {
   test(

@@ -9,15 +9,10 @@ import process from "node:process";
 
 // Check the Node version before importing anything else: an older Node cannot load the other modules, and would not say
 // why.
-const [nodeMajorVersion = 0, nodeMinorVersion = 0] = process.versions.node.split(".").map(Number);
 const isNode = !("Deno" in globalThis) && !("Bun" in globalThis);
-if (
-  isNode &&
-  (nodeMajorVersion < 22 || (nodeMajorVersion === 22 && nodeMinorVersion < 18) ||
-    (nodeMajorVersion === 24 && nodeMinorVersion < 2) || nodeMajorVersion === 23)
-) {
+if (isNode && parseInt(process.versions.node) < 26) {
   process.stderr.write(
-    `error  muon needs Node 22.18, 24.2 or later, and this is Node ${process.versions.node}\n` +
+    `error  muon needs Node 26 or later, and this is Node ${process.versions.node}\n` +
       `    → install a newer Node, or put "bun" or "deno run -A" before ${process.argv[1]}\n`,
   );
   process.exit(2);

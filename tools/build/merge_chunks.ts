@@ -67,7 +67,6 @@ export async function mergeChunks(
     return false;
   };
 
-  // Not Map.groupBy: an install from git may build on Node 20.
   const groups = new Map<string, string[]>();
   for (const [file, { entryPoint }] of outputs) {
     const key = [loadedBy.get(file), ...portable ? [bundledBy.get(file), needsNode(file)] : []].join(" ");

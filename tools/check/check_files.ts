@@ -14,16 +14,18 @@
 import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import process from "node:process";
-import { API, type Diagnostic } from "typescript/unstable/sync";
+import { API, type Diagnostic } from "typescript/sync";
 
 const config = resolve(process.argv[2]!);
 const api = new API({ cwd: process.cwd() });
 try {
-  const { program, rootFiles } = api.updateSnapshot({ openProjects: [config] }).getProject(config)!;
+  const { program, parsedCommandLine } = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(
+    config,
+  )!;
   const errors = [
     ...program.getConfigFileParsingDiagnostics(),
     ...program.getProgramDiagnostics(),
-    ...rootFiles.flatMap((file) => [
+    ...parsedCommandLine.fileNames.flatMap((file) => [
       ...program.getSyntacticDiagnostics(file),
       ...program.getSemanticDiagnostics(file),
     ]),

@@ -393,7 +393,8 @@ export default definePlugin({
       bucket: namespace === undefined ? "muon" : `muon_ns_${namespace}`,
       replicas: options.jetstream_replicas,
       acceptDataLoss,
-      manager: new Kvm(nats.connection),
+      // `@nats-io/kv` may have an older copy of the core package, with its own types.
+      manager: new Kvm(nats.connection as never),
       clock,
       log,
     });

@@ -7,7 +7,7 @@
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
-import { bindable, sqlFailure } from "../../../runtime/base/system/database.ts";
+import { sqlFailure } from "../../../runtime/base/system/database.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import { isPromise } from "../../../runtime/base/util/async.ts";
@@ -482,7 +482,7 @@ function prepareStatement(database: SqliteClient, sql: string): PreparedStatemen
   // Request rows as objects, because the program may have opened the database with `returnArrays`.
   statement.setReturnArrays?.(false);
   return (values) => {
-    const boundValues = valueIndexes.map((at) => bindable(values[at]) as never);
+    const boundValues = valueIndexes.map((at) => values[at] as never);
     if (statement.reader !== false) return statement.all(...boundValues) as readonly Row[];
     statement.run(...boundValues);
     return [];

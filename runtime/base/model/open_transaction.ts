@@ -35,8 +35,8 @@ export interface OpenTransaction {
 }
 
 /**
- * The async context variable that holds the open transaction. The first transaction creates it, because Bun and Node 22
- * run every promise more slowly once it exists.
+ * The async context variable that holds the open transaction. The first transaction creates it, because Bun runs every
+ * promise more slowly once it exists.
  */
 let transactionVariable: AsyncVariable | undefined;
 let transactionSupport: TransactionSupport | undefined;

@@ -12,16 +12,6 @@ export type SqlValue = null | number | string | Uint8Array;
 /** The size to which the write-ahead log is truncated after a long-running reader has made it grow, in bytes. */
 const WAL_SIZE_LIMIT = 33_554_432;
 
-const NO_BYTES = new Uint8Array(new ArrayBuffer(1), 0, 0);
-
-/**
- * Returns a value in a form that is safe to bind to a statement. Node 22.18 and 24.2 bind an empty byte array as NULL,
- * unless the array is backed by allocated memory.
- */
-export function bindable<T>(value: T): T | Uint8Array {
-  return ArrayBuffer.isView(value) && value.byteLength === 0 ? NO_BYTES : value;
-}
-
 /** A prepared statement. */
 export interface SqlStatement {
   /** Runs the statement. Returns the number of changed rows. */
@@ -36,7 +26,7 @@ export interface SqlStatement {
 export interface SqlDatabase {
   /** Runs statements that return nothing. */
   exec(sql: string): void;
-  /** Prepares a statement. Write each parameter as `?`: Node 22.18 and 24.2 cannot bind `?1` by position. */
+  /** Prepares a statement. */
   prepare(sql: string): SqlStatement;
   /**
    * Resolves when all earlier commits are on the disk and would survive a power failure. Unlike `synchronous=FULL`,

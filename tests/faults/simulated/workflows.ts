@@ -45,7 +45,7 @@ export async function workflowRuns(sim: Simulation): Promise<void> {
   for (const end of ends) {
     checkRun(end, notes.filter(({ id }) => id === end.id));
     const time = began.get(end.id);
-    const together = ends.filter(({ id, ended }) =>
+    const together: typeof ends = ends.filter(({ id, ended }) =>
       Number(id) % KEYS === Number(end.id) % KEYS && began.get(id) <= time && time < ended!
     );
     assert.ok(together.length <= 2, `The runs ${together.map(({ id }) => id)} of one key ran together`);

@@ -17,15 +17,15 @@ interface DockerImage {
 
 const IMAGES_BY_RUNTIME: Readonly<Record<string, DockerImage>> = {
   node: {
-    baseImage: "node:24-slim",
+    baseImage: "node:26-slim",
     // Pass `--install-links` explicitly, because the image lacks the project's `.npmrc`, which sets it.
     installCommand: "npm install --install-links --omit=dev --no-audit --no-fund",
     // Start Node directly, because npm and npx would not forward SIGTERM.
     entrypoint: ["node", "--import", "tsx"],
   },
-  bun: { baseImage: "oven/bun:1.4", installCommand: "bun install --production", entrypoint: ["bun"] },
+  bun: { baseImage: "oven/bun:1.5", installCommand: "bun install --production", entrypoint: ["bun"] },
   deno: {
-    baseImage: "denoland/deno:2.9.6",
+    baseImage: "denoland/deno:2.9.10",
     installCommand: "deno install && deno cache *.ts",
     entrypoint: ["deno", "run", "-A"],
   },

@@ -22,7 +22,7 @@ export interface ProjectTemplate {
 }
 
 const ZOD_VERSION = "^4.0.0";
-const NODE_TYPES_DEPENDENCY = { "@types/node": "^24.0.0" };
+const NODE_TYPES_DEPENDENCY = { "@types/node": "^26.0.0" };
 
 const NODE_TEST_COMMAND = 'tsx --test "*[._]test.ts" "src/**/*[._]test.ts"';
 const GITIGNORE = "node_modules\n.env\n.env.*\n!.env.example\n";

@@ -8,7 +8,7 @@
  */
 
 import { resolve } from "node:path";
-import { SymbolFlags } from "typescript/unstable/sync";
+import { SymbolFlags } from "typescript/sync";
 import type { Entries } from "../../releases.ts";
 import type { Declaration, Graph } from "./graph.ts";
 

@@ -11,8 +11,8 @@ import {
   isVariableStatement,
   type Node,
   SyntaxKind,
-} from "typescript/unstable/ast";
-import { type Project, type Symbol as Declared, SymbolFlags } from "typescript/unstable/sync";
+} from "typescript/ast";
+import { type Project, type Symbol as Declared, SymbolFlags } from "typescript/sync";
 import type { Entries } from "../../releases.ts";
 
 /** All that a file declares under one name. */

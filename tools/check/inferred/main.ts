@@ -12,7 +12,7 @@ import { mkdtempSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFile
 import { tmpdir } from "node:os";
 import { join, posix, relative } from "node:path";
 import process from "node:process";
-import { API } from "typescript/unstable/sync";
+import { API } from "typescript/sync";
 import { entriesOf } from "../../releases.ts";
 import { ROOT } from "../../runtimes.ts";
 import { emitDeclarations } from "./emit.ts";
@@ -41,7 +41,7 @@ function unnamedTypes(): Map<string, Set<Declaration>> {
   const config = join(top, "tsconfig.json");
   const files = [...entries.values()];
   writeFileSync(config, JSON.stringify({ extends: join(ROOT, "tsconfig.json"), include: [], files }));
-  const project = api.updateSnapshot({ openProjects: [config] }).getProject(config)!;
+  const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config)!;
   return findUnnamed(readGraph(project, { folder, entries }), entries);
 }
 
