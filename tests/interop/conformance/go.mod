@@ -1,6 +1,6 @@
 module muon.test/conformance
 
-go 1.24.0
+go 1.27
 
 tool connectrpc.com/conformance/cmd/connectconformance
 

@@ -1,10 +1,10 @@
 module muon.test/interop
 
-go 1.24
+go 1.27
 
 require (
 	go-micro.dev/v5 v5.12.0
-	google.golang.org/protobuf v1.36.6
+	google.golang.org/protobuf v1.36.12
 )
 
 require (

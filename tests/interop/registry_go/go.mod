@@ -1,6 +1,6 @@
 module muon.test/registry
 
-go 1.24
+go 1.27
 
 require go-micro.dev/v5 v5.12.0
 

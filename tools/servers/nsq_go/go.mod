@@ -1,6 +1,6 @@
 module muon.test/nsq
 
-go 1.24
+go 1.27
 
 tool (
 	github.com/nsqio/nsq/apps/nsqd
