@@ -28,7 +28,7 @@ import { EdgeDispatcher, type EdgeRequest } from "./internal/dispatcher.ts";
 import type { WatchedEnvironment } from "./environment.ts";
 import type { EdgeEventDependencies, EdgeSubscription } from "./internal/events.ts";
 import { edgeLogger, waitForErrorReports } from "./log.ts";
-import type { EdgeEnvironment, HostedOptions } from "./options.ts";
+import type { EdgeEnvironment, HostedOptions, HostWarmUp } from "./options.ts";
 import { type Loaders, missingPartError } from "./parts.ts";
 import { type EdgeAddress, parseAdvertisedAddress } from "./address.ts";
 import type { pushProblem } from "./internal/push.ts";
@@ -39,7 +39,6 @@ import { EdgeInvocation, keepMeshOpenInterceptor, outgoingOf, type WaitUntil } f
 import { checkWorkflows } from "./internal/workflows.ts";
 import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
 import type { Outgoing } from "../../runtime/server/server_call.ts";
-import type { HostWarmUp } from "./warm_up.ts";
 
 /** What a platform's entry module passes to `edge`, besides the options. */
 export interface EdgePlatform {

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Context } from "../../runtime/base/model/context.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import type { Codec } from "../../runtime/codec/codec.ts";
 import type { ServiceOptions } from "../../runtime/config/options.ts";
@@ -133,3 +134,13 @@ export interface EdgeHost {
 
 /** The user's options, with the {@link EdgeHost} that a platform's entry module may have added. */
 export type HostedOptions = EdgeOptions & { readonly edgeHost?: EdgeHost };
+
+/** What a platform's entry module adds to the warm-up. */
+export interface HostWarmUp {
+  /** Options with the platform's drivers, and the resources to open. */
+  readonly options: HostedOptions;
+  /** Fake bindings that replace the platform's real bindings. */
+  readonly environment: EdgeEnvironment;
+  /** A handler that uses the resources, so that their code is compiled. */
+  readonly handle: (ctx: Context) => Promise<unknown>;
+}

@@ -25,8 +25,8 @@ import {
   settingInCode,
   type Sources,
   VARIABLE_PREFIX,
+  type Written,
 } from "../../runtime/config/values.ts";
-import type { Written } from "../../runtime/config/choices.ts";
 import type { PluginLoader } from "../../runtime/config/plugin_catalog.ts";
 import { isError } from "../../runtime/base/model/errors.ts";
 import {

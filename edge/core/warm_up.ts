@@ -17,17 +17,7 @@ import { SILENT } from "../../runtime/base/log/log.ts";
 import type { System } from "../../runtime/base/system/platform.ts";
 import { EdgeCore, type EdgeCoreOptions } from "./core.ts";
 import { WatchedEnvironment } from "./environment.ts";
-import type { EdgeEnvironment, HostedOptions } from "./options.ts";
-
-/** What a platform's entry module adds to the warm-up. */
-export interface HostWarmUp {
-  /** Options with the platform's drivers, and the resources to open. */
-  readonly options: HostedOptions;
-  /** Fake bindings that replace the platform's real bindings. */
-  readonly environment: EdgeEnvironment;
-  /** A handler that uses the resources, so that their code is compiled. */
-  readonly handle: (ctx: Context) => Promise<unknown>;
-}
+import type { EdgeEnvironment, HostWarmUp } from "./options.ts";
 
 /** Options of {@link warmUp}. */
 export interface WarmUpOptions extends Pick<EdgeCoreOptions, "loaders" | "headOf"> {

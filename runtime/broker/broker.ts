@@ -4,13 +4,14 @@
  * @module
  */
 
+import type { Platform } from "../base/system/platform.ts";
+import type { Logger } from "../base/log/log.ts";
 import type { Receipt } from "../base/model/call.ts";
 import { MuonError, textOf } from "../base/model/errors.ts";
 import type { ReadFrom, ReadOptions, ScheduledQuery } from "../base/model/event.ts";
 import type { RetryPolicy } from "../base/model/policy.ts";
 import type { Protocol } from "../base/http/host.ts";
 import type { QueueControl } from "./queue_control.ts";
-import type { Routes } from "./routes.ts";
 import type { UnsharedFiles } from "../base/system/unshared_files.ts";
 
 export type { Receipt } from "../base/model/call.ts";
@@ -415,4 +416,35 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
   ): Promise<Subscription>;
   /** @internal muon sets it if the process is meant for several hosts. @default {it is meant for one} */
   readonly unsharedFiles?: UnsharedFiles;
+}
+
+/** @internal The events that remained on the process's own broker when their topics became external. */
+export interface LeftoverEvents {
+  /** The queues in which events wait. */
+  readonly queues: readonly QueueState[];
+  /** The delayed events. */
+  readonly scheduled: readonly ScheduledState[];
+}
+
+/** @internal The brokers of a process. */
+export interface Routes {
+  /** The process's own broker. It lists no queue of an external topic. */
+  readonly own: Broker;
+  /** The brokers of the external topics. */
+  readonly external: readonly Broker[];
+  /** Returns the broker of an external topic, or of a pattern that matches only external topics. */
+  find(topic: string): Broker | undefined;
+  /**
+   * Returns the topics and patterns that are configured for an external broker. A pattern never includes the topics
+   * under `muon.>`.
+   */
+  topicsOf(broker: Broker): readonly string[];
+  /** Loads the client packages that the brokers of the given topics need, without connecting to any broker. */
+  loadClientsOf(topics: readonly string[]): Promise<void>;
+  /** Returns the dead letters of the given brokers as one list. */
+  lettersOf(brokers: readonly Broker[]): DeadLetters;
+  /** Queries the process's own broker for events that it still has in external topics. */
+  findLeftEvents(): Promise<LeftoverEvents>;
+  /** Logs a warning for each queue and topic that {@link findLeftEvents} reports. This method never throws. */
+  warnOfLeftEvents(process: { readonly log: Logger; readonly files: Platform["files"] }): Promise<void>;
 }

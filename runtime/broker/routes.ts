@@ -4,9 +4,7 @@
  * @module
  */
 
-import type { Logger } from "../base/log/log.ts";
-import type { Platform } from "../base/system/platform.ts";
-import type { Broker, DeadLetters, QueueState, ScheduledState } from "./broker.ts";
+import type { Broker, DeadLetters, QueueState } from "./broker.ts";
 
 /** A queue, as the driver of external topics lists it. */
 export interface ExternalQueueState extends QueueState {
@@ -15,37 +13,6 @@ export interface ExternalQueueState extends QueueState {
    * driver. @default {false}
    */
   readonly hasDefaultName?: boolean;
-}
-
-/** The events that remained on the process's own broker when their topics became external. */
-export interface LeftoverEvents {
-  /** The queues in which events wait. */
-  readonly queues: readonly QueueState[];
-  /** The delayed events. */
-  readonly scheduled: readonly ScheduledState[];
-}
-
-/** The brokers of a process. */
-export interface Routes {
-  /** The process's own broker. It lists no queue of an external topic. */
-  readonly own: Broker;
-  /** The brokers of the external topics. */
-  readonly external: readonly Broker[];
-  /** Returns the broker of an external topic, or of a pattern that matches only external topics. */
-  find(topic: string): Broker | undefined;
-  /**
-   * Returns the topics and patterns that are configured for an external broker. A pattern never includes the topics
-   * under `muon.>`.
-   */
-  topicsOf(broker: Broker): readonly string[];
-  /** Loads the client packages that the brokers of the given topics need, without connecting to any broker. */
-  loadClientsOf(topics: readonly string[]): Promise<void>;
-  /** Returns the dead letters of the given brokers as one list. */
-  lettersOf(brokers: readonly Broker[]): DeadLetters;
-  /** Queries the process's own broker for events that it still has in external topics. */
-  findLeftEvents(): Promise<LeftoverEvents>;
-  /** Logs a warning for each queue and topic that {@link findLeftEvents} reports. This method never throws. */
-  warnOfLeftEvents(process: { readonly log: Logger; readonly files: Platform["files"] }): Promise<void>;
 }
 
 /** Returns the broker of a topic if the topic is external. */

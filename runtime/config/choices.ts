@@ -7,19 +7,11 @@
  */
 
 import type { MeshOptions } from "./options.ts";
-import type { Setting } from "./internal/setting_source.ts";
+import type { Setting, Written } from "./internal/setting_source.ts";
 import { UsageError } from "./internal/usage_error.ts";
 import { isConfigured, splitUrl } from "../plugin/plugin.ts";
 import { ALWAYS_DONE } from "../selector/strategies.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "./plugin_catalog.ts";
-
-/** The text of a setting, and where it was set. */
-export interface Written {
-  /** The value of the setting, as text that is not parsed yet. */
-  readonly value: string;
-  /** Where it was set: `--registry`, `MICRO_REGISTRY`, `"registry" in muon.json`. */
-  readonly from: string;
-}
 
 /** Looks up a setting in one source, by the name of its flag. Returns `undefined` if the source does not set it. */
 export type Lookup = (flag: string) => Written | undefined;

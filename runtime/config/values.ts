@@ -17,5 +17,11 @@ export {
   settingInCode,
   settingsOfCode,
 } from "./internal/resource_settings.ts";
-export { configurePlugin, findSetting, findVariable, type Sources } from "./internal/setting_source.ts";
+export {
+  configurePlugin,
+  findSetting,
+  findVariable,
+  type Sources,
+  type Written,
+} from "./internal/setting_source.ts";
 export { UsageError } from "./internal/usage_error.ts";

@@ -5,8 +5,7 @@
  * @module
  */
 
-import type { EdgeHost } from "../../core/options.ts";
-import type { HostWarmUp } from "../../core/warm_up.ts";
+import type { EdgeHost, HostWarmUp } from "../../core/options.ts";
 import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
 import { guardResourcesOf } from "../../../runtime/server/guard.ts";
 import type { ChangeQuery } from "../../../os/store/driver.ts";

@@ -10,8 +10,7 @@
  * @module
  */
 
-import type { Broker } from "../../../runtime/broker/broker.ts";
-import type { Routes } from "../../../runtime/broker/routes.ts";
+import type { Broker, Routes } from "../../../runtime/broker/broker.ts";
 import { normalizedServerName } from "../../../runtime/events/operator.ts";
 import type { BatchOutcome, OutboxEntry, OverdueEntries, SkippedBrokers } from "../outbox_store.ts";
 import { FAILURE_GRACE_PERIOD, RELAY_RETRY_PAUSE } from "./failing_topics.ts";

@@ -34,9 +34,9 @@ interface Member {
  * ```
  */
 export class MemoryBus {
-  /** The delayed messages. They outlast the broker that published them. */
+  /** @internal The delayed messages. They outlast the broker that published them. */
   readonly schedule: MemorySchedule = new MemorySchedule((topic, message) => this.publish(topic, message));
-  /** The stored events, from the moment when the broker of a test uses the bus. */
+  /** @internal The stored events, from the moment when the broker of a test uses the bus. */
   stored: StoredEvents | undefined;
   readonly #topics = new Map<string, Map<string, Group>>();
   #subscriptions = 0;
@@ -60,7 +60,7 @@ export class MemoryBus {
     );
   }
 
-  /** Returns the route of a new inbox, which becomes a member of the queue if one is given. */
+  /** @internal Returns the route of a new inbox, which becomes a member of the queue if one is given. */
   routeTo(topic: string, queue: string | undefined): InboxRoute {
     const id = `${++this.#subscriptions}`;
     const key = queue === undefined ? `b ${id}` : `q ${queue}`;

@@ -5,7 +5,9 @@
  * @module
  */
 
-import { SILENT } from "../../base/log/log.ts";
+import type { DeliveryPolicy } from "../internal/delivery_policy.ts";
+import type { Platform, System } from "../../base/system/platform.ts";
+import { type Logger, SILENT } from "../../base/log/log.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import { type Clock, sleep } from "../../base/system/clock.ts";
 import { FairLoop } from "../../base/util/fair_loop.ts";
@@ -17,9 +19,28 @@ import type { InternalMember, Reserved } from "../internal/member.ts";
 import { RetryShare } from "../internal/retry_share.ts";
 import { soonestOf } from "../internal/scheduled.ts";
 import { MemoryBus } from "./bus.ts";
-import type { MemoryBrokerOptions } from "./memory.ts";
 import { StoredEvents } from "./stored_events.ts";
 import { type MemoryQueueEntry, StoredMemoryQueue } from "./stored_queue.ts";
+
+/** Options of `createMemoryBroker`. */
+export interface MemoryBrokerOptions {
+  /**
+   * Clock, and random numbers for jitter. With `platform`, a loop that publishes still lets timers and other calls run.
+   */
+  readonly system: Pick<System, "clock" | "random"> & {
+    readonly platform?: Pick<Platform, "endOfTurn">;
+    /** For tests: whether the broker supports `durable`, `from` and `read`. `inMemory()` sets it. @default {false} */
+    readonly storesEvents?: boolean;
+  };
+  /** The bus to publish to. Other brokers can share it. @default {a new bus} */
+  readonly bus?: MemoryBus;
+  /** Logs each dead letter. @default {SILENT} */
+  readonly log?: Logger;
+  /** Queueing and retries. @default {DELIVERY_POLICY} */
+  readonly policy?: Partial<DeliveryPolicy>;
+  /** Size in bytes above which other brokers refuse a body. This one logs a warning, once. @default {no limit} */
+  readonly maxMessage?: number;
+}
 
 /** Creates the driver of one `memory` broker. */
 export function createMemoryDriver(options: MemoryBrokerOptions): InProcessDriver {

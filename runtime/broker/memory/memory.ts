@@ -4,40 +4,17 @@
  * @module
  */
 
-import type { Logger } from "../../base/log/log.ts";
-import type { Platform, System } from "../../base/system/platform.ts";
 import { checkOptionNames } from "../../base/util/unknown_options.ts";
 import type { Broker } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import type { MemoryDeadLetters } from "../internal/dead_letters.ts";
-import type { DeliveryPolicy } from "../internal/delivery_policy.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { sharedBy } from "../../base/util/shared.ts";
 import { nameIn } from "../../base/system/namespace.ts";
 import { MemoryBus } from "./bus.ts";
-import { createMemoryDriver } from "./driver.ts";
+import { createMemoryDriver, type MemoryBrokerOptions } from "./driver.ts";
 
-export { MemoryBus };
-
-/** Options of {@link createMemoryBroker}. */
-export interface MemoryBrokerOptions {
-  /**
-   * Clock, and random numbers for jitter. With `platform`, a loop that publishes still lets timers and other calls run.
-   */
-  readonly system: Pick<System, "clock" | "random"> & {
-    readonly platform?: Pick<Platform, "endOfTurn">;
-    /** For tests: whether the broker supports `durable`, `from` and `read`. `inMemory()` sets it. @default {false} */
-    readonly storesEvents?: boolean;
-  };
-  /** The bus to publish to. Other brokers can share it. @default {a new bus} */
-  readonly bus?: MemoryBus;
-  /** Logs each dead letter. @default {SILENT} */
-  readonly log?: Logger;
-  /** Queueing and retries. @default {DELIVERY_POLICY} */
-  readonly policy?: Partial<DeliveryPolicy>;
-  /** Size in bytes above which other brokers refuse a body. This one logs a warning, once. @default {no limit} */
-  readonly maxMessage?: number;
-}
+export { type MemoryBrokerOptions, MemoryBus };
 
 /** A broker in this process. */
 export interface MemoryBroker extends Broker {

@@ -5,8 +5,8 @@
  * @module
  */
 
+import type { Written } from "./setting_source.ts";
 import { StartError } from "../../base/system/start_error.ts";
-import type { Written } from "../choices.ts";
 import { isMisspelling, VARIABLE_PREFIX } from "./misspelt_variables.ts";
 import { settingInCode } from "./resource_settings.ts";
 

@@ -4,10 +4,10 @@
  * @module
  */
 
+import type { Written } from "./setting_source.ts";
 import type { OwnFlags } from "../../base/model/custom_flags.ts";
 import { withReason } from "../../base/model/errors.ts";
 import { didYouMean } from "../../base/util/suggest.ts";
-import type { Written } from "../choices.ts";
 import { FLAGS } from "./flag_table.ts";
 import { type FlagKind, type Given, isList, kindOf, parseValue } from "./flag_values.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "../plugin_catalog.ts";

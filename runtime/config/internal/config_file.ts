@@ -4,11 +4,11 @@
  * @module
  */
 
+import type { Written } from "./setting_source.ts";
 import { isObject, shown } from "../../base/model/record/record.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import { StartError } from "../../base/system/start_error.ts";
 import { didYouMean } from "../../base/util/suggest.ts";
-import type { Written } from "../choices.ts";
 import type { ConfigContent } from "../config_formats.ts";
 import { FLAGS } from "./flag_table.ts";
 import { type FlagKind, type Given, given, isList, kindOf } from "./flag_values.ts";

@@ -11,7 +11,7 @@
 import type { Platform } from "../../base/system/platform.ts";
 import type { CallPolicy } from "../../base/model/policy.ts";
 import { fixedPolicy, type PolicyProvider } from "../../base/model/policy_provider.ts";
-import { chooseParts, ignoredInSandbox, type Lookup, type Written } from "../choices.ts";
+import { chooseParts, ignoredInSandbox, type Lookup } from "../choices.ts";
 import { CodeSettings } from "./code_settings.ts";
 import { EMPTY_LINE, findFlag, findFlags, type Line, parseLine } from "./command_line.ts";
 import { checkConfig, readConfig, readPem, textIn } from "./config_file.ts";
@@ -26,6 +26,7 @@ import {
   Origins,
   type Setting,
   type Sources,
+  type Written,
 } from "./setting_source.ts";
 import { TrackedVariables, variableOf } from "./unknown_variables.ts";
 import { UsageError } from "./usage_error.ts";

@@ -4,12 +4,12 @@
  * @module
  */
 
+import type { Written } from "./setting_source.ts";
 import type { ResourcePluginKind } from "../../base/model/resource.ts";
 import { type ConfiguredPlugin, splitUrl } from "../../plugin/plugin.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import type { PluginCatalog, PluginLoader } from "../plugin_catalog.ts";
 import type { MeshOptions } from "../options.ts";
-import type { Written } from "../choices.ts";
 import { UsageError } from "./usage_error.ts";
 
 /** The plugin that a resource asks for, named by a URL. */

@@ -6,12 +6,19 @@
 
 import type { OwnFlag } from "../../base/model/custom_flags.ts";
 import type { ConfiguredPlugin, PluginKind } from "../../plugin/plugin.ts";
-import type { Written } from "../choices.ts";
 import type { Extra } from "./flag_table.ts";
 import { type FlagKind, type Given, given, kindOf, parsePlainValue } from "./flag_values.ts";
 import type { FlagRules } from "./option_table.ts";
 import type { ServiceOptions } from "../options.ts";
 import { UsageError } from "./usage_error.ts";
+
+/** The text of a setting, and where it was set. */
+export interface Written {
+  /** The value of the setting, as text that is not parsed yet. */
+  readonly value: string;
+  /** Where it was set: `--registry`, `MICRO_REGISTRY`, `"registry" in muon.json`. */
+  readonly from: string;
+}
 
 /** Where flags get their values, besides code. The edge has only variables. */
 export interface Sources {

@@ -6,8 +6,7 @@
  */
 
 import { normalizedServerName } from "../internal/broker_name.ts";
-import type { Broker, QueueState } from "../../broker/broker.ts";
-import type { LeftoverEvents } from "../../broker/routes.ts";
+import type { Broker, LeftoverEvents, QueueState } from "../../broker/broker.ts";
 import type { Logger } from "../../base/log/log.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import type { ExternalBroker } from "./external_broker.ts";

@@ -6,8 +6,7 @@
 
 import type { Clock } from "../../base/system/clock.ts";
 import { BROKER_ABILITIES } from "../../broker/rules.ts";
-import type { Broker } from "../../broker/broker.ts";
-import type { Routes } from "../../broker/routes.ts";
+import type { Broker, Routes } from "../../broker/broker.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";
 import { type ConnectedBroker, ExternalBroker } from "./external_broker.ts";
 import { CombinedDeadLetters } from "./combined_dead_letters.ts";
