@@ -32,7 +32,7 @@ const ofPeers = (name: string): string => `bench/peers/node_modules/${name}`;
 
 /** What each app takes from where. */
 const PACKAGES: Readonly<Record<string, readonly string[]>> = {
-  muon: ["hono", "cbor-x", "@exodus/bytes", "ws", "zod"].map(own),
+  muon: ["hono", "cbor-x", "ws", "zod"].map(own),
   hono: [own("zod"), ...["hono", "@hono/node-server"].map(ofPeers)],
   nest: [own("zod"), ...["@nestjs/common", "@nestjs/core", "@nestjs/microservices"].map(ofPeers)],
   moleculer: [ofPeers("moleculer")],

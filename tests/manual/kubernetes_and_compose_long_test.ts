@@ -26,7 +26,7 @@ describe(
       installed("kubernetes");
       fromConda(KUBECTL);
       project = await Project.of("greeter");
-      await project.link(["@exodus/bytes", "cbor-x"]);
+      await project.link(["cbor-x"]);
       const steps = await blockWith("examples/deploy/README.md", "muon new");
       await project.sh(steps.replace("npx muon", MUON).replace("/path/to/muon", ROOT));
     });

@@ -25,7 +25,7 @@ await createService({ name }).run();`;
 
 async function projectWith(files, packages = []) {
   const project = await Project.of("greeter");
-  await project.link(["zod", "@exodus/bytes", "cbor-x", ...packages]);
+  await project.link(["zod", "cbor-x", ...packages]);
   for (const [name, text] of Object.entries(files)) await project.write(name, text);
   return project;
 }

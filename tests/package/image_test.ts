@@ -34,7 +34,7 @@ for (const runtime of RUNTIMES) {
   // Only root can create namespaces, and only root can change to another user.
   test(`the image of a project for ${runtime}`, { skip: without("git", "namespaces") }, async () => {
     await using project = await Project.of("greeter");
-    await project.link(["@exodus/bytes", "cbor-x"]);
+    await project.link(["cbor-x"]);
     await project.write("store.ts", WITH_STORE);
     await project.sh(`bun node_modules/@muon/muon/dist/bin/muon.mjs new hello --runtime ${runtime}
       mv store.ts hello && cd hello

@@ -36,7 +36,7 @@ export class ShopProject implements AsyncDisposable {
     const project = await Project.of("greeter");
     const shop = new ShopProject(project, runtime);
     try {
-      await project.link(["@exodus/bytes", "cbor-x"]);
+      await project.link(["cbor-x"]);
       const muon = "bun app/node_modules/@muon/muon/dist/bin/muon.mjs";
       await project.sh(`${muon} new shop --drizzle --runtime ${runtime}`, { cwd: project.parent });
       await shop.sh(TEMPLATES[runtime]!.installCommand);

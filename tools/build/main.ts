@@ -59,16 +59,13 @@ const BROWSER = [
   "decorators/contract.js",
 ];
 
-/** These are bundled, so that the packed package need not depend on them: see `prepack` in `npm/lifecycle.mjs`. */
+/** It is bundled, so that the packed package need not depend on it: see `prepack` in `npm/lifecycle.mjs`. */
 const CBOR_X = join(ROOT, "node_modules", "cbor-x");
-const BYTES = join(ROOT, "node_modules", "@exodus", "bytes");
 /** Its router is bundled, so that patterns of middleware are compared alike whichever release of Hono a project has. */
 const HONO = join(ROOT, "node_modules", "hono");
 
 /** The modules of other packages that the build contains. */
 const BUNDLED: Record<string, string> = {
-  "@exodus/bytes/base64.js": join(BYTES, "base64.js"),
-  "@exodus/bytes/hex.js": join(BYTES, "hex.js"),
   "cbor-x/encode": join(CBOR_X, "encode.js"),
   "hono/router/trie-router": join(HONO, "dist", "router", "trie-router", "index.js"),
   "hono/utils/mime": join(HONO, "dist", "utils", "mime.js"),
@@ -115,7 +112,6 @@ if (built) {
   await putTogether();
   await pruneDeclarations(out, library.map((file) => file.replace(/\.js$/, ".d.ts")));
   await copyFile(join(CBOR_X, "LICENSE"), join(out, "cbor-x.LICENSE"));
-  await copyFile(join(BYTES, "LICENSE"), join(out, "exodus-bytes.LICENSE"));
   await copyFile(join(HONO, "LICENSE"), join(out, "hono.LICENSE"));
 }
 process.exit(built ? 0 : 1);

@@ -155,7 +155,18 @@ describe("the built package", () => {
     );
     for (const file of files) {
       const code = await readFile(join(home, "dist", file), "utf8");
-      assert.ok(!/(from|import) ?"(@exodus\/|cbor-x)/.test(code), file);
+      assert.ok(!/(from|import) ?"cbor-x/.test(code), file);
+    }
+  });
+
+  test("gives browsers none of the built-ins that only the newest have", async () => {
+    const newest =
+      /\.(getOrInsert(Computed)?|toBase64|fromBase64|fromHex|toHex)\(|Promise\.try|RegExp\.escape|Error\.isError|Iterator\.concat/;
+    for (
+      const file of ["web/client/mod", "web/client/queries", "web/client/sockets", "decorators/contract"]
+    ) {
+      const code = await readFile(join(home, "dist", `${file}.js`), "utf8");
+      assert.equal(newest.exec(code)?.[0], undefined, file);
     }
   });
 

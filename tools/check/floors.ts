@@ -108,7 +108,7 @@ const TOP = 9;
 const IS_SHIPPED = /^(examples|testing)\/(?!.*_test\.ts$)/;
 
 /** Packages that the floors may import without `import()`. */
-const CORE_PACKAGES = /^(hono(\/.*)?|@exodus\/bytes\/.*|cbor-x\/encode)$/;
+const CORE_PACKAGES = /^(hono(\/.*)?|cbor-x\/encode)$/;
 
 /**
  * Returns the place of a file.

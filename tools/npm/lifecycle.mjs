@@ -77,7 +77,7 @@ function prepack() {
   postpack(); // The last pack may have been interrupted.
   build();
   const packed = readManifest();
-  for (const name of ["@exodus/bytes", "cbor-x"]) delete packed.dependencies[name];
+  delete packed.dependencies["cbor-x"];
   renameSync(MANIFEST, SET_ASIDE);
   writeFileSync(MANIFEST, `${JSON.stringify(packed, null, 2)}\n`);
 }

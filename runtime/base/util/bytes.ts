@@ -4,9 +4,6 @@
  * @module
  */
 
-import * as base64 from "@exodus/bytes/base64.js";
-import { toHex as encodeHex } from "@exodus/bytes/hex.js";
-
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const documentDecoder = new TextDecoder("utf-8", { fatal: true });
@@ -82,7 +79,8 @@ export function looseText(bytes: Uint8Array): string {
 
 /** Returns the bytes in lower-case hex. */
 export function toHex(bytes: Uint8Array): string {
-  return encodeHex(plainBytes(bytes));
+  // Pages load this function too, and browsers of before 2025 lack the method.
+  return bytes.toHex?.() ?? Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
 /** Returns the bytes of a text that has only pairs of hex digits. */
@@ -128,12 +126,12 @@ export function concat(parts: readonly Uint8Array[]): Uint8Array {
  * ```
  */
 export function toBase64(bytes: Uint8Array): string {
-  return base64.toBase64(plainBytes(bytes));
+  return plainBytes(bytes).toBase64();
 }
 
 /** Encodes bytes as standard base64 without padding, as Connect and gRPC send it. */
 export function toUnpaddedBase64(bytes: Uint8Array): string {
-  return toBase64(bytes).slice(0, Math.ceil(bytes.length * 4 / 3));
+  return plainBytes(bytes).toBase64({ omitPadding: true });
 }
 
 /**
@@ -147,12 +145,19 @@ export function toUnpaddedBase64(bytes: Uint8Array): string {
  * ```
  */
 export function fromBase64(encoded: string): Uint8Array {
-  return base64.fromBase64(encoded.replaceAll(/[\t\n\f\r ]/g, ""));
+  const digits = encoded.replaceAll(/[\t\n\f\r ]/g, "");
+  const missing = (4 - digits.length % 4) % 4;
+  if (digits.endsWith("=") && (missing > 0 || digits.at(-3) === "=")) {
+    throw new SyntaxError("Invalid base64 padding");
+  }
+  if (missing === 3) throw new SyntaxError("Invalid base64 length");
+  // Only the strict mode refuses bits after the last byte, and it needs the padding.
+  return Uint8Array.fromBase64(digits + "=".repeat(missing), { lastChunkHandling: "strict" });
 }
 
 /** Encodes bytes as base64 for URLs, without padding ({@link https://www.rfc-editor.org/rfc/rfc4648#section-5 | RFC 4648 §5}). */
 export function toBase64Url(bytes: Uint8Array): string {
-  return toUnpaddedBase64(bytes).replaceAll("+", "-").replaceAll("/", "_");
+  return plainBytes(bytes).toBase64({ alphabet: "base64url", omitPadding: true });
 }
 
 /** As {@link fromBase64}, but also reads the alphabet for URLs. */

@@ -53,9 +53,14 @@ test("base64 is RFC 4648's, with or without padding", () => {
 
 test("white space in base64 is skipped, other characters are rejected", () => {
   assert.equal(text(fromBase64(" Zm9v\r\nYmFy\t")), "foobar");
-  for (const wrong of ["Z", "Zm9vY", "Zm9*", "Zm-_", "=", "Zg=", "Zg==="]) {
+  for (const wrong of ["Z", "Zm9vY", "Zm9*", "Zm-_", "=", "Zg=", "Zg===", "Z===", "Zh==", "Zh", "Zm9"]) {
     assert.throws(() => fromBase64(wrong), SyntaxError, wrong);
   }
+});
+
+test("hex is written in a browser that lacks Uint8Array's toHex", () => {
+  const bytes = Object.assign(Uint8Array.of(0, 10, 255), { toHex: undefined });
+  assert.equal(toHex(bytes), "000aff");
 });
 
 test("hex in either case and base64 for URLs agree with Buffer", () => {
