@@ -208,10 +208,12 @@ class Pusher implements EdgePusher {
         const name = `${service} ${subscriptionName(subscription)}`;
         announcedNames.add(name);
         if (!staysSubscribed) continue;
-        if (!desiredSubscriptions.has(name)) {
-          desiredSubscriptions.set(name, { service, announced: subscription, sites: [] });
-        }
-        desiredSubscriptions.get(name)!.sites.push(site);
+        const desired = desiredSubscriptions.getOrInsert(name, {
+          service,
+          announced: subscription,
+          sites: [],
+        });
+        desired.sites.push(site);
       }
     }
     for (const site of new Set(missingAnnouncements.map(siteOf))) void site.wake();

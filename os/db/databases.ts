@@ -60,8 +60,7 @@ export class Databases implements AsyncDisposable {
     // Reuse the key-value store if it has the same URL. `muon:` is the exception, because for a table it means the
     // service `muon.db`, and not `muon.kv`.
     if (url === kvUrl && !/^muon(:|$)/.test(url)) return this.#kvStores.of(table);
-    if (!this.#dbStores.has(url)) this.#dbStores.set(url, this.#kvStores.create(url, DB_STORE_KIND));
-    return this.#dbStores.get(url)!;
+    return this.#dbStores.getOrInsertComputed(url, () => this.#kvStores.create(url, DB_STORE_KIND));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

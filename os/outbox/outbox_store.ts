@@ -236,10 +236,6 @@ export class BacklogCounter {
   }
 
   #countsOf(broker: string): LaneCounts {
-    let laneCounts = this.#countsByBroker.get(broker);
-    if (laneCounts === undefined) {
-      this.#countsByBroker.set(broker, laneCounts = { broker, waiting: 0, scheduled: 0 });
-    }
-    return laneCounts;
+    return this.#countsByBroker.getOrInsert(broker, { broker, waiting: 0, scheduled: 0 });
   }
 }

@@ -82,8 +82,7 @@ function newBranch<T>(): Branch<T> {
 }
 
 function branchAt<T>(branches: Map<string, Branch<T>>, key: string): Branch<T> {
-  if (!branches.has(key)) branches.set(key, newBranch());
-  return branches.get(key)!;
+  return branches.getOrInsertComputed(key, () => newBranch());
 }
 
 /** Finds the route for the rest of a path. Adds the values of its parameters to `values`, the last one first. */

@@ -176,9 +176,7 @@ async function uniqueFieldVariantsOf(
       );
     }
     for (const variant of new Set(proposedVariants)) {
-      if (!knownValues.has(variant)) {
-        valuesByVariant.set(variant, [...valuesByVariant.get(variant) ?? [], givenValue]);
-      }
+      if (!knownValues.has(variant)) valuesByVariant.getOrInsert(variant, []).push(givenValue);
     }
   }
   for (const entry of await rows.findByValues(field, [...valuesByVariant.keys()])) {

@@ -100,7 +100,6 @@ export class LimiterRepair {
   }
 
   #runsOfLimiter(gate: string): LimiterRuns {
-    if (!this.#runsByLimiter.has(gate)) this.#runsByLimiter.set(gate, { running: 0, queue: [] });
-    return this.#runsByLimiter.get(gate)!;
+    return this.#runsByLimiter.getOrInsert(gate, { running: 0, queue: [] });
   }
 }

@@ -36,7 +36,6 @@ export function createOwnerProver(
       cacheClearedAt = system.clock.wall();
       proofsBySubject.clear();
     }
-    if (!proofsBySubject.has(subject)) proofsBySubject.set(subject, prove(subject));
-    return proofsBySubject.get(subject)!;
+    return proofsBySubject.getOrInsertComputed(subject, () => prove(subject));
   };
 }

@@ -277,8 +277,7 @@ export class Resources implements AsyncDisposable {
   #contextFor(resource: AnyResource): ResourceContext {
     const use: ResourceContext["use"] = (requested) => {
       const instance = this.use(requested);
-      const dependencies = this.#dependenciesByResource.get(resource) ?? new Set();
-      this.#dependenciesByResource.set(resource, dependencies.add(this.actual(requested)));
+      this.#dependenciesByResource.getOrInsert(resource, new Set()).add(this.actual(requested));
       return instance;
     };
     return { ...this.#context, use };

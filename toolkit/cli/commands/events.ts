@@ -231,7 +231,7 @@ function subscribersByTopicOf(records: readonly ServiceRecord[]): ReadonlyMap<st
   for (const { name, endpoints } of records) {
     for (const { metadata } of endpoints) {
       if (metadata.subscriber !== "true" || metadata.topic === undefined) continue;
-      servicesByTopic.set(metadata.topic, (servicesByTopic.get(metadata.topic) ?? new Set()).add(name));
+      servicesByTopic.getOrInsert(metadata.topic, new Set()).add(name);
     }
   }
   return servicesByTopic;

@@ -58,7 +58,7 @@ export function servicesWithOtherBrokers(
       // Look only at muon's servers: subscriptions of the http broker are in the registry, too, but are not services.
       const nodeBroker = metadata?.server === "muon" ? metadata.broker : undefined;
       if (nodeBroker !== undefined && nodeBroker !== broker) {
-        servicesByBroker.set(nodeBroker, (servicesByBroker.get(nodeBroker) ?? new Set()).add(name));
+        servicesByBroker.getOrInsert(nodeBroker, new Set()).add(name);
       }
     }
   }

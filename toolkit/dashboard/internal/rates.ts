@@ -55,8 +55,7 @@ export class PointAggregator {
       counterIncrease(count, previousCounts.latency[at] ?? 0)
     );
     for (const key of options.to) {
-      let sum = this.#currentSums.get(key);
-      if (sum === undefined) this.#currentSums.set(key, sum = { rate: 0, errors: 0, latency: [] });
+      const sum = this.#currentSums.getOrInsert(key, { rate: 0, errors: 0, latency: [] });
       sum.rate += counterIncrease(counts.requests, previousCounts.requests) * rateFactor;
       sum.errors += counterIncrease(counts.errors, previousCounts.errors) * rateFactor;
       for (const [at, count] of latencyCounts.entries()) sum.latency[at] = (sum.latency[at] ?? 0) + count;

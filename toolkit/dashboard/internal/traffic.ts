@@ -119,8 +119,7 @@ export class TrafficAggregator {
       for (const { metadata: { subscriber, topic } } of endpoints) {
         if (subscriber !== "true" || topic === undefined) continue;
         const { queue = "" } = descriptions.subscription(topic, service) ?? {};
-        if (!handlersByTopic.has(topic)) handlersByTopic.set(topic, new Map());
-        handlersByTopic.get(topic)!.set(service, { service, queue });
+        handlersByTopic.getOrInsert(topic, new Map()).set(service, { service, queue });
       }
     }
     const publishRatesByTopic = Map.groupBy(this.#publishRates.all, ({ topic }) => topic);

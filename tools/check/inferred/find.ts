@@ -57,7 +57,7 @@ export function findUnnamed({ exports }: Graph, entries: Entries): Map<string, S
       const isForServices = !PAGE_ENTRIES.includes(entry);
       if (isForServices && (has(CORE, type) || MAIN_ENTRIES.every((main) => has(main, type)))) continue;
       const place = isForServices && MAIN_ENTRIES.some((main) => has(main, type)) ? CORE : home;
-      unnamed.set(place, (unnamed.get(place) ?? new Set()).add(type));
+      unnamed.getOrInsert(place, new Set()).add(type);
     }
   }
   return unnamed;
