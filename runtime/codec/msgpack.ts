@@ -5,7 +5,7 @@
  */
 
 import { decodeError } from "./errors.ts";
-import type { Decoder, Encoder, ExtensionCodec } from "@msgpack/msgpack";
+import type { Decoder, DecoderOptions, Encoder, ExtensionCodec } from "@msgpack/msgpack";
 import { LIMITS } from "../base/model/policy.ts";
 import { concat, EMPTY, looseText } from "../base/util/bytes.ts";
 import { serializable } from "../base/util/serializable.ts";
@@ -19,6 +19,11 @@ import { checkMsgpack, type TextStart } from "./internal/msgpack_check.ts";
  * it. The specification reserves negative types, and uses only -1.
  */
 const BOM_TEXT_EXTENSION = -128;
+
+/** The ordinary keys that newer versions of the package refuse. */
+const REFUSED_KEYS: readonly string[] = ["constructor", "prototype"];
+/** Hides such a key from the package. UTF-8 cannot encode this character. */
+const KEY_ESCAPE = "\ud800";
 
 /** Options of {@link createMsgpackCodec}. */
 export interface MsgpackOptions {
@@ -60,14 +65,33 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
   });
   // Pass other extension types to the package's default codec, where a program may have registered its own extensions.
   const { defaultCodec } = msgpackPackage.ExtensionCodec;
-  const decoder = new msgpackPackage.Decoder({
+  const decoderOptions: DecoderOptions = {
     useBigInt64: true,
     extensionCodec: {
       tryToEncode: () => null,
       decode: (data, type) =>
         type === BOM_TEXT_EXTENSION ? looseText(data) : defaultCodec.decode(data, type, undefined),
     },
+  };
+  const decoder = new msgpackPackage.Decoder(decoderOptions);
+  const escapingDecoder = new msgpackPackage.Decoder({
+    ...decoderOptions,
+    keyDecoder: {
+      canBeCached: (size) => REFUSED_KEYS.some(({ length }) => length === size),
+      decode(bytes, offset, size) {
+        const key = looseText(bytes.subarray(offset, offset + size));
+        return REFUSED_KEYS.includes(key) ? KEY_ESCAPE + key : key;
+      },
+    },
   });
+  const read = (bytes: Uint8Array): unknown => {
+    try {
+      return decoder.decode(bytes);
+    } catch {
+      // Escape keys only in a second attempt, because that decoder lacks the package's cache of keys.
+      return withUnescapedKeys(escapingDecoder.decode(bytes));
+    }
+  };
   const marshal: Marshal = {
     encode(value) {
       const data = serializable(value, { format: "MessagePack", maxDepth });
@@ -76,7 +100,7 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
     decode(bytes) {
       if (bytes.length === 0) return undefined;
       try {
-        return decoder.decode(wrapBomTexts(bytes, checkMsgpack(bytes, maxDepth)));
+        return read(wrapBomTexts(bytes, checkMsgpack(bytes, maxDepth)));
       } catch (cause) {
         throw decodeError("MessagePack", cause);
       }
@@ -106,6 +130,17 @@ function wrapBomTexts(bytes: Uint8Array, texts: readonly TextStart[]): Uint8Arra
   }
   chunks.push(bytes.subarray(from));
   return concat(chunks);
+}
+
+function withUnescapedKeys(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withUnescapedKeys);
+  if (Object.getPrototypeOf(value ?? "") !== Object.prototype) return value;
+  return Object.fromEntries(
+    Object.entries(value as object).map(([key, item]) => [
+      key.startsWith(KEY_ESCAPE) && REFUSED_KEYS.includes(key.slice(1)) ? key.slice(1) : key,
+      withUnescapedKeys(item),
+    ]),
+  );
 }
 
 async function importMsgpack(): Promise<unknown> {

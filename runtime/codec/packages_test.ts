@@ -87,3 +87,12 @@ test("the error for an unknown codec lists the available ones", async () => {
     /Unknown codec "msgpak" .*there is msgpack, bson/,
   );
 });
+
+test("MessagePack reads the keys constructor and prototype in their order, and refuses __proto__ beside them", async () => {
+  const marshal = (await createMsgpackCodec()).bind();
+  const value = { a: [{ prototype: new Date(5) }], constructor: Uint8Array.of(1), z: null, something: 1 };
+  const bytes = marshal.encode(value).slice();
+  assert.deepEqual(Object.entries(marshal.decode(bytes)), Object.entries(value));
+  bytes.set(new TextEncoder().encode("__proto__"), bytes.length - "something".length - 1);
+  assert.throws(() => marshal.decode(bytes), /__proto__/);
+});
