@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { UnsharedFiles } from "../../base/system/unshared_files.ts";
 import type { Broker, BrokerAbilities } from "../broker.ts";
 
 /** The abilities of the brokers that keep their events in a database. */
@@ -141,7 +142,7 @@ export function mayAcceptPattern({ name, can }: Pick<Broker, "name" | "can">): b
 export function suggestBrokersWith(
   ability: keyof BrokerAbilities,
   others: readonly string[] = [],
-  part?: Pick<Broker, "name" | "unsharedFiles">,
+  part?: { readonly name: string; readonly unsharedFiles?: UnsharedFiles },
 ): string {
   const isOnOneHost = part?.unsharedFiles === undefined;
   const builtInNames = Object.keys(BROKER_ABILITIES)
