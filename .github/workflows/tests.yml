@@ -53,8 +53,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
-      - run: npx -y deno@2.9.10 task demo
-      - run: npx -y deno@2.9.10 task test:long platforms/this_system
+      - run: npx -y deno@2.9.9 task demo
+      - run: npx -y deno@2.9.9 task test:long platforms/this_system
 
   long:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
@@ -112,7 +112,7 @@ jobs:
         run: apt-get install -y -qq --no-install-recommends prometheus
       - run: .ci/setup
       # Few files at a time, because many of them start a cluster.
-      - run: npx -y deno@2.9.10 task test:long --group=${{ matrix.group }} --jobs=2
+      - run: npx -y deno@2.9.9 task test:long --group=${{ matrix.group }} --jobs=2
       # What .ci/run leaves out.
       - if: ${{ !cancelled() && matrix.group == 'others' }}
-        run: npx -y deno@2.9.10 task test:all --stage=rest
+        run: npx -y deno@2.9.9 task test:all --stage=rest

@@ -73,8 +73,8 @@ test("each difference between package.json and deno.json is reported", async () 
     /hono "\^4\.0\.0": pin one version/,
   );
   await one(
-    { "README.md": "npx -y deno@2.9.10 task test" },
-    /README\.md names deno@2\.9\.10, package\.json pins 2\.9\.5/,
+    { "README.md": "npx -y deno@2.9.9 task test" },
+    /README\.md names deno@2\.9\.9, package\.json pins 2\.9\.5/,
   );
   await one({ "package.json": { ...NPM, dependencies: { ws: "8.0.0" } } }, /must import "ws" as "npm:ws@8/);
   await one({ "package.json": { ...NPM, devDependencies: { old: "npm:hono@4" } } }, /pin one version/);
