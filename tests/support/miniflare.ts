@@ -44,7 +44,7 @@ async function bundle(main: string): Promise<string> {
 export async function startWorkers(workers: readonly WorkerOptions[], state?: string) {
   const folder = await mkdtemp(join(tmpdir(), "muon-miniflare-"));
   const options = {
-    durableObjectsPersist: state,
+    resourcePersistencePath: state,
     unsafeTriggerHandlers: true,
     workers: await Promise.all(workers.map(async ({ main, ...rest }) => {
       if (!bundles.has(main)) bundles.set(main, bundle(main));
