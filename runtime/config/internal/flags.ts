@@ -138,7 +138,13 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     optionFlags: Object.keys(FLAGS).filter((name) => FLAGS[name]!.sets !== undefined && !isReplaced(name)),
     known: Object.keys(FLAGS).filter((name) => FLAGS[name]!.sets === undefined && !FLAGS[name]!.unused),
   });
-  const sources: Sources = { line: line.given, variable, file, setting: (name) => inCode.get(name) };
+  const setting: Lookup = (name) => {
+    // Read the option first, so that its key counts as known even if `--setting` overrides it.
+    const fromCode = inCode.get(name);
+    if (overridden.has("setting") || isReplaced("setting")) return fromCode;
+    return pairOf(findSetting("setting", FLAGS.setting!, sources), name) ?? fromCode;
+  };
+  const sources: Sources = { line: line.given, variable, file, setting };
   const configure = (plugin: ConfiguredPlugin) => configurePlugin(plugin, sources);
   const plugins = withPluginFlags(choices.options, { code, catalog, line, configure });
 
@@ -307,11 +313,7 @@ function settingLookups(
   const flagOf = (name: string) => name.replaceAll("-", "_");
   const single = (found: Given | undefined): Written | undefined =>
     found === undefined ? undefined : { value: found.values.join(","), from: found.from };
-  const pairIn = (found: Given | undefined) => (name: string): Written | undefined => {
-    if (found === undefined || !readsPairs) return undefined;
-    const pairs = parseValue("pairs", found.values, found.from) as Readonly<Record<string, string>>;
-    return Object.hasOwn(pairs, name) ? { value: pairs[name]!, from: found.from } : undefined;
-  };
+  const pairIn = (found: Given | undefined): Lookup => (name) => readsPairs ? pairOf(found, name) : undefined;
   return [
     pairIn(line?.get("setting")),
     (name) => single(line?.get(flagOf(name))),
@@ -325,6 +327,13 @@ function settingLookups(
     pairIn(file?.get("setting")),
     (name) => single(file?.get(flagOf(name))),
   ];
+}
+
+/** Returns one value of `--setting`. */
+function pairOf(found: Given | undefined, name: string): Written | undefined {
+  if (found === undefined) return undefined;
+  const pairs = parseValue("pairs", found.values, found.from) as Readonly<Record<string, string>>;
+  return Object.hasOwn(pairs, name) ? { value: pairs[name]!, from: found.from } : undefined;
 }
 
 /** The settings that choose a store. */

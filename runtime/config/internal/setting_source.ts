@@ -28,7 +28,7 @@ export interface Sources {
   readonly variable: (name: string, kind?: FlagKind) => Written | undefined;
   /** The config file, by flag. */
   readonly file?: ReadonlyMap<string, Given> | undefined;
-  /** Reads a key of the option `settings`, which may set the flag of a plugin. */
+  /** Reads a key of `--setting` or of the option `settings`, which may set the flag of a plugin. */
   readonly setting?: (name: string) => Written | undefined;
 }
 

@@ -164,7 +164,8 @@ test("a key of settings sets a plugin's flag, unless a variable does", async () 
   };
   await start({ acme_retention: "30s" });
   await start({ acme_retention: "30s" }, { MUON_ACME_RETENTION: "5s" });
-  assert.deepEqual(received, [30_000, 5_000]);
+  await start({ acme_retention: "30s" }, { MUON_SETTING: "acme_retention=7s" });
+  assert.deepEqual(received, [30_000, 5_000, 7_000]);
   await assert.rejects(start({ acme_retention: "banana" }), /settings\.acme_retention/);
   await assert.rejects(start({ acme_retension: "30s" }), /did you mean acme_retention\?/);
 });
