@@ -31,7 +31,7 @@ import { EngineError, type EngineFailure } from "../../../runtime/base/system/se
 import type { Environment } from "../../../runtime/base/system/secret_files.ts";
 import { type Authenticators, type Login, loginOf } from "./login.ts";
 import { guardAgainstEarlySocketErrors } from "./early_alerts.ts";
-import { NatsSocket } from "./socket.ts";
+import { NatsSocket, type NatsSocketOptions } from "./socket.ts";
 import { withCertificates } from "../../shared/rotation.ts";
 
 /** The functions of the NATS packages that muon uses. */
@@ -380,7 +380,7 @@ function loadLibrary(protocol: keyof typeof OPEN_CONNECTION_COUNTS): Promise<Nat
 /** Returns the options for `wsconnect` that differ from those of TCP. */
 function webSocketOptionsOf(
   { servers, path }: Address,
-  { platform, tls }: { readonly platform: NatsOptions["platform"]; readonly tls: DialTlsOptions | undefined },
+  { platform, tls, onDialError }: Pick<NatsOptions, "platform"> & Omit<NatsSocketOptions, "platform">,
 ): object {
   if (platform?.dialWebSocket === undefined) {
     throw new TypeError("NATS over WebSocket needs the option platform");
@@ -396,7 +396,7 @@ function webSocketOptionsOf(
         encodeURI(path)
       }`;
       return Promise.resolve({
-        socket: new NatsSocket(url, { platform: dialer, tls }),
+        socket: new NatsSocket(url, { platform: dialer, tls, onDialError }),
         encrypted: isEncrypted,
       });
     },
@@ -437,14 +437,18 @@ async function openConnection(
     // Turn off async traces, because they capture a stack trace for each request.
     noAsyncTraces: true,
   };
-  const webSocketOptions = protocol === "TCP"
-    ? undefined
-    : webSocketOptionsOf(address, { platform, tls: usesTls ? certificates : undefined });
+  let dialError: unknown;
+  const webSocketOptions = protocol === "TCP" ? undefined : webSocketOptionsOf(address, {
+    platform,
+    tls: usesTls ? certificates : undefined,
+    onDialError: (error) => dialError = error,
+  });
   // Apply the workaround on Deno, and also if no platform is given, because the runtime may then be Deno.
   if (protocol === "TCP" && (platform?.runtime ?? "deno") === "deno") guardAgainstEarlySocketErrors();
   const deadline = clock.now() + STARTUP_TIMEOUT;
   for (;;) {
     try {
+      dialError = undefined;
       const connection = await (webSocketOptions === undefined
         ? library.connect(options)
         : library.wsconnect({ ...options, ...webSocketOptions }));
@@ -464,7 +468,8 @@ async function openConnection(
       };
       void watchConnectionStatus(openedConnection, login, log);
       return openedConnection;
-    } catch (cause) {
+    } catch (thrown) {
+      const cause = dialError ?? thrown;
       if (isServerUnavailable(cause) && clock.now() < deadline) {
         await sleep(clock, RECONNECT_DELAY);
         continue;

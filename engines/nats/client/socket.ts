@@ -21,6 +21,8 @@ export interface NatsSocketOptions {
   readonly platform: Pick<Platform, "dialWebSocket">;
   /** Certificates for `wss:`. */
   readonly tls: DialTlsOptions | undefined;
+  /** Receives the reason why the socket did not open, which newer versions of the package replace with their own. */
+  readonly onDialError: (error: unknown) => void;
 }
 
 /**
@@ -33,6 +35,8 @@ export class NatsSocket {
    * by then.
    */
   readonly bufferedAmount = 0;
+  /** Tells the package whether the connection is encrypted. */
+  readonly url: string;
   onmessage: ((event: { readonly data: Uint8Array }) => void) | null = null;
   onerror: ((event: { readonly message: string }) => void) | null = null;
   onclose: ((event: { readonly wasClean: boolean; readonly reason: string }) => void) | null = null;
@@ -40,7 +44,8 @@ export class NatsSocket {
   #socket: MessageSocket | undefined;
   #hasReceivedGreeting = false;
 
-  constructor(url: string, { platform, tls }: NatsSocketOptions) {
+  constructor(url: string, { platform, tls, onDialError }: NatsSocketOptions) {
+    this.url = url;
     const { signal } = this.#closeController;
     platform.dialWebSocket(url, { protocol: "", maxMessage: MAX_MESSAGE_BYTES, tls, signal }).then(
       (socket) => {
@@ -55,7 +60,10 @@ export class NatsSocket {
           close: (_code, reason) => this.#onConnectionEnded(reason || "the connection was closed"),
         });
       },
-      (error) => this.#onConnectionEnded(messageOf(error)),
+      (error) => {
+        if (!signal.aborted) onDialError(error);
+        this.#onConnectionEnded(messageOf(error));
+      },
     );
   }
 
