@@ -1,3 +1,5 @@
+import { STEP_LIMITS } from "./schema.ts";
+import { QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -20,6 +22,21 @@ const DAY = 86_400_000;
 testBuiltInBroker({ name: "sqlite", bounded: false, create: sqliteHarness });
 
 describe("sqlite broker", () => {
+  test("one purge removes more retries than fit into a step", async () => {
+    using at = directory();
+    const clock = fileClock();
+    await using broker = open(at.path, clock);
+    const queue = new QueueOperator(broker, { topic: "t", name: "mail" });
+    const count = STEP_LIMITS.rows + 1;
+    let deliveryCount = 0;
+    await broker.subscribe("t", () => (deliveryCount++, { retry: DAY }), { queue: "mail" });
+    await Promise.all(Array.from({ length: count }, (_, n) => broker.publish("t", messageOf(`${n}`))));
+    await turn(clock, () => deliveryCount === count);
+    await clock.advance(100);
+    assert.equal(await queue.purge(), count);
+    assert.deepEqual(await queue.waiting(), { events: [] });
+  });
+
   test("dead letters outlive their process, and can be delivered again from another one", async () => {
     using at = directory();
     const clock = fileClock();
