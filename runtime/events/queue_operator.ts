@@ -123,6 +123,12 @@ export class QueueOperator implements Queue {
 /** @throws {MuonError} `unimplemented`, if the broker lacks the ability. The error names the brokers that have it. */
 export function checkQueueAbility(broker: Broker, ability: "pause" | "list" | "purge"): void {
   if (broker.can[ability]) return;
+  if (broker.name === "cloudflare" && ability !== "list") {
+    const commands = ability === "pause" ? "pause-delivery and resume-delivery" : "purge";
+    const detail =
+      `The cloudflare broker cannot ${ability} a queue. For all events of a Worker, use wrangler queues ${commands}`;
+    throw new MuonError("unimplemented", detail, { id: "muon.broker" });
+  }
   const ableBrokers = Object.keys(BROKER_ABILITIES).filter((name) => BROKER_ABILITIES[name]![ability]);
   const detail = `The ${broker.name} broker cannot ${ability} a queue; these brokers can: ${
     ableBrokers.join(", ")
