@@ -1,5 +1,9 @@
 /** A release and the current code on RabbitMQ. */
 // test: once
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect, SILENT } from "../../mod.ts";
+import { releaseIn } from "./stored/release.ts";
 import { LAST_RELEASE } from "../../tools/releases.ts";
 import { foreignClient } from "../../engines/rabbitmq/test_support/brokers.ts";
 import { DEAD_LETTER, QUEUE, RETRY } from "./stored/broker_parts.ts";
@@ -26,6 +30,23 @@ for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrS
   const rabbitmq = `rabbitmq://${address}`;
   testPartners("rabbitmq", { old, variables: { MUON_BROKER: rabbitmq, MUON_TRANSPORT: rabbitmq }, skip });
   if (old.commit !== LAST_RELEASE) continue;
+  test(`a pause fails while a node of ${old.commit} serves the queue, and outlasts its list of queues`, {
+    skip: skip || old.skip,
+  }, async () => {
+    const code = { registry: "memory", broker: url, log: SILENT };
+    const release = await releaseIn(old.folder);
+    await using released = release.createService({ ...code, name: "mailer" });
+    await released.subscribe("paused", () => {}, { queue: "mailer" }).start();
+    await using mesh = await connect(code);
+    await assert.rejects(mesh.queue("paused", "mailer").pause(), {
+      detail: /1 of its members may ignore a pause/,
+    });
+    await released.stop();
+    await mesh.queue("paused", "mailer").pause();
+    await using releasedMesh = await release.connect(code);
+    await releasedMesh.broker.queues();
+    assert.equal((await mesh.broker.queues()).find(({ topic }) => topic === "paused").paused, true);
+  });
   // In a shorter run, the server is killed just after it has created the retry queue: see "Known failures" in docs/tested.md.
   testChaos({ events: 20_000, rounds: 1, pause: 200, old }, [{
     broker: "rabbitmq",

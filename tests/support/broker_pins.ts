@@ -217,6 +217,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       delay: true,
       postpone: true,
       wildcard: true,
+      pause: true,
       purge: true,
       ageless: true,
     },

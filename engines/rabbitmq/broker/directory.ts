@@ -14,6 +14,7 @@ import { EMPTY } from "../../../runtime/base/util/bytes.ts";
 import type { BrowseOptions, QueueBrowser } from "./browser.ts";
 import { copyOf } from "./message.ts";
 import { bindingKey } from "./names.ts";
+import type { QueuePauses } from "./pause.ts";
 import type { TargetQueue } from "./queue_writer.ts";
 import { CLASSIC_QUEUE_OPTIONS, type RabbitBrokerContext, RETRY_QUEUE_DELAYS } from "./topology.ts";
 
@@ -31,15 +32,32 @@ export interface RetryEntry {
   readonly source: string;
 }
 
-type DirectoryEntry = QueueEntry | RetryEntry;
+/** Says that a queue may be paused. Only then is its marker read, because the server logs each request for a missing one. */
+interface PauseEntry {
+  /** The marker's name on the server. */
+  readonly name: string;
+  /** The server's name of the queue. */
+  readonly pausedQueue: string;
+}
+
+type DirectoryEntry = QueueEntry | RetryEntry | PauseEntry;
+
+const RETENTION_TEXT =
+  'If a policy of the queue sets "expires", RabbitMQ deletes the paused queue with its events. ' +
+  'With "message-ttl", waiting events become dead letters.';
 
 /** The list of the queues that muon's subscribers have used. */
 export class QueueDirectory {
   readonly #context: RabbitBrokerContext;
   readonly #browser: QueueBrowser;
+  readonly #pauses: QueuePauses;
   readonly #directoryQueue: TargetQueue;
 
-  constructor(context: RabbitBrokerContext, browser: QueueBrowser) {
+  constructor(
+    context: RabbitBrokerContext,
+    { browser, pauses }: { readonly browser: QueueBrowser; readonly pauses: QueuePauses },
+  ) {
+    this.#pauses = pauses;
     this.#context = context;
     this.#browser = browser;
     this.#directoryQueue = { queue: context.names.internalName("queues"), options: CLASSIC_QUEUE_OPTIONS };
@@ -79,23 +97,33 @@ export class QueueDirectory {
    * the server does not report the oldest event.
    */
   async list(): Promise<readonly ExternalQueueState[]> {
-    const states: ExternalQueueState[] = [];
+    const states: (readonly [name: string, state: ExternalQueueState])[] = [];
+    const pausedStates = new Map<string, Pick<QueueState, "paused" | "members">>();
     await this.#scanEntries(async (entry) => {
       if ("source" in entry) return true;
+      if ("pausedQueue" in entry) {
+        const { pausedQueue } = entry;
+        if (!await this.#pauses.isPaused(pausedQueue)) return false;
+        pausedStates.set(pausedQueue, {
+          paused: true,
+          members: await this.#pauses.countListeners(pausedQueue),
+        });
+        return true;
+      }
       const { topic, queue, name } = entry;
       const queueCounts = await this.#context.rabbit.find((channel) => channel.checkQueue(name));
       if (queueCounts === undefined) return false;
-      states.push({
+      states.push([name, {
         topic,
         queue,
         members: queueCounts.consumerCount,
         waiting: queueCounts.messageCount,
         oldest: undefined,
         ...this.#context.names.isFormerQueue(name, entry) && { hasDefaultName: true },
-      });
+      }]);
       return true;
     });
-    return states;
+    return states.map(([name, state]) => ({ ...state, ...pausedStates.get(name) }));
   }
 
   /**
@@ -119,6 +147,9 @@ export class QueueDirectory {
       name,
     ) => [...RETRY_QUEUE_DELAYS.map((step) => names.retries(name, step)), name]);
     for (const name of namesToDelete) await rabbit.use((channel) => channel.deleteQueue(name));
+    for (const name of this.#pauses.areAllowed ? matchingNames.difference(otherNames) : []) {
+      await this.#pauses.setPaused(name, false);
+    }
     await this.#scanEntries((entry) => !matchesQueue(entry) && !namesToDelete.includes(entry.name));
   }
 
@@ -132,7 +163,7 @@ export class QueueDirectory {
     const name = names.queue(topic, queue);
     if (names.sharesQueues || leavesBindings) {
       const detail =
-        `muon does not purge "${name}", because with this address it may hold the events of other ` +
+        `muon does not pause or purge "${name}", because with this address it may hold the events of other ` +
         "topics or programs. Use the tools of RabbitMQ";
       throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
     }
@@ -150,7 +181,29 @@ export class QueueDirectory {
       }
       return total;
     };
-    return { count: () => sumOfCounts("checkQueue"), purge: () => sumOfCounts("purgeQueue") };
+    return {
+      count: () => sumOfCounts("checkQueue"),
+      purge: () => sumOfCounts("purgeQueue"),
+      describeRetention: () => Promise.resolve(RETENTION_TEXT),
+      setPaused: (isPaused) => this.#setPaused(name, isPaused),
+    };
+  }
+
+  async #setPaused(name: string, isPaused: boolean): Promise<void> {
+    const pauses = this.#pauses;
+    if (!pauses.areAllowed) {
+      const detail =
+        `muon does not pause "${name}" on an external topic, or with dead_letters=reject. Stop its subscribers`;
+      throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
+    }
+    if (!isPaused) return await pauses.setPaused(name, false);
+    await pauses.checkConsumers(name);
+    // Add the entry first, so that a refusal leaves the queue running. Add it again, because a reader of the list removes
+    // an entry that has no marker yet.
+    const entry: PauseEntry = { name: this.#context.names.pauseMarker(name), pausedQueue: name };
+    await this.add(entry);
+    await pauses.setPaused(name, true);
+    await this.add(entry);
   }
 
   /**
@@ -179,7 +232,8 @@ function keyOf(entry: DirectoryEntry): string {
 }
 
 function entryOf({ properties: { headers = {} } }: AmqpMessage): DirectoryEntry | undefined {
-  const { topic, queue, name, source } = headers;
+  const { topic, queue, name, source, pausedQueue } = headers;
+  if (typeof name === "string" && typeof pausedQueue === "string") return { name, pausedQueue };
   if (typeof name === "string" && typeof source === "string") return { name, source };
   return [topic, queue, name].every((part) => typeof part === "string") ? { topic, queue, name } : undefined;
 }

@@ -37,8 +37,8 @@ export class ChannelConsumer {
   readonly #context: RabbitBrokerContext;
   readonly #options: ChannelConsumerOptions;
   readonly #prefetchCount: number;
-  /** The delivery tags of the messages that have no result yet, in ascending order. */
-  readonly #unsettledTags = new Set<number>();
+  /** The delivery tags of the messages that have no result yet, in ascending order, each with its consumer tag. */
+  readonly #unsettledTags = new Map<number, string>();
   /** The handled messages that are acknowledged together at the end of this tick of the event loop. */
   #pendingAcks: AmqpMessage[] = [];
   /**
@@ -66,11 +66,17 @@ export class ChannelConsumer {
     );
   }
 
-  /** Starts to consume. */
+  /** How many consumers the server counts for this channel. A quorum queue counts a canceled one while it has messages. */
+  get serverCount(): number {
+    return new Set([this.#consumer.tag, ...this.#unsettledTags.values()]).size;
+  }
+
+  /** Starts to consume, also after {@link stop} has resolved. */
   async start(): Promise<void> {
+    this.#pendingStop = undefined;
     try {
-      await this.#channel.prefetch(this.#prefetchCount);
-      await this.#startConsumer();
+      // Queue both requests at once, so that a `stop` cannot come between them.
+      await Promise.all([this.#channel.prefetch(this.#prefetchCount), this.#startConsumer()]);
     } catch (error) {
       this.#abort(error as Error);
       throw error;
@@ -83,7 +89,7 @@ export class ChannelConsumer {
     await this.#context.rabbit.inTime(this.#channel.consume(this.queue, (message) => {
       if (message === null) return this.#abort(new Error("the queue was deleted, or its node is away"));
       consumer.open++;
-      this.#unsettledTags.add(message.fields.deliveryTag);
+      this.#unsettledTags.set(message.fields.deliveryTag, consumer.tag);
       this.#options.receive(message);
     }, { consumerTag: consumer.tag }));
   }
@@ -140,6 +146,7 @@ export class ChannelConsumer {
    */
   async #cancelConsumer(beforeCancel?: () => Promise<void>): Promise<void> {
     const consumer = this.#consumer;
+    if (consumer.tag === "") return;
     const { clock } = this.#context;
     const deadline = clock.now() + IN_TRANSIT_WAIT.most;
     this.#isWithholdingAcks = true;
@@ -163,7 +170,7 @@ export class ChannelConsumer {
   /** Fetches one message from the queue, or returns `undefined` if the queue is empty. */
   async fetch(): Promise<AmqpMessage | undefined> {
     const message = await this.#channel.get(this.queue) || undefined;
-    if (message !== undefined) this.#unsettledTags.add(message.fields.deliveryTag);
+    if (message !== undefined) this.#unsettledTags.set(message.fields.deliveryTag, "");
     return message;
   }
 
@@ -219,7 +226,7 @@ export class ChannelConsumer {
     const pendingAcks = this.#pendingAcks;
     this.#pendingAcks = [];
     if (this.ended !== undefined) return;
-    const [firstUnsettledTag = Infinity] = this.#unsettledTags;
+    const [firstUnsettledTag = Infinity] = this.#unsettledTags.keys();
     let lastCumulative: AmqpMessage | undefined;
     try {
       for (const message of pendingAcks) {

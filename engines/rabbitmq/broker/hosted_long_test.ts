@@ -1,4 +1,5 @@
 /** RabbitMQ 3 and 4 with the policies, limits and permissions that others have set. */
+import { QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { after, describe, test } from "node:test";
@@ -184,6 +185,29 @@ for (const [version, server] of [[3, three], [4, four]]) {
           JSON.stringify(right),
         );
       }
+    });
+
+    test("the documented rights allow a pause, and without them only the pause fails", async () => {
+      const { url, adminUrl, grant } = await server.tenant();
+      await using admin = await open(adminUrl);
+      await using broker = await open(url);
+      const queueOf = (broker) => new QueueOperator(broker, { topic: "t", name: "mail" });
+      const first = await subscribe(broker);
+      await queueOf(broker).pause();
+      await first.subscription.drain();
+      await queueOf(broker).resume();
+
+      await grant(
+        DOCUMENTED.filter(({ pattern, permission }) => pattern !== "^muon\\." || permission !== "configure"),
+      );
+      await using modest = await open(url);
+      const { done } = await subscribe(modest);
+      await assert.rejects(queueOf(modest).pause(), { detail: /Grant this account "configure"/ });
+      await assert.rejects(queueOf(admin).pause(), {
+        detail: /needs "configure" and "read" on "muon.signal.mail.t"/,
+      });
+      await publish(modest, ["good"]);
+      await until(() => done.length === 1);
     });
 
     test("without the right to store them, retries and letters stop no other event", async () => {

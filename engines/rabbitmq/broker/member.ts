@@ -9,11 +9,13 @@ import { ChangeNotifier, type Member, type Reserved } from "../../../runtime/bro
 import type { InternalJoinOptions } from "../../../runtime/broker/driver.ts";
 import { isPattern } from "../../../runtime/base/model/definition.ts";
 import { uuid } from "../../../runtime/base/system/entropy.ts";
+import { Semaphore } from "../../../runtime/base/util/semaphore.ts";
 import { type DeliveryChannel, RabbitDelivery } from "./delivered.ts";
 import type { QueueEntry } from "./directory.ts";
 import type { QueueDispatcher, Recipient } from "./dispatcher.ts";
 import { ChannelConsumer } from "./feed.ts";
 import { bindingKey } from "./names.ts";
+import type { QueuePauses } from "./pause.ts";
 import { inspectQueue, rejectionRiskOf, UNSAFE_QUEUE_KINDS } from "./queue_kinds.ts";
 import type { QueueCounts } from "./queue_writer.ts";
 import { RetryQueues } from "./retries.ts";
@@ -42,6 +44,8 @@ export interface RabbitConsumerOptions extends InternalJoinOptions, CommonQueues
   readonly dispatcher: QueueDispatcher;
   /** Protects the subscription's queues from the server's policies. */
   readonly maintenance: QueueMaintenance;
+  /** The pauses of the broker's queues. @default {the subscription cannot be paused} */
+  readonly pauses: QueuePauses | undefined;
 }
 
 /**
@@ -67,6 +71,11 @@ export class RabbitConsumer implements Member, Recipient {
   /** Whether a message has shown that the queue is a stream. */
   #isStream = false;
   #hasHandedOver = false;
+  /** Whether the current channel has no AMQP consumer, because the queue is paused. */
+  #isPaused = false;
+  /** Lets one operation at a time start or stop consuming. */
+  readonly #consumingMutex = new Semaphore(1);
+  readonly #leaveController = new AbortController();
   /** When the queue is due to be bound again. */
   #nextBindAt = Infinity;
   /** The promise of the latest rebinding. */
@@ -98,10 +107,27 @@ export class RabbitConsumer implements Member, Recipient {
       await this.#handOverArrived();
       throw error;
     }
+    void this.#options.pauses?.watch(this.#maintainedQueues!.name, {
+      serverCount: () => this.#deliveryChannel!.feed.serverCount,
+      refresh: () => this.#consumingMutex.run(() => this.#refreshPause()),
+    }, this.#leaveController.signal);
+  }
+
+  /** Stops or continues consuming, as the queue's marker says. Returns whether the queue is paused. */
+  async #refreshPause(): Promise<boolean> {
+    const { feed } = this.#deliveryChannel!;
+    const isPaused = await this.#options.pauses!.isPaused(feed.queue);
+    if (isPaused === this.#isPaused || this.stopped || feed.ended !== undefined) return isPaused;
+    if (isPaused) await feed.stop();
+    this.#isPaused = isPaused;
+    // Keep no message during a pause, because the server's `consumer_timeout` would interrupt its delivery.
+    if (isPaused) await Promise.all(this.#readyMessages.splice(0).map((delivered) => delivered.handOver()));
+    else await feed.start();
+    return isPaused;
   }
 
   accept(delivered: RabbitDelivery): void {
-    if (this.#hasHandedOver) return void delivered.handOver();
+    if (this.#hasHandedOver || this.#isPaused) return void delivered.handOver();
     this.#readyMessages.push(delivered);
     this.#changeNotifier.wake();
   }
@@ -124,7 +150,8 @@ export class RabbitConsumer implements Member, Recipient {
       if (entry !== undefined && (!queueCounts?.consumerCount || names.sharesQueues)) {
         await this.#registerQueue(entry);
       }
-      await this.#startConsuming(this.#startMaintenance(name, entry));
+      const maintainedQueues = this.#startMaintenance(name, entry);
+      await this.#consumingMutex.run(() => this.#startConsuming(maintainedQueues));
       if (previousOrigin !== undefined && queueCounts === undefined) {
         log.error("the queue was lost with its events, and is created again", { topic, queue });
         if (queue === undefined) void this.#deleteExclusiveQueues(previousOrigin);
@@ -239,7 +266,8 @@ export class RabbitConsumer implements Member, Recipient {
 
   async #startConsuming({ name, retries }: MaintainedQueues): Promise<void> {
     const context = this.#context;
-    const { queue, concurrency, deadLetters, dispatcher } = this.#options;
+    const { queue, concurrency, deadLetters, dispatcher, pauses } = this.#options;
+    this.#isPaused = await pauses?.isPaused(name) ?? false;
     const channelConsumer: ChannelConsumer = new ChannelConsumer(await context.rabbit.channel(), context, {
       queue: name,
       prefetch: concurrency,
@@ -266,7 +294,7 @@ export class RabbitConsumer implements Member, Recipient {
       dropped: 0,
     };
     dispatcher.changed();
-    await channelConsumer.start();
+    if (!this.#isPaused) await channelConsumer.start();
     this.#deliveryChannel = deliveryChannel;
   }
 
@@ -330,7 +358,8 @@ export class RabbitConsumer implements Member, Recipient {
     await this.#stop();
     while (deliveryChannel.pendingCopies.size > 0) await Promise.all(deliveryChannel.pendingCopies);
     if (deliveryChannel.queue !== undefined || deliveryChannel.feed.ended !== undefined) {
-      return await dispatcher.remove(this, deliveryChannel.feed).then(() => 0);
+      await dispatcher.remove(this, deliveryChannel.feed).finally(() => this.#leaveController.abort());
+      return 0;
     }
     try {
       await this.retire();

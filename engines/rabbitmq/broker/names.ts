@@ -60,6 +60,16 @@ export class RabbitNames {
     return this.internalName(`retry.${step}.${queue.slice(this.#prefix.length)}`);
   }
 
+  /** Returns the name of the exchange that exists while a queue is paused. */
+  pauseMarker(queue: string): string {
+    return this.internalName(`paused.${queue.slice(this.#prefix.length)}`);
+  }
+
+  /** Returns the name of the empty queue on which a queue's consumers listen for a pause. */
+  pauseSignal(queue: string): string {
+    return this.internalName(`signal.${queue.slice(this.#prefix.length)}`);
+  }
+
   /**
    * Returns the server's name for a queue of a topic. Dots in the queue's name become `~`. Otherwise the queue `a.b` of
    * the topic `c` would have the same name as the queue `a` of the topic `b.c`.

@@ -113,7 +113,8 @@ function adviceFor(failure: EngineFailure | undefined, queue: string): string | 
   }
 }
 
-function withAdvice(error: MuonError, advice: string): MuonError {
+/** Returns an error whose detail ends with what an operator has to change. */
+export function withAdvice(error: MuonError, advice: string): MuonError {
   return withReason(
     new MuonError(error.status, `${error.detail}. ${advice}`, { id: error.id, cause: error }),
     errorReason(error),

@@ -33,6 +33,7 @@ import { RabbitManagementApi } from "./management.ts";
 import { RabbitConsumer } from "./member.ts";
 import { encodeEvent, withAmqpProperties } from "./message.ts";
 import { checkRoutingKey, RabbitNames } from "./names.ts";
+import { QueuePauses } from "./pause.ts";
 import { QueueWriter } from "./queue_writer.ts";
 import { ExchangeSender } from "./sender.ts";
 import { ensureExchange, isDenied, type RabbitBrokerContext } from "./topology.ts";
@@ -211,7 +212,8 @@ function createRabbitDriver(
   });
   const browser = new QueueBrowser(context);
   const deadLetters = new RabbitDeadLetters(context, browser);
-  const directory = new QueueDirectory(context, browser);
+  const pauses = new QueuePauses(context);
+  const directory = new QueueDirectory(context, { browser, pauses });
   const maintenance = new QueueMaintenance(context, { deadLetters, directory });
   const dispatcherOf = (topic: string, queue: string | undefined): QueueDispatcher => {
     if (queue === undefined) return new QueueDispatcher(clock);
@@ -243,6 +245,7 @@ function createRabbitDriver(
         directory,
         dispatcher,
         maintenance,
+        pauses: pauses.areAllowed && options.queue !== undefined ? pauses : undefined,
       });
       await consumer.join();
       return consumer;

@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import { connect, createService, SILENT } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
@@ -238,6 +240,95 @@ describe("rabbitmq broker", { skip }, () => {
     await until(() => new Set(messageIdsOf(got)).size === 21);
     await broker[Symbol.asyncDispose]();
     second.kill();
+  });
+
+  test("a pause outlasts a lost connection, ends with its queue, and can follow a resume while a handler runs", async () => {
+    const namespace = unique();
+    const link = await breakableLink(port);
+    using _ = { [Symbol.dispose]: () => link.kill() };
+    const { log, lines } = recordedLog();
+    await using member = await open(link.address, { namespace, log });
+    await using operator = await open(url, { namespace });
+    const queue = new QueueOperator(operator, { topic: "t", name: "mail" });
+    const [got, finished] = [[], Promise.withResolvers()];
+    const subscription = await member.subscribe("t", ({ message: { id }, attempt }) => {
+      got.push(`${id}:${attempt}`);
+      return id === "long" ? finished.promise : undefined;
+    }, { queue: "mail" });
+    await using client = await foreignClient(url);
+    const hasConsumers = async (count) =>
+      (await client.checkQueue(`muon.ns.${namespace}.mail.t`)).consumerCount === count;
+
+    await operator.publish("t", messageOf("long"));
+    await until(() => got.length === 1);
+    assert.match((await queue.pause()).retention, /"expires"/);
+    await sleep(500);
+    await queue.resume();
+    // The server still counts the canceled consumer, which has the running event.
+    await until(() => hasConsumers(2));
+    await queue.pause();
+    finished.resolve();
+    await until(() => hasConsumers(0));
+
+    await operator.publish("t", messageOf("held"));
+    link.cut();
+    await until(() => lines.some((line) => line.includes("events are received again")));
+    await until(async () => (await operator.queues())[0].members === 1);
+    const [{ paused, waiting }] = await operator.queues();
+    assert.deepEqual([paused, waiting, got], [true, 1, ["long:1"]]);
+    await queue.resume();
+    await until(() => got.length === 2);
+    assert.equal(got[1], "held:1");
+
+    await queue.pause();
+    await subscription.drain();
+    await operator.deleteQueue("t", "mail");
+    const later = await collectDeliveries(member, "t", "mail");
+    await operator.publish("t", messageOf("new"));
+    await until(() => later.length === 1);
+  });
+
+  test("a pause stops a busy queue within two seconds, and no event of its backlog loses an attempt", async () => {
+    const namespace = unique();
+    await using broker = await open(url, { namespace });
+    await using other = await open(url, { namespace });
+    const queue = new QueueOperator(broker, { topic: "t", name: "mail" });
+    const attempts = [];
+    let handlerTime = 50;
+    const handle = ({ attempt }) => (attempts.push(attempt), sleep(handlerTime));
+    for (const member of [broker, other]) {
+      await member.subscribe("t", handle, { queue: "mail", concurrency: 4 });
+    }
+    await Promise.all(Array.from({ length: 1_000 }, (_, n) => broker.publish("t", messageOf(`${n}`))));
+    await queue.pause();
+    await sleep(2_000);
+    const [{ members, waiting }] = await broker.queues();
+    assert.ok(waiting > 0);
+    assert.deepEqual([members, attempts.length], [2, 1_000 - waiting]);
+    handlerTime = 0;
+    await queue.resume();
+    await until(() => attempts.length === 1_000);
+    assert.deepEqual(new Set(attempts), new Set([1]));
+  });
+
+  test("a pause is refused for a consumer that does not listen, and where muon does not own the queue", async () => {
+    const exchange = unique();
+    await using client = await foreignClient(url);
+    await using own = await open(`${url}?exchange=${exchange}`);
+    const pause = (broker, topic) => new QueueOperator(broker, { topic, name: exchange }).pause();
+    const got = await collectDeliveries(own, "t", exchange);
+    const { consumerTag } = await client.consume(`${exchange}.t`, () => {});
+    await assert.rejects(pause(own, "t"), { detail: /not paused, because 1 of its members may ignore/ });
+    await client.cancel(consumerTag);
+    await own.publish("t", messageOf("1"));
+    await until(() => got.length === 1);
+
+    await using external = await open(`${url}?exchange=${exchange}&bind=true&queue={queue}.{topic}`, {
+      external: new Map(),
+    });
+    await collectDeliveries(external, "x", exchange);
+    await assert.rejects(pause(external, "x"), { detail: /does not pause .* on an external topic/ });
+    await assert.rejects(client.checkQueue(`muon.signal.${exchange}.x`), /NOT_FOUND/);
   });
 
   test("what RabbitMQ cannot do is refused", async () => {

@@ -102,6 +102,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     delay: true,
     postpone: true,
     wildcard: true,
+    pause: true,
     purge: true,
     ageless: true,
   },
