@@ -75,8 +75,13 @@ test("a file that runs on the command's runtime is not probed, and keeps the arg
 
 test("muon dev lets Node take its options from an --env-file, and tries a site on a second runtime", async () => {
   await using project = await projectWith({
-    "a.ts": serviceWith({ imports: "enum Sizes { Small }" }),
-    ".env": "NODE_OPTIONS=--experimental-transform-types",
+    // Bun imports a text file by itself, and Node only with this hook.
+    "a.ts": serviceWith({ imports: 'import "./sizes.txt";' }),
+    "sizes.txt": "small",
+    "hook.mjs": `import { registerHooks } from "node:module";
+      const empty = { format: "module", source: "", shortCircuit: true };
+      registerHooks({ load: (url, context, next) => url.endsWith(".txt") ? empty : next(url, context) });`,
+    ".env": "NODE_OPTIONS=--import=./hook.mjs",
     "web.ts": `import { defineWeb } from "@muon/muon/web";\nimport "npm:zod";\nexport default defineWeb({});`,
   });
   const addresses = "--web_address 127.0.0.1:0 --api_address 127.0.0.1:0";
