@@ -473,7 +473,11 @@ function withoutPipelining<T>(client: Redis, work: (client: Redis) => Promise<T>
 
 async function connectClient(client: Redis): Promise<Redis> {
   let connectionError: unknown;
-  client.on("error", (error) => connectionError ??= error);
+  client.on("error", (error) => {
+    connectionError ??= error;
+    // Close the socket, because Deno leaves it open if the server refuses the client after the TLS handshake.
+    if (client.status === "connect") client.stream.destroy();
+  });
   // Ignore further socket errors, because `ioredis` listens for only one. Deno reports a second error if the server
   // refuses the client after the handshake.
   client.on("connect", () => client.stream.on("error", () => {}));
