@@ -12,13 +12,14 @@ import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { Channel } from "amqplib";
 import { isOutage } from "../../../runtime/broker/native.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
+import { backoff } from "../../../runtime/base/util/backoff.ts";
 import { withAdvice } from "./queue_writer.ts";
 import { CLASSIC_QUEUE_OPTIONS, isDenied, type RabbitBrokerContext } from "./topology.ts";
 
 /** How long an operator waits until all consumers listen again after a signal, in ms. */
 const LISTENER_WAIT = { most: 3_000, step: 50 } as const;
 /** The delays before a consumer tries again to listen, in ms. The server logs each refusal. */
-const LISTEN_BACKOFF = { first: 100, most: 5_000, paused: 1_000, refused: 60_000 } as const;
+const LISTEN_BACKOFF = { first: 100, longest: 5_000, paused: 1_000, refused: 60_000 } as const;
 
 /** A consumer that obeys a pause. */
 export interface PausableConsumer {
@@ -98,9 +99,8 @@ export class QueuePauses {
       cleanup.defer(() => signal.removeEventListener("abort", wake));
       let retryDelay: number | undefined;
       const backOff = (error: unknown): void => {
-        const { first, most, refused } = LISTEN_BACKOFF;
         const isRefused = !isOutage(rabbit.error("listen for a pause", error));
-        retryDelay = isRefused ? refused : Math.min(most, first * 2 ** failureCount);
+        retryDelay = isRefused ? LISTEN_BACKOFF.refused : backoff(LISTEN_BACKOFF, failureCount + 1);
       };
       try {
         await writer.ensure({ queue: signalQueue, options: CLASSIC_QUEUE_OPTIONS });
