@@ -7,7 +7,7 @@
 
 import { failedFirstImport } from "./runtime/base/system/deno_permissions.ts";
 import { loadOnce } from "./runtime/base/util/async.ts";
-import { checkNode } from "./adapters/node/version.ts";
+import { checkBun, checkNode } from "./adapters/machine/versions.ts";
 import type { BuiltIn } from "./runtime/config/plugin_catalog.ts";
 import type { OptionalParts } from "./runtime/mesh/optional_parts.ts";
 import { STRATEGY_NAMES } from "./runtime/selector/strategies.ts";
@@ -104,10 +104,11 @@ export const OPTIONAL_PARTS: OptionalParts = {
 const runtime = globalThis as {
   readonly Bun?: unknown;
   readonly Deno?: unknown;
-  readonly process?: { readonly versions?: { readonly node?: string } };
+  readonly process?: { readonly versions?: { readonly node?: string; readonly bun?: string } };
 };
-const node = runtime.process?.versions?.node;
-if (runtime.Bun === undefined && runtime.Deno === undefined && node !== undefined) checkNode(node);
+const { node, bun } = runtime.process?.versions ?? {};
+if (bun !== undefined) checkBun(bun);
+else if (runtime.Deno === undefined && node !== undefined) checkNode(node);
 
 const firstUse = Promise.withResolvers<void>();
 // Create the system in the async context of this module, because its first use may be in a request. A callback of `then`

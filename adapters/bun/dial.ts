@@ -10,7 +10,6 @@ import type { MessageSocket } from "../../runtime/base/http/host.ts";
 import type { DialWebSocketOptions } from "../../runtime/base/system/platform.ts";
 import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
-import { isBunBefore } from "../machine/old_bun.ts";
 import { badAnswer, noConnection, noSubprotocol } from "../web/dial_error.ts";
 import { BunWebSocket } from "./api.ts";
 import { WebMessageSocket } from "../web/web_socket.ts";
@@ -52,13 +51,6 @@ export function dialBun(
       settle();
       resolve(new WebMessageSocket(socket, { protocol, maxMessage, clock, endOfTurn, terminate }));
     };
-    if (isBunBefore("1.4.4")) {
-      // The errors of these versions lack the status.
-      socket.addEventListener("handshake", (event) => {
-        const status = (event as MessageEvent<{ statusCode: number }>).data.statusCode;
-        if (status !== 101) reject(badAnswer(url, { protocol, status, body: "" }));
-      });
-    }
     socket.onerror = (event) => {
       const { message, error } = event as ErrorEvent;
       const status = Number(/status code: (\d+)/.exec(message)?.[1] ?? 0);

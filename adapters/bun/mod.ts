@@ -19,7 +19,6 @@ import {
   type SystemOptions,
 } from "../machine/machine.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
-import { isBunBefore } from "../machine/old_bun.ts";
 import { fitsOwnServer } from "../web/runtime_host.ts";
 import { bun } from "./api.ts";
 import { dialBun } from "./dial.ts";
@@ -72,8 +71,6 @@ export function createSystem(options: SystemOptions = {}): System {
     fetchWith: (tls) => {
       // Nodes are called directly. Bun's `fetch` would use the proxy of HTTP_PROXY, even for loopback.
       const hasProxy = Object.keys(process.env).some((name) => /^(?:https?|all)_proxy$/i.test(name));
-      // Bun ignores `proxy: false` before 1.4.3.
-      if (hasProxy && isBunBefore("1.4.3")) return lazyFetch(tls, { background: false });
       const extra: BunRequestInit = {
         ...(hasProxy ? { proxy: false } : {}),
         ...(tls.ca === undefined && tls.cert === undefined ? {} : { tls: { ...tls } }),

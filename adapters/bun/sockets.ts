@@ -7,7 +7,6 @@
 
 import type { MessageSocket } from "../../runtime/base/http/host.ts";
 import { looseText, utf8 } from "../../runtime/base/util/bytes.ts";
-import { isBunBefore } from "../machine/old_bun.ts";
 import { EventSocket } from "../web/event_socket.ts";
 import type { SocketUpgrade } from "../web/runtime_host.ts";
 import type { BunServerSocket, BunSocketHandler } from "./api.ts";
@@ -16,9 +15,6 @@ type Socket = BunServerSocket<unknown>;
 
 /** Bun's default for `maxPayloadLength`, in bytes. */
 const BUN_DEFAULT_MAX_PAYLOAD = 16_777_216;
-
-/** Bun 1.4.0 can stop writing a large message that is sent during its drain event. */
-const DEFERS_DRAIN = isBunBefore("1.4.1");
 
 /** The settings of a server without a site. muon sends its own pings, and its credits keep the buffers small. */
 const WITHOUT_SITE = {
@@ -170,8 +166,7 @@ class BunSocket extends EventSocket implements MessageSocket {
   drained(): void {
     if (!this.#waits || this.#socket.getBufferedAmount() > 0) return;
     this.#waits = false;
-    if (DEFERS_DRAIN) setImmediate(() => this.#open && this.tellDrain());
-    else this.tellDrain();
+    this.tellDrain();
   }
 
   end(code: number, reason: string): void {

@@ -10,10 +10,8 @@ import type { DatabaseSync } from "node:sqlite";
 import { messageOf } from "../../runtime/base/model/errors.ts";
 import { type SqlDatabase, sqlFailure, type SqlStatement } from "../../runtime/base/system/database.ts";
 import { hasCode } from "../../runtime/base/system/system_error.ts";
-import { isBunBefore } from "./old_bun.ts";
 import { inodeOf, watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";
-import { type Connection, finalizingOnClose } from "./sqlite_finalizing.ts";
 
 const { accessSync, constants, closeSync, fdatasync, openSync, writeSync } = process
   .getBuiltinModule(
@@ -27,9 +25,8 @@ const OPEN_CONNECTIONS = new Set<
   { readonly inode: number | undefined; hasLostLog(): boolean; close(): void }
 >();
 
-function connect(path: string): Connection {
-  const database = new (process.getBuiltinModule("node:sqlite").DatabaseSync)(path) as unknown as Connection;
-  return isBunBefore("1.4.4") ? finalizingOnClose(database) : database;
+function connect(path: string): Pick<SqlDatabase, "exec" | "prepare" | "close"> {
+  return new (process.getBuiltinModule("node:sqlite").DatabaseSync)(path) as unknown as SqlDatabase;
 }
 
 /**

@@ -32,7 +32,6 @@ import { machineClock } from "../machine/clock.ts";
 import { machineEntropy } from "../machine/random.ts";
 import { probeWithTcp } from "./tcp_keepalive.ts";
 import { watchSlowClients } from "./slow_clients.ts";
-import { isBunBefore } from "../machine/old_bun.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup on every runtime. `node:http` and
 // `node:tls` are loaded when they are first needed.
@@ -202,22 +201,10 @@ class NetHost implements Host {
   }
 
   renew({ cert, key, clientCa }: TlsOptions): void {
-    const server = this.#server as TlsServer;
-    server.setSecureContext({
+    (this.#server as TlsServer).setSecureContext({
       cert,
       key,
-      ...(clientCa === undefined ? {} : { ca: clientCa }),
-    });
-    if (!isBunBefore("1.4.3") || !server.listening) return;
-    // These versions read the certificate only when they begin to listen. Open connections stay.
-    const { address, port } = server.address() as AddressInfo;
-    server.close();
-    server.listen({
-      host: address,
-      port,
-      backlog: BACKLOG,
-      exclusive: true,
-      reusePort: this.#options.reusePort === true,
+      ...clientCa !== undefined && { ca: clientCa },
     });
   }
 

@@ -30,8 +30,6 @@ import {
   serveShortRequests,
 } from "./http_fast_path/fast_path.ts";
 import { lingerAfter } from "./lingering.ts";
-import { isBunBefore } from "../machine/old_bun.ts";
-import { createOldBunServer } from "./old_bun_http.ts";
 import { patchDenoTlsWrites, writeHeadsAsBytes } from "./socket_encoding.ts";
 import { optionsIgnoringUnknownUpgrades, Upgrades, type UpgradesOptions } from "./upgrade.ts";
 
@@ -146,16 +144,11 @@ export class NetHttp1 {
     };
     const onRequest = (message: IncomingMessage, response: ServerResponse): void =>
       void this.#options.asOwnRequest(() => this.#respond(message, response));
-    const checkContinue = (message: IncomingMessage, response: ServerResponse): void => {
+    const httpServer = process.getBuiltinModule("node:http").createServer(options, onRequest);
+    httpServer.on("checkContinue", (message, response) => {
       continueUnlessRefused(response);
       onRequest(message, response);
-    };
-    const httpServer = isBunBefore("1.4.3")
-      ? createOldBunServer(options, { request: onRequest, checkContinue })
-      : process.getBuiltinModule("node:http").createServer(options, onRequest).on(
-        "checkContinue",
-        checkContinue,
-      );
+    });
     // Pretend that the server listens until it drains, because Deno's `node:http` otherwise closes each connection
     // after its response.
     Object.defineProperty(httpServer, "listening", { get: () => !this.#options.draining() });

@@ -27,8 +27,7 @@ export class Auditor {
 
   @Subscribe(orderPlaced, { everyNode: true })
   record({ total }: Order) {
-    // Before 1.4.3, Bun cannot compile `this.#total += total` in a class with decorators.
-    this.#total = this.#total + total;
+    this.#total += total;
   }
 
   @Method({ output: z.object({ total: z.number() }), idempotent: true })

@@ -4,18 +4,17 @@ import { type Order, orderPlaced, stockLow } from "./model.ts";
 
 @Service("shop.mailer", { version: "1.0.3", metadata: { owner: "growth" } })
 export class Mailer {
-  // Before 1.4.3, Bun cannot compile `this.#sent++` in a class with decorators.
   #sent = 0;
 
   @Subscribe(orderPlaced, { queue: "mailer" })
   confirm({ quantity }: Order) {
     if (quantity === 9) return { deadLetter: "there is no template for 9 items" };
-    this.#sent = this.#sent + 1;
+    this.#sent++;
   }
 
   @Subscribe(stockLow, { queue: "mailer" })
   warn() {
-    this.#sent = this.#sent + 1;
+    this.#sent++;
   }
 
   @Method({

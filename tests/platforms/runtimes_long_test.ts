@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { chmodSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
@@ -71,10 +71,8 @@ async function assertPasses({ file, only }, { runtime, binary }) {
 const [sentence] = /You need [^]*? a later version/.exec(readFileSync(join(ROOT, "README.md"), "utf8"));
 
 for (const runtime of RUNTIMES) {
-  const lowest = sentence.match(new RegExp(`(?<=${runtime}\\s)\\d+\\.\\d+`, "gi")).map((minor) =>
-    `${minor}.0`
-  );
-  for (const wanted of [...lowest, "latest"]) {
+  const [lowest] = sentence.match(new RegExp(`(?<=${runtime}\\s)\\d+(\\.\\d+)*`, "i"));
+  for (const wanted of [`${lowest}.0.0`.split(".", 3).join("."), "latest"]) {
     test(`the packed package works on ${runtime} ${wanted}`, { skip: NEEDS_LINUX }, async () => {
       const binary = install(runtime, wanted);
       await assertFirstDay(runtime, { binary });
@@ -83,28 +81,8 @@ for (const runtime of RUNTIMES) {
   }
 }
 
-test("Bun 1.4.3 works, which needs only some of the workarounds", { skip: NEEDS_LINUX }, async () => {
-  const binary = install("bun", "1.4.3");
-  for (const suite of [...SUITES, ...OWN_SUITES.bun]) await assertPasses(suite, { runtime: "bun", binary });
+test("Bun 1.4.3 is refused at the start", { skip: NEEDS_LINUX }, async () => {
+  await using program = spawnProgram(install("bun", "1.4.3"), { args: [join(ROOT, "mod.ts")] });
+  assert.equal(await program.exited, 1);
+  assert.match(program.stderr, /error: muon needs Bun 1\.4\.4 or later: this is Bun 1\.4\.3/);
 });
-
-test(
-  "a binary of Bun 1.4.0 says which version it needs for WebSockets beside gRPC",
-  { skip: NEEDS_LINUX },
-  async () => {
-    const cwd = await sharedFolder("old-bun", async () => {});
-    writeFileSync(
-      join(cwd, "main.ts"),
-      `
-    import { system } from ${JSON.stringify(join(ROOT, "mod.ts"))};
-    const { platform } = await system();
-    await using host = await platform.serve({ http2: true });
-    host.mount({ name: "sockets", matches: () => true, subprotocol: "test", socket() {} });
-    await platform.dialWebSocket("ws://" + host.addresses[0], { protocol: "test" });`,
-    );
-    execFileSync(install("bun", "1.4.0"), ["build", "--compile", "main.ts"], { cwd });
-    await using program = spawnProgram(join(cwd, "main"), { cwd });
-    assert.equal(await program.exited, 1);
-    assert.match(program.stderr, /error: Bun 1\.4\.0 needs .* Bun 1\.4\.4 or later/);
-  },
-);

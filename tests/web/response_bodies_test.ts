@@ -7,7 +7,6 @@ import process from "node:process";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { serveNet } from "../../adapters/net/net_host.ts";
-import { isBunBefore } from "../../adapters/machine/old_bun.ts";
 import { Method, Service } from "../../mod.ts";
 import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import { responseOf } from "../../runtime/base/http/response.ts";
@@ -175,8 +174,7 @@ for (const [writer, send] of Object.entries(WRITERS)) {
     assert.ok(canceled);
   });
 
-  const skip = writer === "HTTP/2" && isBunBefore("1.4.3") && "this Bun's client reads headers as UTF-8";
-  test(`on ${writer}, a header keeps its accents beside any body`, { skip }, async () => {
+  test(`on ${writer}, a header keeps its accents beside any body`, async () => {
     const disposition = 'attachment; filename="résumé.pdf"';
     for (const asResponse of [false, true]) {
       for (const body of [() => "ab", () => utf8("ab"), () => null, () => slowly(["a", "b"])]) {

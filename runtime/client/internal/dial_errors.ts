@@ -82,7 +82,6 @@ async function wantsTls(
     await connection[Symbol.asyncDispose]();
     return true;
   } catch (error) {
-    // Before 1.4.3, Bun calls every failed handshake an "unknown certificate verification error".
-    return /certificate(?! verification error)|self.signed|issuer/i.test(messageOf(error));
+    return /certificate|self.signed|issuer/i.test(messageOf(error));
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The versions of Node that muon supports.
+ * The versions of Node and Bun that muon supports.
  *
  * @module
  */
@@ -12,4 +12,11 @@
  */
 export function checkNode(version: string): void {
   if (parseInt(version) < 26) throw new Error(`muon needs Node 26 or later: this is Node ${version}`);
+}
+
+/** As {@link checkNode}, for a version of Bun. */
+export function checkBun(version: string): void {
+  if (/^(0\.|1\.[0-3]\.|1\.4\.[0-3](?!\d))/.test(version)) {
+    throw new Error(`muon needs Bun 1.4.4 or later: this is Bun ${version}. Run: bun upgrade`);
+  }
 }
