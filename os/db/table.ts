@@ -267,12 +267,15 @@ export class TableCore extends BucketCore {
     const [{ name, index, schema }, value] = [this.#sharedState, row.stored];
     const invalidFieldError = (field: string, problem: string) =>
       new MuonError("invalid_argument", `The field ${field} of ${name}/${key} ${problem}`, { id: "muon.db" });
-    JSON.stringify(value, (field, fieldValue) => {
-      if (isSearchableText(field) && (typeof fieldValue !== "string" || isSearchableText(fieldValue))) {
-        return fieldValue;
-      }
-      throw invalidFieldError(field, "has U+0000 or half a surrogate pair, which a table cannot store");
-    });
+    // Visit the fields only if the JSON may have such a character, because that is much slower than searching the text.
+    if (/\\u(0000|d[89a-f])/i.test(row.json) || !row.json.isWellFormed()) {
+      JSON.stringify(value, (field, fieldValue) => {
+        if (isSearchableText(field) && (typeof fieldValue !== "string" || isSearchableText(fieldValue))) {
+          return fieldValue;
+        }
+        throw invalidFieldError(field, "has U+0000 or half a surrogate pair, which a table cannot store");
+      });
+    }
     const dateField = missortedDateOf(schema, row, before);
     if (dateField !== undefined) {
       throw invalidFieldError(

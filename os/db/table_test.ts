@@ -63,7 +63,10 @@ describe("a table", () => {
 
   test("refuses rows that PostgreSQL could not search", async () => {
     await using mesh = await connect(options());
-    await assert.rejects(mesh.use(orders).set("1", { ...ann, tags: ["\0"] }), /U\+0000/);
+    for (const tag of ["\0", "a\ud800", "\udbffa", "\udc00", "\udfff\ud800"]) {
+      await assert.rejects(mesh.use(orders).set("1", { ...ann, tags: [tag] }), /U\+0000/);
+    }
+    await mesh.use(orders).set("1", { ...ann, tags: ["\\u0000", "\\ud800", "😀"] });
     await assert.rejects(
       mesh.use(orders).update("1", () => ({ ...ann, customer: "é".repeat(513) })),
       /1024 bytes/,

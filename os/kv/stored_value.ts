@@ -185,9 +185,14 @@ export function isSameValue(a: unknown, b: unknown): boolean {
   if (!isPlainObjectOrArray(a) || !isPlainObjectOrArray(b) || Array.isArray(a) !== Array.isArray(b)) {
     return false;
   }
+  // Use loops, and compare lists by index, because each write compares its whole value.
+  if (Array.isArray(a)) {
+    for (let i = 0; i < a.length; i++) if (!isSameValue(a[i], b[i])) return false;
+    return a.length === b.length;
+  }
   const fieldNames = Object.keys(a);
-  return fieldNames.length === Object.keys(b).length &&
-    fieldNames.every((name) => isSameValue(a[name], b[name]));
+  for (const name of fieldNames) if (!isSameValue(a[name], b[name])) return false;
+  return fieldNames.length === Object.keys(b).length;
 }
 
 /** Whether a value is a plain object or an array. */
