@@ -3,6 +3,9 @@ import { readFileSync } from "node:fs";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { currentRuntime } from "../../../tools/runtimes.ts";
 import { nested } from "../../../tests/support/random_values.ts";
 import { fuzzSeeds, packed, PLAIN } from "../../../tests/support/suites/packed_properties.ts";
 import { concat, fromHex, toHex } from "../../base/util/bytes.ts";
@@ -169,8 +172,13 @@ test("no list is allocated at a length that the message only announces", () => {
 
 test("no damaged message does harm", () => fuzzSeeds(0, 150));
 
-/** Returns the bytes in use after a full collection, for which it makes garbage. */
+/** Returns the bytes in use after a full collection. Except on Node, it makes garbage to cause one. */
 async function usedMemory(): Promise<number> {
+  if (currentRuntime() === "node") {
+    setFlagsFromString("--expose-gc");
+    runInNewContext("gc")();
+    return process.memoryUsage().heapUsed;
+  }
   for (let round = 0; round < 2; round++) {
     let collected = false;
     const registry = new FinalizationRegistry(() => collected = true);
