@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { addMovedEntries, addMovedModules, hasCommit, unpack } from "../tools/releases.ts";
@@ -33,6 +33,7 @@ export class EarlierCommit implements Disposable {
     unpack(commit, this.#root);
     addMovedEntries(this.#root);
     addMovedModules(commit, this.#root);
+    useInstalledVersions(this.#root);
     const bench = join(this.#root, "bench");
     rmSync(bench, { recursive: true, force: true });
     cpSync(join(ROOT, "bench"), bench, {
@@ -61,4 +62,15 @@ export class EarlierCommit implements Disposable {
   [Symbol.dispose](): void {
     rmSync(this.#root, { recursive: true, force: true });
   }
+}
+
+/** Gives a tree's `package.json` the checkout's versions of packages, because Deno refuses to load other versions. */
+function useInstalledVersions(root: string): void {
+  const [earlier, today] = [root, ROOT].map((folder) =>
+    JSON.parse(readFileSync(join(folder, "package.json"), "utf8"))
+  );
+  for (const list of ["dependencies", "devDependencies"]) {
+    earlier[list] = { ...earlier[list], ...today[list] };
+  }
+  writeFileSync(join(root, "package.json"), JSON.stringify(earlier));
 }

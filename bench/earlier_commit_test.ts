@@ -8,7 +8,6 @@ import { test } from "node:test";
 import { pathsIn } from "../tools/files.ts";
 import { without } from "../tools/programs.ts";
 import { hasCommit, LAST_RELEASE } from "../tools/releases.ts";
-import { currentRuntime } from "../tools/runtimes.ts";
 import { EarlierCommit } from "./earlier_commit.ts";
 import { questions } from "./questions.ts";
 import { run } from "./run.ts";
@@ -26,7 +25,8 @@ test(
       const question = earlier.addTo(page!);
       root = question.variants[0]!.load.root!;
       const options = {
-        runtime: currentRuntime(),
+        // Only Deno checks that the installed packages have the versions of `package.json`.
+        runtime: "deno",
         rounds: 1,
         calls: 5,
         pinned: false,
