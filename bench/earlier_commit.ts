@@ -64,7 +64,7 @@ export class EarlierCommit implements Disposable {
   }
 }
 
-/** Gives a tree's `package.json` the checkout's versions of packages, because Deno refuses to load other versions. */
+/** Makes a tree name the checkout's versions of packages, because Deno refuses to load other versions. */
 function useInstalledVersions(root: string): void {
   const [earlier, today] = [root, ROOT].map((folder) =>
     JSON.parse(readFileSync(join(folder, "package.json"), "utf8"))
@@ -73,4 +73,5 @@ function useInstalledVersions(root: string): void {
     earlier[list] = { ...earlier[list], ...today[list] };
   }
   writeFileSync(join(root, "package.json"), JSON.stringify(earlier));
+  cpSync(join(ROOT, "deno.json"), join(root, "deno.json"));
 }
