@@ -3,8 +3,8 @@
  * `node:http`, which costs more than the rest of such a call.
  *
  * It accepts only requests that cannot be read in two ways: one chunk that is exactly one request, with a content
- * length if it has a body, and without repeated headers. For anything else, also for `HEAD` and `OPTIONS`, the connection
- * moves to `node:http`, with the bytes that were read, and stays there.
+ * length if it has a body, and without repeated headers. For anything else, also for `HEAD`, the connection moves to
+ * `node:http`, with the bytes that were read, and stays there.
  * Source: {@link https://www.rfc-editor.org/rfc/rfc9112 | RFC 9112}, HTTP/1.1.
  *
  * @module

@@ -11,10 +11,11 @@ import { Departure } from "../../../runtime/base/http/abort_event.ts";
 
 /** Number of bytes in which the end of the head is searched first. */
 const MOST_HEADS = 1_024;
-const FIRST_LINE = /^(POST|GET|PUT|PATCH|DELETE) (\/[\x21-\x7e]*) HTTP\/1\.1\r\n/;
+const FIRST_LINE = /^(POST|GET|PUT|PATCH|DELETE|OPTIONS) (\/[\x21-\x7e]*) HTTP\/1\.1\r\n/;
 /** Matches a header. Folded lines, and lines that do not end with CR LF, do not match. */
 const HEADER = /([!#$%&'*+\-.^_`|~\dA-Za-z]+):([\t\x20-\x7e\x80-\xff]*)\r\n/y;
 const NO_BODY = new Uint8Array(0);
+const NEEDS_LENGTH: ReadonlySet<string> = new Set(["POST", "PUT", "PATCH"]);
 const LENGTH = /^\d{1,5}$/;
 /** Headers that change how a request is read, besides its length, or what happens to its connection. */
 const ODD: ReadonlySet<string> = new Set([
@@ -65,7 +66,7 @@ export function shortHead(chunk: Buffer, last: ShortHead | undefined): ShortHead
   if (headers === undefined) return undefined;
   const method = first[1]!;
   if (method === "GET" && headers.has("content-length")) return undefined;
-  const length = headers.get("content-length") ?? (method === "GET" || method === "DELETE" ? "0" : undefined);
+  const length = headers.get("content-length") ?? (NEEDS_LENGTH.has(method) ? undefined : "0");
   if (length === undefined || !LENGTH.test(length) || !headers.has("host")) return undefined;
   if (end + 4 + Number(length) !== chunk.length) return undefined;
   return {

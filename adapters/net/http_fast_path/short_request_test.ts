@@ -60,11 +60,13 @@ test("the reader of the body may detach its chunk", async () => {
   assert.equal(text(request.whole), "input");
 });
 
-test("the methods of REST stay on the fast path, and a DELETE needs no length", () => {
-  for (const method of ["PUT", "PATCH", "DELETE"]) {
+test("the methods of REST and preflights stay on the fast path, and some need no length", () => {
+  for (const method of ["PUT", "PATCH", "DELETE", "OPTIONS"]) {
     assert.equal(read(`${LINE.replace("POST", method)}${HOST}${LENGTH}\r\ninput`)?.method, method);
   }
-  assert.equal(read(`${LINE.replace("POST", "DELETE")}${HOST}\r\n`)?.method, "DELETE");
+  for (const method of ["DELETE", "OPTIONS"]) {
+    assert.equal(read(`${LINE.replace("POST", method)}${HOST}\r\n`)?.method, method);
+  }
 });
 
 test("a head equal to the previous one is not parsed again; one that only starts the same is", () => {
@@ -92,10 +94,11 @@ test("the fast path does not parse ambiguous, incomplete or longer requests", ()
     "a line before it": `\r\n${one}`,
     "an older HTTP": one.replace("HTTP/1.1", "HTTP/1.0"),
     "a later HTTP": one.replace("HTTP/1.1", "HTTP/1.2"),
-    "another method": one.replace("POST", "OPTIONS"),
+    "another method": one.replace("POST", "TRACE"),
     "a HEAD, whose response has no body": one.replace("POST", "HEAD"),
     "a PUT without a length": one.replace("POST", "PUT").replace(LENGTH, ""),
     "a DELETE with a body and no length": one.replace("POST", "DELETE").replace(LENGTH, ""),
+    "an OPTIONS with a body and no length": one.replace("POST", "OPTIONS").replace(LENGTH, ""),
     "a GET with a body": one.replace("POST", "GET"),
     "a method in lower case": one.replace("POST", "post"),
     "a full address": one.replace("/a.B", "http://y/a.B"),
