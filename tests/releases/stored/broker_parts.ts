@@ -58,12 +58,12 @@ export const HISTORY: Part = {
 };
 
 /** A queue that has handled one event, and has not begun the next. */
-export const QUEUE: Part = {
+const queuePart = (queueOptions): Part => ({
   since: "7c65f33",
   async write(muon, options) {
     let handled = false;
     await using service = muon.createService({ ...options, name: "stock" })
-      .subscribe("order.Shipped", () => void (handled = true), { queue: "stock" });
+      .subscribe("order.Shipped", () => void (handled = true), { queue: "stock", ...queueOptions });
     await service.start();
     await service.publish("order.Shipped", order(1), { key: "ada" });
     await until(() => handled, { what: "the first event" });
@@ -77,13 +77,17 @@ export const QUEUE: Part = {
     const receive = (event: unknown, { eventId, metadata }: Context): void =>
       void received.push([event, eventId, metadata.get("tenant")]);
     await using service = muon.createService({ ...options, name: "stock" })
-      .subscribe("order.Shipped", receive, { queue: "stock" });
+      .subscribe("order.Shipped", receive, { queue: "stock", ...queueOptions });
     await service.start();
     await until(() => received.length > 0, { what: "the waiting event" });
     await service.stop();
     assert.deepEqual(received, [[order(2), "second", "beta"]]);
   },
-};
+});
+export const QUEUE: Part = queuePart({});
+/** A queue on NSQ must say that it is not durable. */
+const ON_NSQ = { durable: false };
+export const NSQ_QUEUE: Part = queuePart(ON_NSQ);
 
 /** An event that waits for its retry. Its attempts show in the dead letter that it becomes. */
 export const RETRY: Part = {
@@ -188,7 +192,7 @@ export const NSQ_LETTERS: Part = {
       refused = true;
       return { deadLetter: "no paper" };
     };
-    await service.subscribe("billed", refuse, { queue: "printer" }).start();
+    await service.subscribe("billed", refuse, { queue: "printer", ...ON_NSQ }).start();
     await service.publish("billed", order(4));
     await until(() => refused, { what: "the dead letter" });
     return await RETRY.write(muon, options);
@@ -200,8 +204,8 @@ export const NSQ_LETTERS: Part = {
       letters.add([event, queue, reason, attempts]);
     };
     await using service = muon.createService({ ...options, name: "bank" })
-      .subscribe("charged", () => ({ deadLetter: "given up" }), { queue: "bank" })
-      .subscribe("muon.dead", read, { queue: "operator" });
+      .subscribe("charged", () => ({ deadLetter: "given up" }), { queue: "bank", ...ON_NSQ })
+      .subscribe("muon.dead", read, { queue: "operator", ...ON_NSQ });
     await service.start();
     await until(() => letters.size >= 2, { what: "two dead letters" });
     assert.deepEqual(
