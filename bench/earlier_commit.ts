@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { addMovedEntries, addMovedModules, hasCommit, unpack } from "../tools/releases.ts";
+import { addMovedEntries, addMovedModules, hasCommit, linkPackages, unpack } from "../tools/releases.ts";
 import { ROOT } from "../tools/runtimes.ts";
 import type { Question, Variant } from "./question.ts";
 
@@ -33,7 +33,7 @@ export class EarlierCommit implements Disposable {
     unpack(commit, this.#root);
     addMovedEntries(this.#root);
     addMovedModules(commit, this.#root);
-    useInstalledVersions(this.#root);
+    linkPackages(this.#root);
     const bench = join(this.#root, "bench");
     rmSync(bench, { recursive: true, force: true });
     cpSync(join(ROOT, "bench"), bench, {
@@ -41,7 +41,7 @@ export class EarlierCommit implements Disposable {
       filter: (path) => basename(path) !== "node_modules",
     });
     for (const path of HELPERS) cpSync(join(ROOT, path), join(this.#root, path));
-    for (const path of ["node_modules", "bench/documents/node_modules", "bench/peers/node_modules"]) {
+    for (const path of ["bench/documents/node_modules", "bench/peers/node_modules"]) {
       symlinkSync(join(ROOT, path), join(this.#root, path), "junction");
     }
   }
@@ -62,16 +62,4 @@ export class EarlierCommit implements Disposable {
   [Symbol.dispose](): void {
     rmSync(this.#root, { recursive: true, force: true });
   }
-}
-
-/** Makes a tree name the checkout's versions of packages, because Deno refuses to load other versions. */
-function useInstalledVersions(root: string): void {
-  const [earlier, today] = [root, ROOT].map((folder) =>
-    JSON.parse(readFileSync(join(folder, "package.json"), "utf8"))
-  );
-  for (const list of ["dependencies", "devDependencies"]) {
-    earlier[list] = { ...earlier[list], ...today[list] };
-  }
-  writeFileSync(join(root, "package.json"), JSON.stringify(earlier));
-  cpSync(join(ROOT, "deno.json"), join(root, "deno.json"));
 }

@@ -5,7 +5,7 @@
  */
 
 import { execFileSync, spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join, posix } from "node:path";
 import process from "node:process";
 import { ROOT } from "./runtimes.ts";
@@ -26,6 +26,25 @@ export function unpack(commit: string, folder: string): void {
     env: { ...process.env, GIT_INDEX_FILE: index },
   });
   rmSync(index);
+}
+
+/** Lets an unpacked commit use the checkout's packages. Deno loads only the versions that the commit's manifests allow. */
+export function linkPackages(folder: string): void {
+  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"), "junction");
+  const [earlier, { dependencies, devDependencies }] = [folder, ROOT].map((root) =>
+    JSON.parse(readFileSync(join(root, "package.json"), "utf8"))
+  );
+  const manifest = {
+    ...earlier,
+    dependencies: { ...earlier.dependencies, ...dependencies },
+    devDependencies,
+  };
+  writeFileSync(join(folder, "package.json"), JSON.stringify(manifest));
+  const versions = { ...dependencies, ...devDependencies };
+  const installed = (specifier: string, name: string): string =>
+    name in versions ? `"npm:${name}@${versions[name]}"` : specifier;
+  const config = join(folder, "deno.json");
+  writeFileSync(config, readFileSync(config, "utf8").replace(/"npm:([^"]+)@[\d.]+"/g, installed));
 }
 
 /** The file of each export path, such as `muon/os`. */

@@ -4,15 +4,14 @@
  * @module
  */
 
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
 import { pathToFileURL } from "node:url";
 import type { Kv } from "../../os/store/kv.ts";
 import { without } from "../../tools/programs.ts";
-import { addMovedEntries, hasCommit, LAST_RELEASE, unpack } from "../../tools/releases.ts";
-import { ROOT } from "../../tools/runtimes.ts";
+import { addMovedEntries, hasCommit, LAST_RELEASE, linkPackages, unpack } from "../../tools/releases.ts";
 import { releasesSince } from "../releases/stored/fixture.ts";
 import type { ReleaseName } from "../releases/stored/release.ts";
 
@@ -24,18 +23,6 @@ export interface Unpacked<Commit extends string = string> {
   readonly folder: string;
   /** Opens a store with its code, in this process. */
   openStore(url: string): Promise<{ readonly kv: Kv } & AsyncDisposable>;
-}
-
-/** Lets a folder use the checkout's packages. Deno loads only the versions that the folder's manifests allow. */
-function linkPackages(folder: string): void {
-  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
-  const path = join(folder, "package.json");
-  const { devDependencies } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
-  writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, "utf8")), devDependencies }));
-  const config = join(folder, "deno.json");
-  const installed = (specifier: string, name: string): string =>
-    name in devDependencies ? `"npm:${name}@${devDependencies[name]}"` : specifier;
-  writeFileSync(config, readFileSync(config, "utf8").replace(/"npm:([^"]+)@[\d.]+"/g, installed));
 }
 
 /** Unpacks a commit until the file's last test has run. */
