@@ -27,7 +27,7 @@ export function begin(own: Readonly<Record<string, string>>): void {
   for (const name of Object.keys(process.env)) if (!(name in original)) delete process.env[name];
   Object.assign(process.env, original, own);
   // These plugins keep their data with the machine's clock: see runtime/base/util/shared.ts.
-  Reflect.get(globalThis, Symbol.for("muon.shared.v1"))?.delete(
+  Reflect.get(globalThis, Symbol.for("muon.shared.v2"))?.delete(
     Reflect.get(globalThis, Symbol.for("muon.clock.v1")),
   );
   const { user, system } = process.cpuUsage();

@@ -4,8 +4,9 @@
  * @module
  */
 
-// Store the values on `globalThis`, because a process may have loaded several copies of muon.
-const GLOBAL_KEY = Symbol.for("muon.shared.v1");
+// Store the values on `globalThis`, because a process may have loaded several copies of muon. Raise the key's version
+// if a release changes the class of a shared value, because a copy of another release would fail on that value.
+const GLOBAL_KEY = Symbol.for("muon.shared.v2");
 const valuesByClock: WeakMap<object, Map<string, unknown>> =
   (globalThis as { [GLOBAL_KEY]?: WeakMap<object, Map<string, unknown>> })[GLOBAL_KEY] ??= new WeakMap();
 
