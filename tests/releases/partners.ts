@@ -39,7 +39,9 @@ export function testPartners(name: string, { old, variables = {}, skip = false }
   }, async () => {
     cpSync(join(ROOT, PARTNER), join(old.folder, PARTNER));
     const home = mkdtempSync(join(old.folder, "home-"));
-    const env = { TMPDIR: home, XDG_STATE_HOME: home, XDG_RUNTIME_DIR: home, ...variables };
+    // Only the registry `file` has a default broker.
+    const broker = "MUON_REGISTRY" in variables && { MUON_BROKER: `sqlite:${join(home, "events.db")}` };
+    const env = { TMPDIR: home, XDG_STATE_HOME: home, XDG_RUNTIME_DIR: home, ...broker, ...variables };
     const start = (cwd: string, args: string[]): Spawned =>
       spawnOn(currentRuntime(), join(cwd, PARTNER), { args, env, cwd });
     // As in an upgrade, the release has created the store. A new one would get the newest format.

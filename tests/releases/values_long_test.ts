@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { cpSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { addMovedModules } from "../../tools/releases.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
 import { lastRelease } from "../support/releases.ts";
@@ -19,6 +20,7 @@ test(`services, callers and gateways of ${commit} and current ones give the same
   for (const file of [PROGRAM, "tests/support/random_values.ts"]) {
     cpSync(join(ROOT, file), join(folder, file));
   }
+  addMovedModules(commit, folder);
   const results: { readonly calls: string[]; readonly responses: string[] }[] = [];
   for (const serving of [folder, ROOT]) {
     const registry = mkdtempSync(join(folder, "registry-"));
