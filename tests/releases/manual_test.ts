@@ -18,11 +18,6 @@ const SEPARATE_PROJECTS = /^(?:billing|chat|conduit|legacy)\//;
 const { commit, folder, skip } = lastRelease();
 const scratch = join(ROOT, "tests", `.scratch-release-${process.pid}`);
 
-test("each edit follows a step of the changelog", { skip }, () => {
-  const headings = readFileSync(join(ROOT, "CHANGELOG.md"), "utf8").match(/(?<=^#+ ).*/gm);
-  assert.deepEqual(UPGRADE_EDITS.filter(({ step }) => !headings.includes(step)), []);
-});
-
 if (!skip) {
   for (const { file, from, to } of UPGRADE_EDITS) {
     const text = readFileSync(join(folder, file), "utf8");
@@ -40,3 +35,9 @@ if (!skip) {
     testSnippets(manual, scratch);
   });
 }
+
+// Declare this test after each `await`. Once all declared tests have ended, Node runs the hook that removes the release.
+test("each edit follows a step of the changelog", { skip }, () => {
+  const headings = readFileSync(join(ROOT, "CHANGELOG.md"), "utf8").match(/(?<=^#+ ).*/gm);
+  assert.deepEqual(UPGRADE_EDITS.filter(({ step }) => !headings.includes(step)), []);
+});
