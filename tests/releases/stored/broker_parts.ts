@@ -58,7 +58,7 @@ export const HISTORY: Part = {
 };
 
 /** A queue that has handled one event, and has not begun the next. */
-const queuePart = (queueOptions): Part => ({
+const queuePart = (queueOptions: { readonly durable?: boolean }): Part => ({
   since: "7c65f33",
   async write(muon, options) {
     let handled = false;
