@@ -19,7 +19,6 @@ const IDLE_CHECKPOINT_TIMING = { after: 5_000, every: 60_000 } as const;
  */
 const WORKER_SOURCE = `
 const { parentPort, workerData: path } = process.getBuiltinModule("node:worker_threads");
-process.emitWarning = () => {};
 const { DatabaseSync } = process.getBuiltinModule("node:sqlite");
 parentPort.on("message", (inodes) => {
   let database;
