@@ -7,7 +7,7 @@
 
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
-import { asRequestPeer, createServer, type Server } from "../../runtime/server/server.ts";
+import { createServer, type Server } from "../../runtime/server/server.ts";
 import { limitsOf } from "../../runtime/base/model/policy.ts";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import type { AnyResource, OwnResource } from "../../runtime/base/model/resource.ts";
@@ -180,7 +180,6 @@ export class EdgeCore {
     const isProbe = registration?.hasSubscriptions && edgeRequest.head.path === "/healthz";
     if (registration?.isDue && !isProbe) edgeRequest.waitUntil(this.register());
     this.#invocationsByPeer.set(edgeRequest.peer, this.visit(edgeRequest.waitUntil, edgeRequest.environment));
-    asRequestPeer(edgeRequest.peer);
     return this.#dispatcher.answer(edgeRequest);
   }
 

@@ -24,7 +24,6 @@ export { completeInvocationOf, interceptOnServer } from "./internal/copied_calls
 export { declared, declaredError } from "./internal/declared_error.ts";
 export { HANDLER_STARTED } from "./internal/handler_start.ts";
 export { asReply } from "./internal/reply_error.ts";
-export { asRequestPeer, isRequestPeer } from "./internal/request_peer.ts";
 export type { LoadProtobuf } from "./internal/server_options.ts";
 export { memberOf, type ServiceEntry } from "./internal/table.ts";
 

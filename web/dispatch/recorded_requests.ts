@@ -5,7 +5,6 @@
  */
 
 import { TRACEPARENT } from "../../runtime/base/model/trace.ts";
-import { isRequestPeer } from "../../runtime/server/server.ts";
 import type { BareRequest, Peer } from "../../runtime/base/http/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import type { Arrival } from "../../runtime/service/web.ts";
@@ -21,10 +20,10 @@ export function withRequestRecording<Q extends BareRequest, A extends Arrival, R
 ): (request: Q, context: A) => R | Promise<Awaited<R>> {
   if (recorder === undefined) return respond;
   return (request, context) => {
-    // Give each request its own peer object, by which the recorder identifies it. The requests of a connection share
-    // one peer, unless the entry point has already created a peer for each request.
+    // Give each request its own peer object, by which the recorder identifies it. The requests of a connection may
+    // share one peer.
     const { address, identity } = context.peer;
-    const peer: Peer = isRequestPeer(context.peer) ? context.peer : { address, identity };
+    const peer: Peer = { address, identity };
     return recorder.around(
       request,
       { peer, statusOf },

@@ -12,7 +12,6 @@ import {
   type SiteEntryPointOptions,
   type Web,
 } from "../../runtime/service/web.ts";
-import { asRequestPeer } from "../../runtime/server/server.ts";
 import type { Peer } from "../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import type { SiteNeeds } from "../../runtime/base/http/protocol_router.ts";
@@ -177,7 +176,7 @@ function openEntryPoint(
   };
 }
 
-/** Returns a peer that identifies one request. It is a copy, because the requests of a connection may share their peer. */
+/** Returns a plain copy of a peer for one request, because the requests of a connection may share their peer. */
 function copyForRequest({ address, identity }: Peer): Peer {
-  return asRequestPeer({ address, identity });
+  return { address, identity };
 }

@@ -7,7 +7,6 @@
 import { Wakeup } from "../../base/util/async.ts";
 import type { Unavailable } from "../../mesh/optional_parts.ts";
 import type { LocalDoor } from "../web.ts";
-import { asRequestPeer } from "../../server/server.ts";
 import type { RunInContext } from "../../base/system/async_context.ts";
 import type { Peer, RequestHead } from "../../base/http/host.ts";
 import type { Logger } from "../../base/log/log.ts";
@@ -52,7 +51,7 @@ export class FetchDoor {
   /** Responds to a request. */
   async fetch(request: Request, options: FetchOptions | undefined): Promise<Response> {
     if (this.#options.stopping.aborted) return this.#options.unavailable(request, "this node stops");
-    const peer = asRequestPeer({ address: options?.clientAddress ?? "" });
+    const peer = { address: options?.clientAddress ?? "" };
     this.#pendingRequestCount++;
     try {
       return await respondInOwnContext(() => this.#respond(request, peer), this.#options.platform);
