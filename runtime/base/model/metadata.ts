@@ -13,6 +13,8 @@ export type MetadataInit = Metadata | Readonly<Record<string, string>> | Iterabl
 /** Key for the locks that a caller holds. Forwarded to calls, but not to events, which may be handled much later. */
 export const FENCE = "muon-fence";
 
+/** Up to this many added keys, searching for each costs less than a map. */
+const MOST_SEARCHED = 16;
 const KEY = /^[a-z0-9!#$%&'*+.^_`|~-]+$/;
 // deno-lint-ignore no-control-regex
 const CONTROL = /[\u0000-\u0008\u000a-\u001f\u007f]/;
@@ -67,9 +69,9 @@ export class Metadata implements Iterable<[string, string]> {
     const keys = Object.keys(given);
     if (like !== undefined && like.#isOf(given, keys)) return like;
     if (keys.length === 0) return Metadata.EMPTY;
-    const entries = new Map<string, string>();
-    for (const key of keys) entries.set(lowerKey(key), checkedValue(key, given[key]));
-    return Metadata.trusted(entries);
+    const pairs: string[] = [];
+    for (const key of keys) pairs.push(lowerKey(key), checkedValue(key, given[key]));
+    return new Metadata(mergedPairs([], pairs));
   }
 
   /** Creates metadata without checks, for decoders. Keys must be in lower case, and values must be valid. */
@@ -156,7 +158,7 @@ export class Metadata implements Iterable<[string, string]> {
       return this.#bare.with(other).traced(this.#trace!);
     }
     if (this.size === 0) return other;
-    return Metadata.trusted(new Map([...this, ...other]));
+    return new Metadata(mergedPairs(this.#pairs, other.#pairs));
   }
 
   /** Returns this metadata without a key, which must be in lower case. */
@@ -257,6 +259,22 @@ const RESERVED_HEADER = new RegExp(
 /** Whether HTTP, Connect, gRPC or Go Micro uses a response header itself, so that a handler cannot set it. */
 export function isReservedHeader(key: string): boolean {
   return RESERVED_HEADER.test(key);
+}
+
+/** Adds alternating keys and values to others. A repeated key keeps its position, and gets the last value. */
+function mergedPairs(pairs: readonly string[], added: readonly string[]): string[] {
+  const merged = pairs.slice();
+  const positions = added.length > 2 * MOST_SEARCHED ? new Map<string, number>() : undefined;
+  for (let i = 0; positions !== undefined && i < pairs.length; i += 2) positions.set(pairs[i]!, i);
+  for (let i = 0; i < added.length; i += 2) {
+    const key = added[i]!;
+    let position = positions === undefined ? 0 : positions.get(key) ?? merged.length;
+    while (position < merged.length && merged[position] !== key) position += 2;
+    positions?.set(key, position);
+    merged[position] = key;
+    merged[position + 1] = added[i + 1]!;
+  }
+  return merged;
 }
 
 function lowerKey(key: string): string {

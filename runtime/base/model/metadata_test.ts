@@ -70,3 +70,18 @@ test("each character of a cookie that is not ASCII is escaped", () => {
   const headers = withHeaders(Metadata.EMPTY, { "set-cookie": "a=é1é" });
   assert.equal(headers.get("set-cookie"), "a=%C3%A91%C3%A9");
 });
+
+test("with few or many keys, a repeated key keeps its position and gets the last value", () => {
+  for (const length of [1, 3, 16, 17, 100]) {
+    const entriesOf = (prefix, step) => Array.from({ length }, (_, n) => [`k${n * step}`, `${prefix}${n}`]);
+    // The values of the first entries are keys of the second ones, and must not be taken for keys.
+    const [first, second] = [entriesOf("k", 2), entriesOf("second", 3)];
+    assert.deepEqual([...Metadata.from(first).with(second)], [...new Map([...first, ...second])]);
+    const inBothCases = [...second, ...first.map(([key, value]) => [key.toUpperCase(), value])];
+    assert.deepEqual([...Metadata.from(Object.fromEntries(inBothCases))], [
+      ...new Map([...second, ...first]),
+    ]);
+    const twice = { ...Object.fromEntries(first), "New": "1", "new": "2" };
+    assert.deepEqual([...Metadata.from(twice)], [...first, ["new", "2"]]);
+  }
+});
