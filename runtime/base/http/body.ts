@@ -61,9 +61,14 @@ export function readSized(message: Body, length: string | null, reading: Reading
   return bytesOf(message);
 }
 
-/** Reads a body without a limit. The `Request` of @hono/node-server 1 throws in `bytes`. */
+/**
+ * Reads a body without a limit. On Bun, `arrayBuffer` costs several times as much as `bytes`. But another server's
+ * imitation of a `Request` may lack `bytes`: that of @hono/node-server 1 throws.
+ */
 export function bytesOf(message: Body): Promise<Uint8Array> {
-  return message.arrayBuffer?.().then((buffer) => new Uint8Array(buffer)) ?? message.bytes();
+  const prefersBytes = message.arrayBuffer === undefined ||
+    Object.getPrototypeOf(message) === Request.prototype;
+  return prefersBytes ? message.bytes() : message.arrayBuffer!().then((buffer) => new Uint8Array(buffer));
 }
 
 async function refuse(message: Body, length: string, reading: Reading): Promise<never> {
