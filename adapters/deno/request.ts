@@ -5,6 +5,7 @@
  * @module
  */
 
+import { HeaderList } from "../../runtime/base/http/header_list.ts";
 import type { RequestHead } from "../../runtime/base/http/host.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { ChunkReader } from "../../runtime/base/util/chunk_reader.ts";
@@ -22,13 +23,9 @@ type Header = readonly [name: string, value: string];
  */
 let stateKey: symbol | null | undefined;
 
-/**
- * A request with a copy of its headers. A search in a list costs less than a `Map`, which hashes each name. The list stays
- * short, because Deno refuses a request with too many headers.
- */
+/** A request with a copy of its headers. The copy stays short, because Deno refuses a request with too many headers. */
 export class DenoRequest extends WebRequest {
-  readonly #headerNames: string[] = [];
-  readonly #values: string[] = [];
+  readonly #headers = new HeaderList();
   readonly #onLasting: (() => void) | undefined;
   /** The request whose body may be read. It is `undefined` until a copy is needed, because copying is slow. */
   #checked: Request | undefined;
@@ -37,15 +34,7 @@ export class DenoRequest extends WebRequest {
   constructor(request: Request, onLasting?: () => void) {
     super(request);
     this.#onLasting = onLasting;
-    for (const header of headerListOf(request)) {
-      const name = header[0].toLowerCase();
-      const existingIndex = this.#headerNames.indexOf(name);
-      if (existingIndex >= 0) this.#values[existingIndex] += `, ${header[1]}`;
-      else {
-        this.#headerNames.push(name);
-        this.#values.push(header[1]);
-      }
-    }
+    for (const header of headerListOf(request)) this.#headers.append(header[0], header[1]);
     if (!mayHaveHttp2Body(this)) this.#checked = request;
     else if (this.header("content-length") === null) this.#checked = withCheckedBody(request);
   }
@@ -71,8 +60,7 @@ export class DenoRequest extends WebRequest {
   }
 
   override header(name: string): string | null {
-    const index = this.#headerNames.indexOf(name.toLowerCase());
-    return index < 0 ? null : this.#values[index]!;
+    return this.#headers.get(name);
   }
 
   override get(name: string): string | null {
@@ -80,7 +68,7 @@ export class DenoRequest extends WebRequest {
   }
 
   override forEach(callback: (value: string, name: string) => void): void {
-    this.#headerNames.forEach((name, index) => callback(this.#values[index]!, name));
+    this.#headers.forEach(callback);
   }
 }
 

@@ -91,10 +91,10 @@ export interface Arrival {
   /** Who has sent the request. */
   readonly peer: Peer;
   /**
-   * A second CORS policy, which decides about a page that the entry point's own policy does not allow.
+   * Returns a second CORS policy, which decides about a page that the entry point's own policy does not allow.
    * @default {such a page is foreign}
    */
-  readonly cors?: Cors | undefined;
+  readonly corsFor?: (origin: string | null) => Cors | undefined;
 }
 
 /** The context of a request on the edge. */

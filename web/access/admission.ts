@@ -172,17 +172,13 @@ export class Admission {
     else if (this.#rate !== undefined) {
       this.#rateLimit.take(`account ${account.name}\n${account.metadata?.[ACCOUNT_ISSUER]}`, this.#rate);
     }
-    return {
-      address,
-      without: [...this.#untrustedHeaders, ...account?.secrets ?? []],
-      added: {
-        ...account && { ...account.metadata, "muon-account": account.name },
-        ...address !== "" && { "muon-client-address": address },
-        ...unknown !== undefined && { [UNKNOWN_ADDRESS]: unknown },
-      },
-      account,
-      recheck,
-    };
+    const added: Record<string, string> = account
+      ? { ...account.metadata, "muon-account": account.name }
+      : {};
+    if (address !== "") added["muon-client-address"] = address;
+    if (unknown !== undefined) added[UNKNOWN_ADDRESS] = unknown;
+    const without = this.#untrustedHeaders.concat(account?.secrets ?? []);
+    return { address, without, added, account, recheck };
   }
 
   /** Returns the address of the client: the address that the outermost trusted proxy saw, or otherwise the peer's. */

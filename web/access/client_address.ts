@@ -18,7 +18,9 @@ const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){3}(?:25[0-5]|2[0-4]\d|1
  * ```
  */
 export function ipOf(address: string): string | undefined {
-  const host = /^\[(.*)\](?::\d+)?$/.exec(address)?.[1] ?? /^([^:]*):\d+$/.exec(address)?.[1] ?? address;
+  const host = /^[^:[]*:\d+$/.test(address)
+    ? address.slice(0, address.indexOf(":"))
+    : /^\[(.*)\](?::\d+)?$/.exec(address)?.[1] ?? address;
   if (IPV4.test(host)) return host;
   const [, withoutZone] = /^([\da-f:.]+)(?:%.*)?$/i.exec(host) ?? [];
   const canonicalIpv6 = withoutZone && URL.parse(`http://[${withoutZone}]`)?.hostname.slice(1, -1);

@@ -73,8 +73,8 @@ export function checkHostAndOrigin<A extends Arrival>(
   const origin = requestHeaders.get("origin");
   let { cors } = policy;
   let pageKind = cors.pageOf(request.method, requestHeaders, origin);
-  if (pageKind === "foreign" && arrival.cors !== undefined) {
-    cors = arrival.cors;
+  if (pageKind === "foreign") {
+    cors = arrival.corsFor?.(origin) ?? cors;
     pageKind = cors.pageOf(request.method, requestHeaders, origin);
   }
   if (pageKind === "foreign" && !target?.crossSite) {

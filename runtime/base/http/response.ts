@@ -8,7 +8,8 @@ import type { BareAnswer } from "./host.ts";
 
 /** Returns the headers of a response as name-value pairs, with a separate `set-cookie` header for each cookie. */
 export function headerList({ headers, cookies = [] }: BareAnswer): [string, string][] {
-  const headerEntries = Object.entries(headers);
+  // `Object.entries` costs several times as much.
+  const headerEntries = Object.keys(headers).map((name): [string, string] => [name, headers[name]!]);
   for (const cookie of cookies) headerEntries.push(["set-cookie", cookie]);
   return headerEntries;
 }

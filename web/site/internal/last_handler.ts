@@ -159,7 +159,7 @@ export class LastHandler implements HonoDispatch {
         isUpgrade: requestContext.isUpgrade === true,
         isAnonymous: this.appRequest.checks?.declaration.anonymous,
         routeAt,
-        cors: middlewareCorsOf(context, passedRequest.headers.get("origin")),
+        corsFor: (origin) => middlewareCorsOf(context, origin),
         metadata: this.metadataOf(context),
         hasPassedMiddlewareOf: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
         unserved: () => void (isUnserved = true),
@@ -243,9 +243,9 @@ export class LastHandler implements HonoDispatch {
    */
   #withReadableBody(passedRequest: Request): BareRequest {
     const body = this.#body;
-    if (body === undefined) return passedRequest;
     const path = pathOf(passedRequest);
     if (this.#routeAt(passedRequest, path) !== undefined) return new MethodRequest(passedRequest, body);
+    if (body === undefined) return passedRequest;
     const namedMethod = this.#site.router.namedAt(path);
     if (namedMethod !== undefined && namedMethod.route === undefined) {
       return new MethodRequest(passedRequest, body);

@@ -5,21 +5,24 @@
  */
 
 import type { SharedBodyRequest } from "../../rest/body.ts";
+import { bytesOf } from "../../../runtime/base/http/body.ts";
+import { HeaderList } from "../../../runtime/base/http/header_list.ts";
 import type { BareHeaders, BareSignal } from "../../../runtime/base/http/host.ts";
 import type { SharedBody } from "./shared_body.ts";
 
-/** A request whose body is read once, and shared between the method and the middleware. */
+/** A request whose headers are read once. So is its body, which the method shares with the middleware. */
 export class MethodRequest implements SharedBodyRequest {
   readonly method: string;
   readonly url: string;
   readonly headers: BareHeaders;
-  readonly shared: SharedBody;
+  readonly shared: SharedBody | undefined;
   readonly #request: Request;
 
-  constructor(request: Request, shared: SharedBody) {
+  /** @param shared The body, if the middleware shares it. A `GET` has none. */
+  constructor(request: Request, shared: SharedBody | undefined) {
     this.method = request.method;
     this.url = request.url;
-    this.headers = request.headers;
+    this.headers = HeaderList.of(request.headers);
     this.shared = shared;
     this.#request = request;
   }
@@ -33,10 +36,10 @@ export class MethodRequest implements SharedBodyRequest {
   }
 
   get bodyUsed(): boolean {
-    return this.shared.isLost;
+    return this.shared?.isLost ?? this.#request.bodyUsed;
   }
 
   bytes(): Promise<Uint8Array> {
-    return this.shared.read();
+    return this.shared?.read() ?? bytesOf(this.#request);
   }
 }
