@@ -5,6 +5,7 @@
  */
 
 import type { Clock, Timer } from "../../../runtime/base/system/clock.ts";
+import { LinkedList, type ListNode } from "../../../runtime/base/util/linked_list.ts";
 import { sharedTimers } from "../../../runtime/base/util/timer_wheel.ts";
 import { afterSilence, type SilenceOptions } from "../../../runtime/base/system/silence.ts";
 
@@ -12,6 +13,8 @@ import { afterSilence, type SilenceOptions } from "../../../runtime/base/system/
 export interface PendingRequest extends Omit<SilenceOptions, "hasReceived"> {
   /** Called if the server has been silent for too long. */
   readonly fail: (error: Error) => void;
+  /** The place of the request in its {@link PendingWork}, which sets it. */
+  node?: ListNode<PendingRequest>;
 }
 
 /**
@@ -22,7 +25,7 @@ export class PendingWork {
   readonly #timers: Pick<Clock, "after">;
   readonly #hasReceived: () => boolean;
   /** The pending requests, oldest first. */
-  readonly #pendingRequests = new Set<PendingRequest>();
+  readonly #pendingRequests = new LinkedList<PendingRequest>();
   #oldestRequest: { readonly work: PendingRequest; readonly timer: Timer } | undefined;
   /** The timeout error. It is set once the server has failed to respond in time. */
   #timeoutError: Error | undefined;
@@ -36,17 +39,17 @@ export class PendingWork {
   /** Adds a request that was just sent. The request fails at once if the server has already been silent for too long. */
   add(work: PendingRequest): void {
     if (this.#timeoutError !== undefined) return work.fail(this.#timeoutError);
-    this.#pendingRequests.add(work);
+    work.node = this.#pendingRequests.add(work);
     if (this.#oldestRequest === undefined) this.#startTimeout(work);
   }
 
   /** Removes a request that has ended. */
   delete(work: PendingRequest): void {
-    this.#pendingRequests.delete(work);
+    if (work.node !== undefined) this.#pendingRequests.delete(work.node);
     if (this.#oldestRequest?.work !== work) return;
     this.#oldestRequest.timer.cancel();
     this.#oldestRequest = undefined;
-    const [nextRequest] = this.#pendingRequests;
+    const nextRequest = this.#pendingRequests.first?.value;
     if (nextRequest !== undefined) this.#startTimeout(nextRequest);
   }
 
@@ -60,12 +63,13 @@ export class PendingWork {
    * Reports progress to all pending requests, because all of them may be queued behind the transfer that has
    * progressed.
    */
-  readonly #reportProgress = (): void => this.#pendingRequests.forEach((work) => work.progressed?.());
+  readonly #reportProgress = (): void =>
+    this.#pendingRequests.values().forEach((work) => work.progressed?.());
 
   #failAll(timeout: number): void {
     this.#timeoutError = new Error(`no response within ${timeout} ms`);
-    const failedRequests = [...this.#pendingRequests];
-    this.#pendingRequests.clear();
+    const failedRequests = this.#pendingRequests.values();
+    for (const { node } of failedRequests) this.#pendingRequests.delete(node!);
     for (const work of failedRequests) work.fail(this.#timeoutError);
   }
 }
