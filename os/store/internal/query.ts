@@ -7,7 +7,7 @@
 import { MuonError, valueText } from "../../../runtime/base/model/errors.ts";
 import { dateOf } from "../../../runtime/base/schema/json_input.ts";
 import { isObject } from "../../../runtime/base/model/record/record.ts";
-import { fromBase64Url, text, toBase64Url, utf8 } from "../../../runtime/base/util/bytes.ts";
+import { fromBase64Url, text, textToBase64Url } from "../../../runtime/base/util/bytes.ts";
 import type { KvEntry } from "../kv.ts";
 import { isFieldName, isKey } from "../names.ts";
 import type { DbCondition, DbItem, DbQuery, DbValue } from "../db.ts";
@@ -177,7 +177,7 @@ export function cursorOf(
   sortDefault?: DbValue,
 ): string {
   const parts = [orderText(order), key.slice(table.length + 1), value];
-  return toBase64Url(utf8(JSON.stringify(sortDefault === undefined ? parts : [...parts, sortDefault])));
+  return textToBase64Url(JSON.stringify(sortDefault === undefined ? parts : [...parts, sortDefault]));
 }
 
 /** Returns the `sortDefault` of a cursor that {@link compileQuery} has accepted, if it has one. */

@@ -201,11 +201,13 @@ export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
     if (!isList && !isPlainObject(value) || ancestors.includes(value)) return value;
     ancestors.push(value);
     let container = value as Record<string | number, unknown>;
-    const [narrowedDeclaredShape, narrowedAcceptedShape] = [
-      declared.narrowed(value),
-      accepted.narrowed(value),
-    ];
-    for (const key of isList ? value.keys() : Object.keys(container)) {
+    const narrowedDeclaredShape = declared.narrowed(value);
+    const narrowedAcceptedShape = accepted.narrowed(value);
+    for (
+      const key of isList
+        ? value.keys()
+        : narrowedDeclaredShape.keysContaining(DATE_REPLACEMENT.appliesTo, value)
+    ) {
       const innerShape = typeof key === "number"
         ? narrowedDeclaredShape.item(key)
         : narrowedDeclaredShape.field(key) ?? narrowedDeclaredShape.others;

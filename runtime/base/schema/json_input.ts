@@ -53,7 +53,7 @@ export function replaceScalars(
     if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
     const container = value as Record<string | number, unknown>;
     const narrowedShape = shape.narrowed(value);
-    for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
+    for (const key of Array.isArray(value) ? value.keys() : narrowedShape.keysContaining(appliesTo, value)) {
       keys.push(key);
       const innerShape = typeof key === "number"
         ? narrowedShape.item(key)

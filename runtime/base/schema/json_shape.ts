@@ -47,6 +47,7 @@ export class Shape {
   #nestedShapeCache: { readonly others: Shape | undefined; readonly items: Shape | undefined } | undefined;
   #tags: readonly string[] | undefined;
   readonly #containsCache = new Map<unknown, boolean>();
+  readonly #fieldsContainingCache = new Map<unknown, readonly string[]>();
   readonly #partCache = new Map<string | number, Shape>();
 
   private constructor(members: readonly Schema[], document: SchemaDocument) {
@@ -239,6 +240,17 @@ export class Shape {
       this.#containsCache.set(test, isContained = [...reachableShapes].some(test));
     }
     return isContained;
+  }
+
+  /** Returns an object's own keys, without those whose shapes are known not to {@link Shape.contains | contain} a match. */
+  keysContaining(test: (shape: Shape) => boolean, object: object): readonly string[] {
+    if (this.isProtobuf || this.others?.contains(test)) return Object.keys(object);
+    let names = this.#fieldsContainingCache.get(test);
+    if (names === undefined) {
+      names = [...this.fields].filter(([, field]) => field.contains(test)).map(([name]) => name);
+      this.#fieldsContainingCache.set(test, names);
+    }
+    return names.filter((name) => Object.hasOwn(object, name));
   }
 
   #subschemasAt(keyword: string): readonly unknown[] {

@@ -44,7 +44,8 @@ export function utf8Into(
 
 /** Longest text that a loop measures faster than the native encoder, in UTF-16 units. */
 const SHORT_TEXT = 64;
-/** Texts are encoded into this buffer to measure them, because allocating an array costs more than encoding. */
+const SCRATCH_BYTES = 16_384;
+/** Bytes that are needed only briefly are encoded into this buffer, because allocating an array costs more than encoding. */
 let scratch: Uint8Array | undefined;
 
 /** Returns the number of bytes that {@link utf8} makes of a text. */
@@ -54,7 +55,7 @@ export function utf8Length(text: string): number {
     for (let i = 0; i < text.length; i++) units |= text.charCodeAt(i);
     if (units < 0x80) return text.length;
   }
-  const { read, written } = utf8Into(text, scratch ??= new Uint8Array(16_384));
+  const { read, written } = utf8Into(text, scratch ??= new Uint8Array(SCRATCH_BYTES));
   return read === text.length ? written : utf8(text).length;
 }
 
@@ -158,6 +159,12 @@ export function fromBase64(encoded: string): Uint8Array {
 /** Encodes bytes as base64 for URLs, without padding ({@link https://www.rfc-editor.org/rfc/rfc4648#section-5 | RFC 4648 §5}). */
 export function toBase64Url(bytes: Uint8Array): string {
   return plainBytes(bytes).toBase64({ alphabet: "base64url", omitPadding: true });
+}
+
+/** As {@link toBase64Url}, for the UTF-8 of a text. */
+export function textToBase64Url(text: string): string {
+  const { read, written } = utf8Into(text, scratch ??= new Uint8Array(SCRATCH_BYTES));
+  return toBase64Url(read === text.length ? scratch.subarray(0, written) : utf8(text));
 }
 
 /** As {@link fromBase64}, but also reads the alphabet for URLs. */

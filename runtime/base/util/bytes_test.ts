@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import {
   concat,
@@ -8,6 +9,7 @@ import {
   fromHex,
   looseText,
   text,
+  textToBase64Url,
   toBase64,
   toBase64Url,
   toHex,
@@ -81,5 +83,13 @@ test("utf8Length counts the bytes of any text, also of unpaired surrogates", () 
         assert.equal(utf8Length(each), utf8(each).length);
       }
     }
+  }
+});
+
+test("a text of any length becomes the base64 of its UTF-8", () => {
+  for (
+    const value of ["", "?>", "é😀", "a".repeat(16_384), `${"a".repeat(16_383)}é`, "é".repeat(20_000), "b"]
+  ) {
+    assert.equal(textToBase64Url(value), Buffer.from(value).toString("base64url"));
   }
 });
