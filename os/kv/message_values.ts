@@ -12,7 +12,7 @@ import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { decodedJson, parseStored, StoredValueValidator } from "../../runtime/base/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { isBytes, toBase64 } from "../../runtime/base/util/bytes.ts";
-import { isJsonValue } from "../../runtime/base/util/json.ts";
+import { isJsonOrDates } from "../../runtime/base/util/json.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 type Path = readonly string[];
@@ -55,7 +55,7 @@ export function toStoredJson(
     const convertedValue = convert(givenValue);
     return convertedValue === givenValue ? json : losslessJsonOf(convertedValue);
   }
-  const unsupportedPaths = isJsonValue(value, LIMITS.maxDepth) ? [] : pathsTo(isUnsupportedByJson, value);
+  const unsupportedPaths = isJsonOrDates(value, LIMITS.maxDepth) ? [] : pathsTo(isUnsupportedByJson, value);
   return unsupportedPaths.length === 0
     ? JSON.stringify(value)
     : jsonWithMessages(schema, value, { paths: unsupportedPaths, key });
@@ -121,7 +121,7 @@ function withPart(value: unknown, { path, part }: { readonly path: Path; readonl
 /** Works like `JSON.stringify`, but also encodes bigints, bytes and non-finite numbers. */
 export function losslessJsonOf(value: unknown): string {
   // Avoid the replacer if possible, because it makes `JSON.stringify` several times slower.
-  if (isJsonValue(value, LIMITS.maxDepth)) return JSON.stringify(value);
+  if (isJsonOrDates(value, LIMITS.maxDepth)) return JSON.stringify(value);
   return JSON.stringify(value, function (this: Fields, key: string, part: unknown): unknown {
     // Read the original value from its holder, because `toJSON` of a `Buffer` has already been applied to `part`.
     const originalValue = this[key];
@@ -145,7 +145,7 @@ export function bytesErrorHintOf(value: unknown): string {
 
 /** Returns the paths at which a value has an invalid `Date`, which JSON turns into `null`. */
 export function invalidDatePathsOf(value: unknown): Path[] {
-  if (isJsonValue(value, LIMITS.maxDepth)) return [];
+  if (isJsonOrDates(value, LIMITS.maxDepth)) return [];
   return pathsTo((part) => part instanceof Date && Number.isNaN(part.getTime()), value);
 }
 

@@ -10,7 +10,7 @@ import { LIMITS } from "../../runtime/base/model/policy.ts";
 import { decodedJson, StoredValueValidator } from "../../runtime/base/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
-import { isJsonValue } from "../../runtime/base/util/json.ts";
+import { isJsonOrDates } from "../../runtime/base/util/json.ts";
 import { isProtobufMessage, isSameMessagePart, losslessJsonOf } from "./message_values.ts";
 
 /** A value that is ready to be written. */
@@ -59,14 +59,17 @@ async function storedValueAfterChange(
   validator: StoredValueValidator,
   { json, stored, read }: StoredValue,
 ): Promise<StoredValue> {
+  // Compare with freshly parsed JSON, because the schema may have modified `stored`.
+  const given: unknown = JSON.parse(json);
+  if (differsOnlyInDates(given, read)) {
+    const result = JSON.stringify(read);
+    return { json: result, stored: result === json ? given : JSON.parse(result), read, isInput: false };
+  }
   for (const candidate of [read, withDefaults(stored, read)]) {
     try {
       if (addsNonJsonDefaults(stored, read)) break;
       const result = JSON.stringify(withMessagesAsJson(candidate));
-      // Compare with freshly parsed JSON, because the schema may have modified `stored`.
-      const needsNoValidation = candidate === read && differsOnlyInDates(JSON.parse(json), read);
-      const reparsedValue = needsNoValidation ? read : await validator.validate(decodedJson(result));
-      if (isSameValue(read, reparsedValue)) {
+      if (isSameValue(read, await validator.validate(decodedJson(result)))) {
         return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
       }
     } catch {
@@ -83,8 +86,12 @@ async function storedValueAfterChange(
 function differsOnlyInDates(stored: unknown, read: unknown): boolean {
   if (read instanceof Date) return read.toJSON() === stored;
   if (!isPlainObjectOrArray(stored) || !isPlainObjectOrArray(read)) return stored === read;
+  if (Array.isArray(stored)) {
+    return Array.isArray(read) && stored.length === read.length &&
+      stored.every((item, index) => differsOnlyInDates(item, read[index]));
+  }
   const fieldNames = Object.keys(stored);
-  return Array.isArray(stored) === Array.isArray(read) && fieldNames.length === Object.keys(read).length &&
+  return !Array.isArray(read) && fieldNames.length === Object.keys(read).length &&
     fieldNames.every((name) => differsOnlyInDates(stored[name], read[name]));
 }
 
@@ -135,7 +142,8 @@ export function checkReadsBack(
   key: string,
 ): void {
   if (json === written && isSameValue(stored, read)) return;
-  const path = changedPath(JSON.parse(json), JSON.parse(jsonOfRead(read)));
+  const readJson = jsonOfRead(read);
+  const path = readJson === json ? undefined : changedPath(JSON.parse(json), JSON.parse(readJson));
   if (path === undefined) return;
   throw new MuonError(
     "invalid_argument",
@@ -149,7 +157,7 @@ export function checkReadsBack(
 
 /** Returns the JSON of a schema's output, which may have protobuf messages and bigints. */
 export function jsonOfRead(read: unknown): string {
-  if (isJsonValue(read, LIMITS.maxDepth)) return JSON.stringify(read);
+  if (isJsonOrDates(read, LIMITS.maxDepth)) return JSON.stringify(read);
   return JSON.stringify(
     withMessagesAsJson(read),
     (_, part) => typeof part === "bigint" ? String(part) : part,

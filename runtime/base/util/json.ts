@@ -31,14 +31,7 @@ const MIN_UNSAFE_DIGITS = 16;
  * ```
  */
 export function writeJson(value: unknown, maxDepth: number): string | undefined {
-  let isPlainValue = false;
-  try {
-    visitsLeft = MAX_SERIALIZED_VALUES;
-    isPlainValue = isPlain(value, maxDepth, true);
-  } catch {
-    // Ignore a getter that throws. It throws again below, where the path is added to the error.
-  }
-  const data = isPlainValue ? value : serializable(value, { format: "JSON", maxDepth });
+  const data = isJsonOrDates(value, maxDepth) ? value : serializable(value, { format: "JSON", maxDepth });
   return JSON.stringify(data) as string | undefined;
 }
 
@@ -47,9 +40,18 @@ export function writeJson(value: unknown, maxDepth: number): string | undefined 
  * booleans, null, lists and objects.
  */
 export function isJsonValue(value: unknown, maxDepth: number): boolean {
+  return isPlainRoot(value, maxDepth, false);
+}
+
+/** Like {@link isJsonValue}, but also allows valid dates, which `JSON.stringify` writes without loss. */
+export function isJsonOrDates(value: unknown, maxDepth: number): boolean {
+  return isPlainRoot(value, maxDepth, true);
+}
+
+function isPlainRoot(value: unknown, maxDepth: number, allowsDates: boolean): boolean {
   visitsLeft = MAX_SERIALIZED_VALUES;
   try {
-    return isPlain(value, maxDepth, false);
+    return isPlain(value, maxDepth, allowsDates);
   } catch {
     return false; // A getter threw. Writing the value reports where.
   }
