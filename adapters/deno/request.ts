@@ -25,7 +25,7 @@ let stateKey: symbol | null | undefined;
 
 /** A request with a copy of its headers. The copy stays short, because Deno refuses a request with too many headers. */
 export class DenoRequest extends WebRequest {
-  readonly #headers = new HeaderList();
+  readonly #headers: HeaderList;
   readonly #onLasting: (() => void) | undefined;
   /** The request whose body may be read. It is `undefined` until a copy is needed, because copying is slow. */
   #checked: Request | undefined;
@@ -34,7 +34,7 @@ export class DenoRequest extends WebRequest {
   constructor(request: Request, onLasting?: () => void) {
     super(request);
     this.#onLasting = onLasting;
-    for (const header of headerListOf(request)) this.#headers.append(header[0], header[1]);
+    this.#headers = headerListOf(request);
     if (!mayHaveHttp2Body(this)) this.#checked = request;
     else if (this.header("content-length") === null) this.#checked = withCheckedBody(request);
   }
@@ -73,16 +73,19 @@ export class DenoRequest extends WebRequest {
 }
 
 /**
- * Returns the headers of a request. Uses Deno's internal header list if available, because `Headers` would copy and
+ * Copies the headers of a request. Uses Deno's internal header list if available, because `Headers` would copy and
  * sort that list first.
  */
-function headerListOf(request: Request): readonly Header[] {
+export function headerListOf(request: Request): HeaderList {
   if (stateKey === undefined) {
     stateKey = Object.getOwnPropertySymbols(request).find(({ description }) => description === "request") ??
       null;
   }
-  const headerList: unknown = stateKey && Reflect.get(request, stateKey)?.headerList;
-  return Array.isArray(headerList) && Array.isArray(headerList[0]) ? headerList : [...request.headers];
+  const received: unknown = stateKey && Reflect.get(request, stateKey)?.headerList;
+  if (!Array.isArray(received) || !Array.isArray(received[0])) return HeaderList.of(request.headers);
+  const list = new HeaderList();
+  for (const header of received as readonly Header[]) list.append(header[0], header[1]);
+  return list;
 }
 
 /**

@@ -10,6 +10,7 @@ import type { HostOptions } from "../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { GracefulStop } from "../web/graceful_stop.ts";
 import type { DenoListener, Info } from "./listener.ts";
+import { headerListOf } from "./request.ts";
 import { Uploads } from "./uploads.ts";
 
 /** Gives a site access to its server, and stops that server. */
@@ -38,6 +39,7 @@ export class DenoSite {
   /** Tracks the body of a request for the stop, and returns the operations for the request. */
   accept(request: Request, info: Info): NativeConnection {
     const { remoteAddr } = info;
+    const ownHeaders = request.headers;
     if (request.method !== "GET" && request.method !== "HEAD") {
       if (this.stop.hasBegun) this.#uploads.readAhead(request, info);
       else this.#uploads.add(request, info);
@@ -47,6 +49,7 @@ export class DenoSite {
         env.remoteAddr = remoteAddr;
         env.completed = new LazyCompletedPromise(info);
       },
+      copyOfHeaders: (headers) => headers === ownHeaders ? headerListOf(request) : undefined,
       upgrade: ({ headers, open }) => this.#listener.upgrade(request, { headers, open, text: true }),
     };
   }

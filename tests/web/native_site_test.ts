@@ -448,3 +448,30 @@ test("muon's response does not come from c.newResponse, which merges headers oth
   await using door = await publicDoor([Shop], { web: nativeWeb({ app }) });
   assert.equal((await door.send("GET /unknown")).status, 404);
 });
+
+test("a method gets the headers that the middleware passes on, and responds with those that it has set", async () => {
+  @Service("mirror")
+  class Mirror {
+    @Method({ http: "GET /:change" })
+    role(_, ctx) {
+      ctx.setHeader({ "set-cookie": "method=1" });
+      return ctx.metadata.get("x-role") ?? "none";
+    }
+  }
+  const app = new Hono().use((c, next) => {
+    const headers = new Headers({ "x-role": "guest" });
+    if (c.req.path === "/request") c.req.raw = new Request(c.req.raw, { headers });
+    if (c.req.path === "/property") Object.defineProperty(c.req.raw, "headers", { value: headers });
+    setCookie(c, "first", "1");
+    setCookie(c, "second", "2");
+    c.header("content-type", "text/html");
+    return next();
+  });
+  await using door = await publicDoor([Mirror], { web: nativeWeb({ app }) });
+  for (const [change, role] of [["nothing", "admin"], ["request", "guest"], ["property", "guest"]]) {
+    const response = await fetch(`http://${door.address}/${change}`, { headers: { "X-Role": "admin" } });
+    assert.equal(await response.json(), role);
+    assert.equal(response.headers.get("content-type"), "application/json");
+    assert.deepEqual(response.headers.getSetCookie(), ["first=1; Path=/", "second=2; Path=/", "method=1"]);
+  }
+});

@@ -177,7 +177,9 @@ export class Admission {
       : {};
     if (address !== "") added["muon-client-address"] = address;
     if (unknown !== undefined) added[UNKNOWN_ADDRESS] = unknown;
-    const without = this.#untrustedHeaders.concat(account?.secrets ?? []);
+    const without = account?.secrets
+      ? [...this.#untrustedHeaders, ...account.secrets]
+      : this.#untrustedHeaders;
     return { address, without, added, account, recheck };
   }
 

@@ -5,7 +5,7 @@
  */
 
 import type { Limits } from "../model/policy.ts";
-import type { HostOptions, MessageSocket } from "./host.ts";
+import type { BareHeaders, HostOptions, MessageSocket } from "./host.ts";
 import { StartError } from "../system/start_error.ts";
 
 /** The settings that a site passes to the runtime's server. */
@@ -47,6 +47,11 @@ export interface NativeConnection {
    * of it.
    */
   addBindings(env: Record<string, unknown>, request: Request): void;
+  /**
+   * Copies the headers of the runtime's request faster than their `forEach` does. Returns `undefined` for any other
+   * headers, such as those that a middleware has put in their place. @default {none}
+   */
+  copyOfHeaders?(headers: Headers): BareHeaders | undefined;
   /** Accepts the request's WebSocket, and returns the response for the runtime. */
   upgrade(acceptance: SocketAcceptance): Response;
   /** Supplies the response that Hono needs, if a route has upgraded its request and returned nothing. @default {none} */

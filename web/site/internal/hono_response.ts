@@ -15,6 +15,8 @@ import { isDefaultHeader } from "../../routing/default_headers.ts";
 export interface RespondOptions {
   /** Whether the body may be a page that a user has uploaded. */
   readonly isDownload: boolean;
+  /** Whether the runtime's own server gets the response, and not another server with its own class `Response`. */
+  readonly isNative: boolean;
 }
 
 /**
@@ -24,13 +26,19 @@ export interface RespondOptions {
 export function setHonoResponse(
   context: Context,
   response: BareAnswer,
-  { isDownload }: RespondOptions,
+  { isDownload, isNative }: RespondOptions,
 ): Response {
-  // Copy the headers of `context.res` into a new `Headers`. `context.newResponse` would save one `Response`, but before
-  // Hono 4.8 its headers differ from those of `context.res`. Without the copy, the `Response` of @hono/node-server
-  // would share its headers with Hono's own. A record would be cheaper than a `Headers`, but version 1 of that package
-  // then forgets later changes.
-  const headers = new Headers(context.res.headers);
+  const { status } = response;
+  const body = response.body as BodyInit | null;
+  // Fill the headers of the response itself where that is safe, because Deno is slow at copying a `Headers`. The
+  // `Response` of @hono/node-server 1 needs a complete `Headers` at its creation, or it forgets later changes.
+  const nativeResponse = isNative ? new Response(body, { status }) : undefined;
+  const headers = nativeResponse?.headers ?? new Headers();
+  // Copy the headers of `context.res`. `context.newResponse` would save one `Response`, but before Hono 4.8 its headers
+  // differ from those of `context.res`.
+  context.res.headers.forEach((value, name) =>
+    name === "set-cookie" ? headers.append(name, value) : headers.set(name, value)
+  );
   for (const [name, value] of headerList(response)) {
     if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
     else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
@@ -42,7 +50,7 @@ export function setHonoResponse(
   // Clear the old response first. Otherwise Hono would merge the two, and overwrite the cookies and `Vary` of the new
   // response.
   context.res = undefined;
-  return context.res = new Response(response.body as BodyInit | null, { status: response.status, headers });
+  return context.res = nativeResponse ?? new Response(body, { status, headers });
 }
 
 function isOverridable(response: BareAnswer, name: string): boolean {

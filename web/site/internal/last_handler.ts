@@ -188,6 +188,7 @@ export class LastHandler implements HonoDispatch {
       : dispatchedResponse;
     const response = setHonoResponse(context, shownResponse, {
       isDownload: calledMethod?.download !== undefined,
+      isNative: requestContext.connection !== undefined,
     });
     this.#sentToMiddleware = { response, body: shownResponse.body };
     if (calledMethod?.download !== undefined && dispatchedResponse.error === undefined) {
@@ -244,14 +245,16 @@ export class LastHandler implements HonoDispatch {
   #withReadableBody(passedRequest: Request): BareRequest {
     const body = this.#body;
     const path = pathOf(passedRequest);
-    if (this.#routeAt(passedRequest, path) !== undefined) return new MethodRequest(passedRequest, body);
-    if (body === undefined) return passedRequest;
-    const namedMethod = this.#site.router.namedAt(path);
-    if (namedMethod !== undefined && namedMethod.route === undefined) {
-      return new MethodRequest(passedRequest, body);
-    }
-    if (!passedRequest.bodyUsed || body.isLost) return passedRequest;
+    const isForMethod = this.#routeAt(passedRequest, path) !== undefined ||
+      body !== undefined && this.#isServedByName(path);
+    if (isForMethod) return new MethodRequest(passedRequest, body, this.appRequest.requestContext.connection);
+    if (body === undefined || !passedRequest.bodyUsed || body.isLost) return passedRequest;
     return copyRequestWith(passedRequest, { body: body.stream() });
+  }
+
+  #isServedByName(path: string): boolean {
+    const method = this.#site.router.namedAt(path);
+    return method !== undefined && method.route === undefined;
   }
 
   #routeAt({ method }: Request, path: string): ReturnType<RouteFinder> {

@@ -8,6 +8,7 @@ import type { SharedBodyRequest } from "../../rest/body.ts";
 import { bytesOf } from "../../../runtime/base/http/body.ts";
 import { HeaderList } from "../../../runtime/base/http/header_list.ts";
 import type { BareHeaders, BareSignal } from "../../../runtime/base/http/host.ts";
+import type { NativeConnection } from "../../../runtime/base/http/native_server.ts";
 import type { SharedBody } from "./shared_body.ts";
 
 /** A request whose headers are read once. So is its body, which the method shares with the middleware. */
@@ -19,10 +20,10 @@ export class MethodRequest implements SharedBodyRequest {
   readonly #request: Request;
 
   /** @param shared The body, if the middleware shares it. A `GET` has none. */
-  constructor(request: Request, shared: SharedBody | undefined) {
+  constructor(request: Request, shared: SharedBody | undefined, connection: NativeConnection | undefined) {
     this.method = request.method;
     this.url = request.url;
-    this.headers = HeaderList.of(request.headers);
+    this.headers = connection?.copyOfHeaders?.(request.headers) ?? HeaderList.of(request.headers);
     this.shared = shared;
     this.#request = request;
   }
