@@ -1,29 +1,19 @@
 /**
- * A request of `Deno.serve`. Each `headers.get` on Deno is a call into the runtime, and choosing the protocol of a
- * request takes a dozen of them. So the headers are read once. A body that may be cut off unnoticed is checked.
+ * A request of `Deno.serve`. Its headers are read once, and a body that may be cut off unnoticed is checked.
  *
  * @module
  */
 
-import { HeaderList } from "../../runtime/base/http/header_list.ts";
 import type { RequestHead } from "../../runtime/base/http/host.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { ChunkReader } from "../../runtime/base/util/chunk_reader.ts";
 import { machineClock } from "../machine/clock.ts";
 import { WebRequest } from "../web/web_request.ts";
+import { HeaderList } from "./header_list.ts";
 
 const CUT_OFF = "The client has canceled the request before its body was complete";
 
-/** A header as it was received. Several may have the same name. */
-type Header = readonly [name: string, value: string];
-
-/**
- * The symbol under which Deno stores the internal state of a request; `null` if this version of Deno has no such
- * symbol.
- */
-let stateKey: symbol | null | undefined;
-
-/** A request with a copy of its headers. The copy stays short, because Deno refuses a request with too many headers. */
+/** A request with a copy of its headers. */
 export class DenoRequest extends WebRequest {
   readonly #headers: HeaderList;
   readonly #onLasting: (() => void) | undefined;
@@ -34,7 +24,7 @@ export class DenoRequest extends WebRequest {
   constructor(request: Request, onLasting?: () => void) {
     super(request);
     this.#onLasting = onLasting;
-    this.#headers = headerListOf(request);
+    this.#headers = new HeaderList(request);
     if (!mayHaveHttp2Body(this)) this.#checked = request;
     else if (this.header("content-length") === null) this.#checked = withCheckedBody(request);
   }
@@ -70,22 +60,6 @@ export class DenoRequest extends WebRequest {
   override forEach(callback: (value: string, name: string) => void): void {
     this.#headers.forEach(callback);
   }
-}
-
-/**
- * Copies the headers of a request. Uses Deno's internal header list if available, because `Headers` would copy and
- * sort that list first.
- */
-export function headerListOf(request: Request): HeaderList {
-  if (stateKey === undefined) {
-    stateKey = Object.getOwnPropertySymbols(request).find(({ description }) => description === "request") ??
-      null;
-  }
-  const received: unknown = stateKey && Reflect.get(request, stateKey)?.headerList;
-  if (!Array.isArray(received) || !Array.isArray(received[0])) return HeaderList.of(request.headers);
-  const list = new HeaderList();
-  for (const header of received as readonly Header[]) list.append(header[0], header[1]);
-  return list;
 }
 
 /**

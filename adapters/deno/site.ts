@@ -9,8 +9,8 @@ import { LIMITS } from "../../runtime/base/model/policy.ts";
 import type { HostOptions } from "../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../runtime/base/http/native_server.ts";
 import { GracefulStop } from "../web/graceful_stop.ts";
+import { HeaderList } from "./header_list.ts";
 import type { DenoListener, Info } from "./listener.ts";
-import { headerListOf } from "./request.ts";
 import { Uploads } from "./uploads.ts";
 
 /** Gives a site access to its server, and stops that server. */
@@ -49,7 +49,7 @@ export class DenoSite {
         env.remoteAddr = remoteAddr;
         env.completed = new LazyCompletedPromise(info);
       },
-      copyOfHeaders: (headers) => headers === ownHeaders ? headerListOf(request) : undefined,
+      copyOfHeaders: (headers) => headers === ownHeaders ? new HeaderList(request) : undefined,
       upgrade: ({ headers, open }) => this.#listener.upgrade(request, { headers, open, text: true }),
     };
   }

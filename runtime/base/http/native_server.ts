@@ -48,7 +48,7 @@ export interface NativeConnection {
    */
   addBindings(env: Record<string, unknown>, request: Request): void;
   /**
-   * Copies the headers of the runtime's request faster than their `forEach` does. Returns `undefined` for any other
+   * Copies the headers of the runtime's request for faster lookups. Returns `undefined` for any other
    * headers, such as those that a middleware has put in their place. @default {none}
    */
   copyOfHeaders?(headers: Headers): BareHeaders | undefined;

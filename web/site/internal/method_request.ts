@@ -6,12 +6,11 @@
 
 import type { SharedBodyRequest } from "../../rest/body.ts";
 import { bytesOf } from "../../../runtime/base/http/body.ts";
-import { HeaderList } from "../../../runtime/base/http/header_list.ts";
 import type { BareHeaders, BareSignal } from "../../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../../runtime/base/http/native_server.ts";
 import type { SharedBody } from "./shared_body.ts";
 
-/** A request whose headers are read once. So is its body, which the method shares with the middleware. */
+/** A request whose body is read once, and shared between the method and the middleware. */
 export class MethodRequest implements SharedBodyRequest {
   readonly method: string;
   readonly url: string;
@@ -23,7 +22,7 @@ export class MethodRequest implements SharedBodyRequest {
   constructor(request: Request, shared: SharedBody | undefined, connection: NativeConnection | undefined) {
     this.method = request.method;
     this.url = request.url;
-    this.headers = connection?.copyOfHeaders?.(request.headers) ?? HeaderList.of(request.headers);
+    this.headers = connection?.copyOfHeaders?.(request.headers) ?? request.headers;
     this.shared = shared;
     this.#request = request;
   }
