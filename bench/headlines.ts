@@ -44,7 +44,7 @@ export function headlinesOf(answers: readonly Answer[]): Headline[] {
     { ...cpu(row.question, `muon's ${which} call: ${row.title}, on ${titleOf(runtime)}`), runtime }
   ));
   const requests = extremesOf(APPLICATION_ROWS, answers).map(({ which, row, runtime }): Headline => ({
-    title: `a shop's ${which} request: ${row.title}, on ${titleOf(runtime)}`,
+    title: `a shop's ${which} request, with \`server: "native"\`: ${row.title}, on ${titleOf(runtime)}`,
     question: row.question,
     measure: row.measure,
     runtime,
@@ -79,8 +79,8 @@ const USUAL: readonly Headline[] = [
   cpu("workload_order", "a call with an order, 1 kB each way"),
   cpu("workload_page", "a call that returns a page of 50 rows, 19 kB"),
   cpu("workload_gateway", "that page through an HTTP gateway"),
-  server(SERVERS.native, 'a browser\'s `GET` of a REST route with middleware, on `server: "native"`'),
-  server(SERVERS.port, "the same on muon's own server"),
+  server(SERVERS.port, "a browser's `GET` of a REST route with middleware"),
+  server(SERVERS.native, 'the same with `server: "native"`'),
   cpu("cold_start", "from the start to the first response"),
   {
     ...cpu("cold_start", "the same, as a binary with bytecode"),
@@ -88,7 +88,7 @@ const USUAL: readonly Headline[] = [
     beside: { Hono: "Hono, a binary" },
   },
   {
-    ...cpu("app_start", "the start of an application with a site, a table and 200 methods"),
+    ...cpu("app_start", 'the start of an application with `server: "native"`, a table and 200 methods'),
     of: withMethods("muon", 200),
     beside: { Hono: withMethods("Hono", 200) },
   },

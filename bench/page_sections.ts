@@ -19,7 +19,7 @@ This page compares muon with other libraries, and with bare code that does the s
 \`deno task bench --write\` measures all figures and writes this page, which takes about three hours. The folder \`bench\` has
 the programs, the goals, and the figures for stores, discovery, the compiler and network faults.
 
-The server and the client run in separate processes, and the client checks every response. Unless the text says otherwise,
+The server and the client run in separate processes, and the client checks every response. muon's log is off. Unless the text says otherwise,
 each process has its own core. The compared programs take turns for several rounds, and each figure is the median of those rounds. The ratio in parentheses
 is the figure divided by the table's first row, unless the text names another comparison. Rely on the ratios, because
 absolute times differ between machines, and on a shared machine between runs. A dash means that the program does not run there, or was not measured.`;
@@ -119,7 +119,7 @@ const application: Section = {
   title: "A whole application",
   tables: [{
     text:
-      `A shop with logins and 300,000 orders in PostgreSQL, compared with the same shop on Hono, Drizzle's prepared queries and
+      `A shop with logins, \`server: "native"\` and 300,000 orders in PostgreSQL, compared with the same shop on Hono, Drizzle's prepared queries and
 pg-boss. Both have an index on the customer and the time. The figure is the CPU time of the shop and its database, which share
 one core. 16 requests run at a time. \`bench/README.md\` has the method.`,
     head: "muon's CPU for a request, µs",
@@ -137,16 +137,20 @@ function site(of: string, titles: Readonly<Record<string, string>>): Row[] {
 const rest: Table = {
   text:
     `Browsers' requests as a proxy passes them on, with varying paths and headers and one \`OPTIONS\` in 50, compared with Hono on the runtime's own server.
-All run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. On Node, a native site runs on muon's server.
+All run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. With middleware, the default server passes each request through \`node:http\`, where tracers see it. On Node, \`server: "native"\` has no effect.
 oRPC does less than muon: it has no deadline or overload control, and its responses lose \`X-Request-Id\`.`,
   head: "the server's CPU for a request, µs",
   rows: [
+    ...site(SERVERS.port, {
+      middleware_get: "the default server: `GET` of a method",
+      middleware_post: "the default server: `POST` of 1 kB",
+    }),
     ...site(SERVERS.native, {
-      middleware_get: "native: `GET` of a method",
-      middleware_query: "native: `GET` with a query of three fields",
-      middleware_post: "native: `POST` of 1 kB",
-      middleware_own: "native: a route of the application",
-      middleware_page: "native: a page of 100 kB",
+      middleware_get: '`server: "native"`: `GET` of a method',
+      middleware_query: '`server: "native"`: `GET` with a query of three fields',
+      middleware_post: '`server: "native"`: `POST` of 1 kB',
+      middleware_own: '`server: "native"`: a route of the application',
+      middleware_page: '`server: "native"`: a page of 100 kB',
     }),
     ...site(SERVERS.orpc, {
       middleware_get: "oRPC in Hono: `GET` of a method",
@@ -157,7 +161,6 @@ oRPC does less than muon: it has no deadline or overload control, and its respon
       middleware_get: "`fetchHandler`: `GET` of a method",
       middleware_post: "`fetchHandler`: `POST` of 1 kB",
     }),
-    ...site(SERVERS.port, { middleware_get: "muon's server: `GET` of a method" }),
   ],
 };
 

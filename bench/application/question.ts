@@ -11,8 +11,8 @@ export const SHOPS = { muon: "muon", peer: "Hono, Drizzle and pg-boss" } as cons
 /** The kinds of request, by the keys of their measures. `goal` is the most CPU, as a multiple of the peer's. */
 export const REQUESTS = {
   one: { title: "read one order", goal: 1 },
-  small: { title: "the newest 20 orders of a small customer", goal: 3 },
-  large: { title: "the newest 20 of a large customer's old orders", goal: 3 },
+  small: { title: "the newest 20 orders of a small customer", goal: 2.3 },
+  large: { title: "the newest 20 of a large customer's old orders", goal: 2.3 },
   place: { title: "place an order, and handle its event", goal: 0.8 },
   contended: { title: "place orders for one item, and handle their events", goal: 2.6 },
 } as const;

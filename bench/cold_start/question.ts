@@ -47,7 +47,7 @@ const question: Question = {
   baseline: HONO,
   figures: ({ load: { time, used } }) => ({ cpu: used!, p50: time! }),
   goals: [
-    goal(MUON, HONO, { bun: 3, deno: 1.9 }),
+    goal(MUON, HONO, { bun: 2.8, deno: 1.8 }),
     goal(MUON + BUNDLED, HONO + BUNDLED, { deno: 2.7 }),
     goal(MUON, "NestJS", 1),
     goal(MUON, "Moleculer", 1),

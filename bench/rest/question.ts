@@ -27,13 +27,10 @@ export type RouteName = keyof typeof ROUTES;
 
 type Form = Exclude<keyof typeof SERVERS, "hono" | "orpc">;
 
-/** The goal for a method of a native site. */
-const NATIVE_METHOD = { bun: 2.4, deno: 2.0 };
-
 /** @param goals For each form, the most CPU on Bun and Deno, as a multiple of Hono's. */
 function askAbout(
   route: RouteName,
-  goals: Readonly<Partial<Record<Form, number | typeof NATIVE_METHOD>>>,
+  goals: Readonly<Partial<Record<Form, number>>>,
 ): Question {
   const load = { script: "rest/load.ts", args: [route] };
   const forms = Object.keys(goals) as Form[];
@@ -64,15 +61,15 @@ function askAbout(
       measure: "server",
       divide: SERVERS[form],
       by: SERVERS.hono,
-      atMost: typeof goals[form] === "number" ? { bun: goals[form], deno: goals[form] } : goals[form]!,
+      atMost: { bun: goals[form]!, deno: goals[form]! },
     })),
   };
 }
 
 export default [
-  askAbout("get", { native: NATIVE_METHOD, handler: 1.8, port: 4.5 }),
-  askAbout("query", { native: NATIVE_METHOD }),
-  askAbout("post", { native: NATIVE_METHOD, handler: 1.8 }),
+  askAbout("get", { native: 1.5, handler: 1.8, port: 3 }),
+  askAbout("query", { native: 1.5 }),
+  askAbout("post", { native: 1.5, handler: 1.8, port: 3 }),
   askAbout("own", { native: 1.3 }),
   askAbout("page", { native: 1.3 }),
 ] as readonly Question[];
