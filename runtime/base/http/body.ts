@@ -67,7 +67,7 @@ export function readSized(message: Body, length: string | null, reading: Reading
  */
 export function bytesOf(message: Body): Promise<Uint8Array> {
   const prefersBytes = message.arrayBuffer === undefined ||
-    Object.getPrototypeOf(message) === Request.prototype;
+    message.arrayBuffer === Request.prototype.arrayBuffer;
   return prefersBytes ? message.bytes() : message.arrayBuffer!().then((buffer) => new Uint8Array(buffer));
 }
 

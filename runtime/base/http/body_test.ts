@@ -44,3 +44,14 @@ describe("a body", () => {
     assert.equal(text(await readBody(packed, input)), "abc");
   });
 });
+
+test("a request with its own arrayBuffer is read through it, because its bytes may not work", async () => {
+  const init = { method: "POST", body: "own", headers: { "content-length": "3" } };
+  const reading = { limit: 3, what: "input", id: "muon.http" };
+  assert.equal(text(await readBody(new Request("http://localhost/", init), reading)), "own");
+  const imitation = Object.create(Request.prototype, {
+    headers: { value: new Headers(init.headers) },
+    arrayBuffer: { value: () => new Response("new").arrayBuffer() },
+  });
+  assert.equal(text(await readBody(imitation, reading)), "new");
+});
