@@ -559,3 +559,28 @@ test("a method's headers are complete when its Response is created, as @hono/nod
 test("a middleware among the handlers is refused", () => {
   assert.throws(() => defineWeb({ handlers: [cors()] }), /middleware belongs in "app"/);
 });
+
+test("a server that writes into the headers that it was given, as @hono/node-server 1 does, changes no later response", async () => {
+  @Service("reader")
+  class Reader {
+    @Method({ http: "POST /read" })
+    read() {
+      return "text";
+    }
+  }
+  const site = edge(Reader, { web: defineWeb(), log: SILENT });
+  const post = () => site.fetch(new Request("http://localhost/read", { method: "POST" }));
+  const original = Response;
+  globalThis.Response = class extends original {
+    constructor(body, init) {
+      super(body, init);
+      init.headers["Content-Length"] = "1";
+    }
+  };
+  try {
+    assert.equal((await post()).status, 200);
+  } finally {
+    globalThis.Response = original;
+  }
+  assert.equal((await post()).headers.get("content-length"), null);
+});

@@ -17,6 +17,7 @@ export function headerList({ headers, cookies = [] }: BareAnswer): [string, stri
 /** Converts a bare response to a web `Response`. */
 export function responseOf(answer: BareAnswer): Response {
   const { status, body } = answer;
-  const headers = answer.cookies === undefined ? answer.headers : headerList(answer);
+  // Copy the headers, because responses share them, and @hono/node-server 1 writes the length of the body into them.
+  const headers = answer.cookies === undefined ? { ...answer.headers } : headerList(answer);
   return new Response(body as BodyInit | null, { status, headers });
 }
