@@ -7,13 +7,13 @@ const AT = "2027-01-08T12:00:00.000Z";
 
 test("a value with dates is stored in the order of its schema, and the schema runs once", async () => {
   let runs = 0;
-  const schema = z.object({ at: z.date(), log: z.array(z.date()) }).refine(() => ++runs);
-  for (const given of [{ at: AT, log: [AT] }, { log: [AT], at: AT }]) {
+  const schema = z.object({ id: z.int(), at: z.date(), log: z.array(z.date()) }).refine(() => ++runs);
+  for (const given of [{ id: 1, at: AT, log: [AT] }, { log: [AT], at: AT, id: 1 }]) {
     runs = 0;
     const { json, stored, read, isInput } = await toStoredValue(schema, JSON.stringify(given), "value");
-    assert.equal(json, JSON.stringify({ at: AT, log: [AT] }));
+    assert.equal(json, JSON.stringify({ id: 1, at: AT, log: [AT] }));
     assert.equal(JSON.stringify(stored), json);
-    assert.deepEqual([read, isInput, runs], [{ at: new Date(AT), log: [new Date(AT)] }, false, 1]);
+    assert.deepEqual([read, isInput, runs], [{ id: 1, at: new Date(AT), log: [new Date(AT)] }, false, 1]);
   }
 });
 
@@ -24,6 +24,8 @@ test("beside a date, the output of a transform that would change it again is not
     [[1, 2], ([first, second]) => [first, second + 1]],
     [[], () => ({ length: 0 })],
     [{}, () => []],
+    [{}, () => 1],
+    [[1], () => [new Date(AT)]],
     [{ a: 1 }, (fields) => ({ ...fields, [`field${Object.keys(fields).length}`]: 1 })],
   ];
   for (const [part, transform] of transforms) {
