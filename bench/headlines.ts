@@ -44,7 +44,7 @@ export function headlinesOf(answers: readonly Answer[]): Headline[] {
     { ...cpu(row.question, `muon's ${which} call: ${row.title}, on ${titleOf(runtime)}`), runtime }
   ));
   const requests = extremesOf(APPLICATION_ROWS, answers).map(({ which, row, runtime }): Headline => ({
-    title: `a shop's ${which} request, with \`server: "native"\`: ${row.title}, on ${titleOf(runtime)}`,
+    title: `a shop's ${which} request: ${row.title}, with \`server: "native"\`, on ${titleOf(runtime)}`,
     question: row.question,
     measure: row.measure,
     runtime,

@@ -15,14 +15,14 @@ import { GO, LIMITS, MUON } from "./unary/question.ts";
 
 const INTRODUCTION = `# Performance
 
-This page compares muon with other libraries, and with bare code that does the same work. In a clone of the repository,
-\`deno task bench --write\` measures all figures and writes this page, which takes about three hours. The folder \`bench\` has
+This page compares muon with other libraries, and with bare code that does the same work. In a clone,
+\`deno task bench --write\` measures all figures and writes this page in about three hours. The folder \`bench\` has
 the programs, the goals, and the figures for stores, discovery, the compiler and network faults.
 
 The server and the client run in separate processes, and the client checks every response. muon's log is off. Unless the text says otherwise,
 each process has its own core. The compared programs take turns for several rounds, and each figure is the median of those rounds. The ratio in parentheses
 is the figure divided by the table's first row, unless the text names another comparison. Rely on the ratios, because
-absolute times differ between machines, and on a shared machine between runs. A dash means that the program does not run there, or was not measured.`;
+times differ between machines and runs. A dash means that the program does not run there, or was not measured.`;
 
 const OWN: Who = { kind: "muon" };
 const BARE: Who = { kind: "limit" };
@@ -119,9 +119,9 @@ const application: Section = {
   title: "A whole application",
   tables: [{
     text:
-      `A shop with logins, \`server: "native"\` and 300,000 orders in PostgreSQL, compared with the same shop on Hono, Drizzle's prepared queries and
-pg-boss. Both have an index on the customer and the time. The figure is the CPU time of the shop and its database, which share
-one core. 16 requests run at a time. \`bench/README.md\` has the method.`,
+      `A shop with logins, \`server: "native"\` and 300,000 orders in PostgreSQL, compared with one on Hono, Drizzle's prepared queries and
+pg-boss. The figure is the CPU time of the shop and its database, which share
+one core. \`bench/README.md\` has the indexes, the load and the method.`,
     head: "muon's CPU for a request, µs",
     rows: APPLICATION_ROWS,
   }],
@@ -136,9 +136,9 @@ function site(of: string, titles: Readonly<Record<string, string>>): Row[] {
 
 const rest: Table = {
   text:
-    `Browsers' requests as a proxy passes them on, with varying paths and headers and one \`OPTIONS\` in 50, compared with Hono on the runtime's own server.
-All run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. With middleware, the default server passes each request through \`node:http\`, where tracers see it. On Node, \`server: "native"\` has no effect.
-oRPC does less than muon: it has no deadline or overload control, and its responses lose \`X-Request-Id\`.`,
+    `Browsers' requests from a proxy, with varying paths and headers and one \`OPTIONS\` in 50, compared with Hono on the runtime's own server.
+All run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. The default server then uses \`node:http\`, for tracers. On Node, \`server: "native"\` has no effect.
+oRPC has no deadline or overload control, and its responses lose \`X-Request-Id\`.`,
   head: "the server's CPU for a request, µs",
   rows: [
     ...site(SERVERS.port, {
@@ -154,7 +154,6 @@ oRPC does less than muon: it has no deadline or overload control, and its respon
     }),
     ...site(SERVERS.orpc, {
       middleware_get: "oRPC in Hono: `GET` of a method",
-      middleware_query: "oRPC in Hono: `GET` with a query of three fields",
       middleware_post: "oRPC in Hono: `POST` of 1 kB",
     }),
     ...site(SERVERS.handler, {
