@@ -48,6 +48,7 @@ test("silence fails all work once, and later work at once", async () => {
   await clock.advance(4_000);
   pending.delete(first);
   const late = add();
+  pending.delete(late);
   await clock.advance(10_000);
   assert.deepEqual([first.failures, second.failures, late.failures], [[13_000], [13_000], [14_000]]);
 });
