@@ -42,6 +42,8 @@ test(`the names in the manual of ${commit} are in the source or in the changelog
   );
   const released = shown.intersection(await namesInSource(folder));
   assert.ok(["createService", "stopTimeout", "server_address"].every((name) => released.has(name)));
-  const explained = namesInCode(await readFile(join(ROOT, "CHANGELOG.md"), "utf8"));
+  // Only the section of the coming release counts: an earlier one may show the name for another reason.
+  const [, comingRelease] = (await readFile(join(ROOT, "CHANGELOG.md"), "utf8")).split(/^## /m);
+  const explained = namesInCode(comingRelease);
   assert.deepEqual([...released.difference(await namesInSource(ROOT)).difference(explained)], []);
 });

@@ -16,32 +16,4 @@ export interface UpgradeEdit {
 }
 
 /** The edits, which are applied in this order. */
-export const UPGRADE_EDITS: readonly UpgradeEdit[] = [
-  {
-    step: "Correct what had no effect",
-    file: "examples/billing/app.ts",
-    from: 'scopes: ["internal"] }',
-    to: 'scopes: ["internal"], to: ["accounts", "billing", "payments"] }',
-  },
-  {
-    step: "Say what `update` means",
-    file: "examples/tickets/catalog.ts",
-    from: "booking: id };\n    });",
-    to: "booking: id };\n    }, { keepTtl: false });",
-  },
-  {
-    step: "Give the edge a site",
-    file: "docs/guides/edge.md",
-    from: 'import { Greeter } from "./greeter.ts";\n\nconst worker = edge(Greeter);',
-    to: `import { defineWeb } from "@muon/muon/web";
-import { Greeter } from "./greeter.ts";
-
-const worker = edge(Greeter, { web: defineWeb({ hosts: ["greeter.example"] }) });`,
-  },
-  {
-    step: "Say who gets an event",
-    file: "docs/guides/external_topics.md",
-    from: "${JSON.stringify(event)}`),\n  );",
-    to: "${JSON.stringify(event)}`),\n    { everyNode: true },\n  );",
-  },
-];
+export const UPGRADE_EDITS: readonly UpgradeEdit[] = [];

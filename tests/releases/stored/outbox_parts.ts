@@ -23,37 +23,57 @@ type AnyOutbox = Outbox<unknown, string | Promise<string>, boolean | Promise<boo
 /** Runs work with the outbox of a database, in one transaction. */
 type Transact = <T>(work: (events: AnyOutbox, sql: unknown) => T | Promise<T>) => Promise<T>;
 
+/** The outbox of a program's database. */
+interface Database {
+  /** What a service lists in `uses`. */
+  readonly outbox: Resource<unknown>;
+  open(mesh: Pick<Mesh, "use">): Transact;
+}
+
 /** @param how The second argument of `outbox`, which releases before 793fbd99 lack. */
-async function openDatabase(
-  muon: Release,
-  mesh: Pick<Mesh, "use">,
-  url: string,
-  how?: { readonly lane: "service" },
-): Promise<Transact> {
+async function databaseAt(muon: Release, url: string, how?: { readonly lane: "service" }): Promise<Database> {
   if (url.startsWith("postgres")) {
     const pool: Resource<postgres.Sql> = {
       name: "sql",
       open: () => postgres(url, { onnotice() {} }),
       close: (sql) => sql.end(),
     };
-    const events = mesh.use(muon.outbox(pool, how));
-    return (work) => mesh.use(pool).begin(async (sql) => await work(events, sql)) as never;
+    const outbox = muon.outbox(pool, how);
+    return {
+      outbox,
+      open(mesh) {
+        const events = mesh.use(outbox);
+        return (work) => mesh.use(pool).begin(async (sql) => await work(events, sql)) as never;
+      },
+    };
   }
   if (!url.startsWith("sqlite")) {
     const pool: Resource<Pool> = { name: "sql", open: () => createPool(url), close: (sql) => sql.end() };
-    const events = mesh.use(muon.outbox(pool, how));
-    return (work) => transaction(mesh.use(pool), async (sql) => await work(events, sql));
+    const outbox = muon.outbox(pool, how);
+    return {
+      outbox,
+      open(mesh) {
+        const events = mesh.use(outbox);
+        return (work) => transaction(mesh.use(pool), async (sql) => await work(events, sql));
+      },
+    };
   }
   const sql = new (await import("node:sqlite")).DatabaseSync(url.replace("sqlite://", ""));
-  const events = mesh.use(muon.outbox({ name: "sql", open: () => sql, close: () => sql.close() }, how));
-  // Nothing may interrupt a transaction of SQLite, so the work must be done when it returns.
-  return (work) => {
-    sql.exec("BEGIN");
-    try {
-      return Promise.resolve(work(events, sql));
-    } finally {
-      sql.exec("COMMIT");
-    }
+  const outbox = muon.outbox({ name: "sql", open: () => sql, close: () => sql.close() }, how);
+  return {
+    outbox,
+    open(mesh) {
+      const events = mesh.use(outbox);
+      // Nothing may interrupt a transaction of SQLite, so the work must be done when it returns.
+      return (work) => {
+        sql.exec("BEGIN");
+        try {
+          return Promise.resolve(work(events, sql));
+        } finally {
+          sql.exec("COMMIT");
+        }
+      };
+    },
   };
 }
 
@@ -73,7 +93,7 @@ export const HANDLED: Part = {
       namespace: options.namespace,
     });
     await using mesh = await muon.connect({ ...options, broker });
-    const transact = await openDatabase(muon, mesh, options.settings!.sql!);
+    const transact = (await databaseAt(muon, options.settings!.sql!)).open(mesh);
     assert.equal(await transact((events, sql) => events.first(sql, withoutScope(muon, "paid"))), true);
     await transact((events, sql) => events.publish(sql, muon.topic("placed", Order), order(1)));
     // As before a rollback: d510b07 publishes only the events that name no broker.
@@ -86,7 +106,7 @@ export const HANDLED: Part = {
     await using service = muon.createService({ ...options, name: "mailer" })
       .subscribe("placed", (event) => void placed.push(event), { everyNode: true });
     await service.start();
-    await openDatabase(muon, service, options.settings!.sql!);
+    (await databaseAt(muon, options.settings!.sql!)).open(service);
     await until(() => placed.length > 0, { what: "the event in the outbox" });
     assert.deepEqual(placed[0], order(1));
   },
@@ -132,7 +152,7 @@ async function isFirstFor(
   await using service = name === undefined ? undefined : muon.createService({ ...own, name });
   await service?.start();
   await using client = service === undefined ? await muon.connect(own) : undefined;
-  const transact = await openDatabase(muon, (service ?? client)!, options.settings!.sql!);
+  const transact = (await databaseAt(muon, options.settings!.sql!)).open((service ?? client)!);
   return await transact((events, sql) =>
     events.first(sql, scope === undefined ? withoutScope(muon, key, name) : { key, scope })
   );
@@ -155,7 +175,7 @@ export const HANDLED_IN_TOPIC: Part = {
 async function isFirstIn(muon: Release, options: MeshOptions, topic: string): Promise<boolean> {
   const { promise, resolve, reject } = Promise.withResolvers<boolean>();
   const handle = async (context: Context): Promise<boolean> => {
-    const transact = await openDatabase(muon, context, options.settings!.sql!);
+    const transact = (await databaseAt(muon, options.settings!.sql!)).open(context);
     return await transact((events, sql) =>
       muon.takesOldForms ? events.first(sql, context.eventId as never) : events.first(sql)
     );
@@ -186,7 +206,7 @@ interface OpenOutbox {
 
 async function openOutbox(muon: Release, mesh: Pick<Mesh, "use">, url?: string): Promise<OpenOutbox> {
   if (url !== undefined) {
-    const transact = await openDatabase(muon, mesh, url);
+    const transact = (await databaseAt(muon, url)).open(mesh);
     return {
       add: (topic, event, options) =>
         transact((events, sql) => events.publish(sql, muon.topic(topic, Order), event, options)),
@@ -215,7 +235,8 @@ function namedBroker(muon: Release, { system, namespace }: MeshOptions): Broker 
     name: "redis",
     address: "redis://Events.invalid/2",
     namespace,
-    can: memory.can,
+    // A write checks that the broker keeps the order of an event with a key.
+    can: { ...memory.can, ordered: true },
     publish: (topic, message, options) => memory.publish(topic, message, options),
     subscribe: (topic, handle, options) => memory.subscribe(topic, handle, options),
     [Symbol.asyncDispose]: () => memory[Symbol.asyncDispose](),
@@ -423,9 +444,10 @@ async function startInLane(
     address: "redis://Events.invalid/3",
     publish: published === undefined ? failingBroker(muon, options).publish : record,
   };
-  const service = muon.createService({ ...options, name, broker });
+  const database = await databaseAt(muon, options.settings!.sql!, { lane: "service" });
+  const service = muon.createService({ ...options, name, broker, uses: [database.outbox] });
   await service.start();
-  const transact = await openDatabase(muon, service, options.settings!.sql!, { lane: "service" });
+  const transact = database.open(service);
   return {
     add: (key, event) =>
       transact((events, sql) => events.publish(sql, muon.topic("booked", z.number()), event, { key })),

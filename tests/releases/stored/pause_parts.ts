@@ -16,7 +16,7 @@ import { outputOf, type Release } from "./release.ts";
 
 /** A paused queue with an event that waits for its retry, and one that was published during the pause. */
 export const PAUSED_QUEUE: Part = {
-  since: "next",
+  since: "c3e17bbc",
   async write(muon, options) {
     const fail = (): never => {
       throw new Error("the endpoint is down");
@@ -79,7 +79,7 @@ async function startFilms(muon: Release, options: MeshOptions): Promise<Mesh & A
 
 /** A paused workflow with a run that has a progress, and has got its signal during the pause. */
 export const PAUSED_WORKFLOW: Part = {
-  since: "next",
+  since: "c3e17bbc",
   async write(muon, options) {
     // This node must not publish the events which other parts have left in the store's outbox.
     const writer = { ...options, broker: failingBroker(muon, options) };

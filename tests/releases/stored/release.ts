@@ -23,6 +23,7 @@ export const RELEASES = [
   "1fa12b9b",
   "fca51196",
   "d7ac3eb1",
+  "c3e17bbc",
 ] as const;
 
 /** The commit of a release. */

@@ -10,6 +10,7 @@ import { DATES, DATES_IN_ROWS, DEFAULT_DATES } from "./date_parts.ts";
 import { CHANGE_LOG, LEFT_TICKET } from "./deno_parts.ts";
 import type { ENGINES } from "./engines.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
+import { FIRST_TIME_OF_JOB, LOGOUT } from "./logout_and_job_parts.ts";
 import { MESSAGES } from "./message_parts.ts";
 import { RUN_WITH_NEW_KEY } from "./new_key_parts.ts";
 import {
@@ -81,6 +82,8 @@ export const STORE: Sample = store([
   TRANSACTION_EVENTS,
   DATES,
   DEFAULT_DATES,
+  LOGOUT,
+  FIRST_TIME_OF_JOB,
   RECORDS,
 ]);
 
