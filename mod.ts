@@ -187,7 +187,6 @@ export {
   type SafeResult,
   type Throws,
 } from "./runtime/base/model/declared_errors.ts";
-export type { Edition } from "./runtime/base/model/edition.ts";
 export type { ServiceDefinition } from "./runtime/base/model/definition.ts";
 export { type ErrorDetail, MuonError, type Status } from "./runtime/base/model/errors.ts";
 export type { ReadOptions, RecordOptions, StoredEvent } from "./runtime/base/model/event.ts";

@@ -20,7 +20,6 @@ export type {
 export type { Caller, Context, Resource, Topic, ValueKey } from "../runtime/base/model/context.ts";
 export type { ErrorDeclaration, ErrorDeclarations } from "../runtime/base/model/declared_errors.ts";
 export type { ServiceDefinition } from "../runtime/base/model/definition.ts";
-export type { Edition } from "../runtime/base/model/edition.ts";
 export type { ErrorDetail, MuonError } from "../runtime/base/model/errors.ts";
 export type { ReadOptions, RecordOptions, StoredEvent } from "../runtime/base/model/event.ts";
 export type { Handler, Interceptor, Invocation } from "../runtime/base/model/interceptor.ts";

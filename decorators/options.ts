@@ -6,7 +6,6 @@
 
 import type { SubscriptionDefinition } from "../runtime/base/model/definition.ts";
 import type { ErrorDeclarations } from "../runtime/base/model/declared_errors.ts";
-import type { Edition } from "../runtime/base/model/edition.ts";
 import type { Kind } from "../runtime/base/model/endpoint.ts";
 import type { Status } from "../runtime/base/model/errors.ts";
 import type { HttpOptions } from "../runtime/base/model/http_route.ts";
@@ -17,8 +16,6 @@ import type { MaybeSchema } from "./types.ts";
 
 /** Options of `@Service`. */
 export interface ServiceOptions {
-  /** Has no effect. @default {none} */
-  readonly edition?: Edition;
   /** Version of the service. @default {"latest"} */
   readonly version?: string;
   /** Metadata that is added to the registry records of the service and of its nodes. @default {none} */

@@ -5,7 +5,6 @@
  * @module
  */
 
-import { editionProblem } from "../runtime/base/model/edition.ts";
 import { messageOf, valueText } from "../runtime/base/model/errors.ts";
 import {
   checkHandlerName,
@@ -123,7 +122,7 @@ function read(cls: Class, target: object): ServiceDefinition {
     service = note ?? service;
     if (note !== undefined) {
       for (const problem of note.unknownOptions ?? []) problems.add(`@Service("${note.name}") ${problem}`);
-      const problem = editionProblem(note) ?? interceptorsProblem(note);
+      const problem = interceptorsProblem(note);
       if (problem !== undefined) problems.add(`@Service("${note.name}"): ${problem}`);
       else interceptors.push(...(note.interceptors ?? []).filter((one) => !interceptors.includes(one)));
       const misused = usesProblem(note);

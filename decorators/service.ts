@@ -18,7 +18,6 @@ import type { ServiceOptions } from "./options.ts";
 import type { ServiceDecorator } from "./types.ts";
 
 const OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
-  edition: true,
   version: true,
   metadata: true,
   handler: true,
@@ -81,7 +80,7 @@ export function Service(service: string | ServiceDefinition, options: ServiceOpt
   }
   const problem = optionsProblem(options, '@Service("name", { version: "1.0.0" })');
   if (problem !== undefined) throw new TypeError(`@Service(${valueText(name)}): ${problem}`);
-  const { edition, version, metadata, handler, forward } = options;
+  const { version, metadata, handler, forward } = options;
   return (...args: unknown[]): void => {
     const [target, context] = args;
     const standard = isStandard(context);
@@ -95,7 +94,6 @@ export function Service(service: string | ServiceDefinition, options: ServiceOpt
     notes.services.push({
       name,
       definition,
-      edition,
       unknownOptions: unknownOptionProblems(options, OPTIONS),
       version,
       metadata,

@@ -144,7 +144,6 @@ export type {
   ChildOptions,
   ChildRun,
   Flow,
-  FullFlow,
   OpenTask,
   Recorded,
   Restart,

@@ -162,9 +162,6 @@ export interface Flow<S extends Signals = Record<never, never>> {
   restart<const I = void>(input?: I): Restart<Writable<I>>;
 }
 
-/** A second name of {@link Flow}. */
-export type FullFlow<S extends Signals = Record<never, never>> = Flow<S>;
-
 /** A flow that muon has created, which unlike a fake implements {@link race}. */
 export interface RacingFlow {
   /** Implements {@link race}. */

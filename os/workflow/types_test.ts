@@ -15,7 +15,6 @@ import { inMemory } from "../../testing.ts";
 import type { Client } from "../../web/client/mod.ts";
 import {
   type Flow,
-  type FullFlow,
   type Restart,
   Workflow,
   type WorkflowMethods,
@@ -51,7 +50,7 @@ class Orders {
 @Service("parents")
 export class Parents extends Orders {
   @Workflow({ input: z.number(), output: z.string() })
-  async count(rounds: number, flow: FullFlow) {
+  async count(rounds: number, flow: Flow) {
     const by = await flow.call("order", this.fulfil, { item: "tea", count: rounds }, {
       undo: (_, output) => output?.toUpperCase(),
     });

@@ -6,7 +6,6 @@
 
 import type { Broker } from "../broker/broker.ts";
 import type { Codec, CodecName } from "../codec/codec.ts";
-import type { Edition } from "../base/model/edition.ts";
 import type { MuonError } from "../base/model/errors.ts";
 import type { Filter, Weight } from "../base/model/selection.ts";
 import type { Interceptor } from "../base/model/interceptor.ts";
@@ -243,8 +242,6 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    * the process has only one.
    */
   readonly name?: string;
-  /** Has no effect. @default {none} */
-  readonly edition?: Edition;
   /** Version of services that set none themselves. @default {"latest"} */
   readonly version?: string;
   /** Id of this process; the id of each of its nodes is `<service>-<id>`. @default {a UUID} */

@@ -11,7 +11,6 @@ import {
   type ServiceDefinition,
   type SubscriptionDefinition,
 } from "../base/model/definition.ts";
-import { EDITION } from "../base/model/edition.ts";
 import { GUARDS } from "../base/model/guard_description.ts";
 import type { EndpointRecord, ServiceRecord, ValueRecord } from "../base/model/record/record.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../base/model/record/value_record.ts";
@@ -128,6 +127,5 @@ export function endpointMetadata(
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(timeout === undefined ? {} : { timeout: String(timeout) }),
     ...(ignoresToken([process, service, endpoint]) ? { [IGNORES_TOKEN]: "true" } : {}),
-    muon_edition: String(EDITION),
   };
 }

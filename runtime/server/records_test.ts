@@ -29,7 +29,7 @@ test("a record has Go Micro's form: one node, endpoints, subscribers", () => {
   }]);
   const [hello, subscriber] = record.endpoints;
   assert.deepEqual([hello!.name, hello!.request, hello!.response], ["Greeter.Hello", null, null]);
-  assert.deepEqual(Object.keys(hello!.metadata), ["member", "muon_edition", "schema"]);
+  assert.deepEqual(Object.keys(hello!.metadata), ["member", "schema"]);
   assert.deepEqual(subscriber, {
     name: "Greeter.OnUser",
     request: null,
@@ -55,12 +55,10 @@ test("an endpoint's metadata has what a client without the definition needs", ()
     stream: "true",
     idempotent: "true",
     timeout: "500",
-    muon_edition: "2027",
     schema: "",
   });
   const read = metadata({ idempotent: true, readOnly: true, http: "GET /hello/:name" });
   assert.deepEqual({ ...read, schema: "" }, {
-    muon_edition: "2027",
     member: "hello",
     idempotent: "true",
     readOnly: "true",
@@ -70,7 +68,6 @@ test("an endpoint's metadata has what a client without the definition needs", ()
   assert.deepEqual({ ...metadata({ kind: "unary" }), schema: "" }, {
     member: "hello",
     kind: "unary",
-    muon_edition: "2027",
     schema: "",
   });
 });

@@ -13,7 +13,6 @@ import {
 } from "../base/model/definition.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/settings.ts";
-import { editionProblem } from "../base/model/edition.ts";
 
 /** A definition and the object that implements it. */
 export interface Handled {
@@ -52,11 +51,11 @@ export function servesNothing({ endpoints, subscriptions, jobs = [] }: ServiceDe
  * @param given The arguments of `handle` and `subscribe`.
  * @param options `name` and `version` are for services that set none themselves. `named` is the value of
  * `--server_name`, which overrides the name of a class. `origins` says which flag or variable set it.
- * @throws {TypeError} If there is nothing to serve, `named` is set and there are several services, or `edition` is invalid.
+ * @throws {TypeError} If there is nothing to serve, or if `named` is set and there are several services.
  */
 export function servedBy(
   given: { readonly handled: readonly Handled[]; readonly subscribed: readonly Subscribed[] },
-  options: Pick<ServiceOptions, "name" | "edition" | "version"> & {
+  options: Pick<ServiceOptions, "name" | "version"> & {
     readonly named: string | undefined;
     readonly origins: Origins;
   },
@@ -80,8 +79,6 @@ export function servedBy(
     }
     for (const one of handled) one.definition = { ...one.definition, name: named };
   }
-  const problem = editionProblem(options);
-  if (problem !== undefined) throw new TypeError(`The option ${problem}`);
   if (given.subscribed.length === 0) {
     if (handled.length > 0) return handled;
     if (options.name === undefined) {

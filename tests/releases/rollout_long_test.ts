@@ -1,4 +1,4 @@
-/** Under load, nodes of 0.1.0 without its edition are killed, and current nodes finish all that they have begun. */
+/** Under load, nodes of the last release are killed, and current nodes finish all that they have begun. */
 // test: once
 import assert from "node:assert/strict";
 import { cpSync } from "node:fs";
@@ -15,7 +15,7 @@ import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import type { Shop } from "../fixtures/releases/shop.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
-import { release } from "../support/releases.ts";
+import { lastRelease } from "../support/releases.ts";
 import { directory } from "../support/sqlite_brokers.ts";
 
 type Engine = "sqlite" | "postgres";
@@ -73,7 +73,7 @@ function steadyLoad(mesh: Mesh) {
   };
 }
 
-const old = release("d7ac3eb1");
+const old = lastRelease();
 
 async function rollOut(engine: Engine): Promise<void> {
   cpSync(join(ROOT, SHOP), join(old.folder, SHOP));

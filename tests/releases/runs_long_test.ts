@@ -26,7 +26,7 @@ async function shopOf(folder, name) {
     settings: { kv: `sqlite://${join(state, `${name}.db`)}` },
     log: SILENT,
   };
-  @Service("shop", { edition: 2027 })
+  @Service("shop")
   class Shop {
     @Workflow({ signals: { stop: z.void(), next: z.void() } })
     async order(rounds, flow) {

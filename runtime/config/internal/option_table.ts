@@ -132,7 +132,6 @@ export const OPTIONS_OF_SERVERS = {
 /** The options that only a service in a process has. */
 export const OPTIONS_OF_SERVICES = {
   name: { check: checkServiceName, flag: "server_name", kind: "name" },
-  edition: {},
   version: { type: "string", flag: "server_version", kind: "text" },
   address: { flag: "server_address", kind: "address" },
   publicAddress: { flag: "public_address", kind: "address" },

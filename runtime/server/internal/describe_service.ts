@@ -5,7 +5,6 @@
  */
 
 import type { ServiceDefinition } from "../../base/model/definition.ts";
-import { EDITION } from "../../base/model/edition.ts";
 import { storedNameOf } from "../../base/model/job.ts";
 import {
   type BucketDescription,
@@ -25,8 +24,6 @@ export interface Description {
   readonly name: string;
   /** Version of the service. */
   readonly version: string;
-  /** Always {@link EDITION}, for gateways of 0.1.0. */
-  readonly edition?: number;
   /** Id of the node that responds, as in its record. */
   readonly node: string;
   /** The endpoints of the service. */
@@ -62,7 +59,6 @@ export function describeService(
   return {
     name: definition.name,
     version: definition.version,
-    edition: EDITION,
     endpoints: definition.endpoints.map((endpoint) => {
       const guards = describeGuards([{ interceptors }, definition, endpoint]);
       return {

@@ -34,7 +34,7 @@ interface HotelOptions extends MeshOptions {
 async function startHotel(muon: Release, { losesFirstCharge, ...options }: HotelOptions): Promise<HotelNode> {
   const { MuonError, Service, Workflow } = muon;
   const keys: string[] = [];
-  @Service("hotel", { edition: 2027 })
+  @Service("hotel", muon.currentRuns)
   class Rooms implements Hotel {
     @Workflow({ input: z.number(), signals, retention: Infinity })
     async book(_cents: number, flow: Flow<typeof signals>): Promise<void> {

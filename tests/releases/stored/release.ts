@@ -49,6 +49,8 @@ export type Release =
   & {
     /** Whether it is 0.1.0 or older, and so takes `once()` without options, and `first` with a text. */
     readonly takesOldForms: boolean;
+    /** The options of `@Service` with which 0.1.0 and older releases store runs as all later ones do. */
+    readonly currentRuns: object;
   };
 
 const MODULES = [
@@ -74,7 +76,7 @@ export async function releaseIn(root: string): Promise<Release> {
   const { version } = JSON.parse(readFileSync(resolve(root, "package.json"), "utf8"));
   const takesOldForms = resolve(root) !== resolve(ROOT) && /^0\.[01]\./.test(version);
   return Object.assign(
-    { takesOldForms },
+    { takesOldForms, currentRuns: takesOldForms ? { edition: 2027 } : {} },
     ...await Array.fromAsync(paths, (path) => import(pathToFileURL(path).href)),
   );
 }

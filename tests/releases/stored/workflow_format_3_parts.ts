@@ -30,16 +30,14 @@ interface DepotNode extends AsyncDisposable {
 }
 
 interface DepotOptions extends MeshOptions {
-  /** Releases up to 0.1.0 store format 3 only with this option. */
-  readonly edition?: 2027;
   /** The address for which shipping has a fault. */
   readonly faultAt: string;
 }
 
-async function startDepot(muon: Release, { edition, faultAt, ...options }: DepotOptions): Promise<DepotNode> {
+async function startDepot(muon: Release, { faultAt, ...options }: DepotOptions): Promise<DepotNode> {
   const { MuonError, Service, Workflow } = muon;
   const keys = new Map<string, string>();
-  @Service("depot", { edition })
+  @Service("depot", muon.currentRuns)
   class Parcels implements Depot {
     @Workflow({ input: z.number(), output: z.string(), signals, retention: Infinity, onFault: "block" })
     async deliver(_cents: number, flow: Flow<typeof signals>): Promise<string> {
@@ -75,7 +73,7 @@ export const RUNS_OF_THE_EDITION: Part = {
   async write(muon, options) {
     // This node must not publish the events which other parts have left in the store's outbox.
     const broker = failingBroker(muon, options);
-    await using depot = await startDepot(muon, { ...options, broker, edition: 2027, faultAt: "Oslo" });
+    await using depot = await startDepot(muon, { ...options, broker, faultAt: "Oslo" });
     const { deliver } = depot.runs;
     for (const id of ["waiting", "unwanted", "blocked", "failed"]) {
       await deliver(id).start(100, { idempotencyKey: "first" });

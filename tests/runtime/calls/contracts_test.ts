@@ -248,7 +248,7 @@ describe("a contract", () => {
       return true;
     });
     assert.throws(() => contract("users", undefined), /the methods must be \{ name/);
-    assert.throws(() => contract("users", {}, { edition: 2027 }), /Unknown option "edition"/);
+    assert.throws(() => contract("users", {}, { uses: [] }), /Unknown option "uses"/);
   });
 
   test("refuses a class that differs from it", () => {
