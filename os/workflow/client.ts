@@ -330,9 +330,9 @@ async function* withRestoredOutput<P>(
 /**
  * For operators: pauses a workflow on all nodes, within two seconds. Running steps finish, and no further step begins
  * until {@link resumeWorkflow}. Runs can still be started. Like `muon workflows`, this process needs the key file of the
- * user who runs the service, or a client certificate.
+ * user who runs the service, or a client certificate. While the nodes are down, it needs their store instead.
  *
- * @throws {MuonError} `failed_precondition`, if a node of muon 0.1.0 serves the workflow.
+ * @throws {MuonError} `unavailable`, if no node responds and this process's store has no run of the workflow.
  *
  * @example
  * ```ts

@@ -34,6 +34,7 @@ import type { Engine } from "./internal/engine.ts";
 import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
 import { runOwnersProblem, type WorkflowOptions, workflowSettingsOf } from "./options.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
+import { WORKFLOW_BUCKET } from "./store/keys.ts";
 
 /** The name and settings of a workflow, as its decorator has declared them. */
 type WorkflowDeclaration = Omit<NamedWorkflow, "service">;
@@ -196,7 +197,7 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   constructor(context: ResourceContext, declaration: WorkflowDeclaration) {
     this.#context = context;
     this.#declaration = declaration;
-    this.#store = context.use(stores).of("muon.flow");
+    this.#store = context.use(stores).of(WORKFLOW_BUCKET);
     this.#engines = context.use(engines);
   }
 

@@ -5,12 +5,6 @@
  */
 
 /**
- * The smallest id of a consumer that obeys a pause, on brokers whose consumers have numbers as ids. Consumers of 0.1.0
- * draw smaller ids.
- */
-export const FIRST_PAUSABLE_CONSUMER_ID: number = 2 ** 52;
-
-/**
  * Why an event is still in its queue. `due`: it waits for a free handler. `running`: a handler has it. `delayed`: it waits
  * for the time of its next delivery. `blocked`: it waits for an earlier event with its key.
  */
@@ -39,8 +33,6 @@ export interface QueueControl {
    * `can.pause`.
    */
   setPaused?(isPaused: boolean): Promise<void>;
-  /** Counts the consumers of an earlier release, which may ignore a pause. @default {the server enforces a pause} */
-  countOutdatedConsumers?(): Promise<number>;
   /** Says when the server deletes events that the queue has not handled, as a sentence. @default {it never does} */
   describeRetention?(): Promise<string | undefined>;
   /**

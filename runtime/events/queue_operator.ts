@@ -41,15 +41,6 @@ export class QueueOperator implements Queue {
 
   async pause(): Promise<{ readonly retention?: string }> {
     const control = await this.#open("pause");
-    const outdatedCount = await control.countOutdatedConsumers?.() ?? 0;
-    if (outdatedCount > 0) {
-      throw new MuonError(
-        "failed_precondition",
-        `The queue "${this.name}" of "${this.topic}" is not paused, because ${outdatedCount} of its members may ignore ` +
-          "a pause, as those of muon 0.1.0 do. Upgrade or stop them first",
-        { id: "muon.broker" },
-      );
-    }
     const retention = await control.describeRetention?.();
     await control.setPaused!(true);
     return retention === undefined ? {} : { retention };

@@ -17,11 +17,6 @@ test("a queue without a name, or that the broker lacks, is not purged", async ()
   await assert.rejects(operatorOf(undefined).purge(), { status: "not_found", id: "muon.broker" });
 });
 
-test("a queue with an outdated consumer is not paused", async () => {
-  const control = { countOutdatedConsumers: () => 1, setPaused: () => assert.fail("paused") };
-  await assert.rejects(operatorOf(control).pause(), { status: "failed_precondition", id: "muon.broker" });
-});
-
 test("a page has 1 to 1,000 events", async () => {
   const queue = operatorOf({ list: () => [] });
   for (const limit of [1, 1_000]) assert.deepEqual(await queue.waiting({ limit }), { events: [] });

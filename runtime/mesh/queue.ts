@@ -22,7 +22,7 @@ export interface Queue {
    * Stops the deliveries on all nodes until {@link Queue.resume}. Running handlers finish, and publishing goes on. If the
    * broker's server may delete waiting events meanwhile, `retention` says when.
    *
-   * @throws {MuonError} `failed_precondition`, if a node of muon 0.1.0 serves the queue.
+   * @throws {MuonError} `failed_precondition`, on `kafka` and `rabbitmq`, if a member cannot learn of the pause.
    */
   pause(): Promise<{ readonly retention?: string }>;
   /** Ends a pause. Does nothing if the queue is not paused. */

@@ -30,7 +30,7 @@ for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrS
   const rabbitmq = `rabbitmq://${address}`;
   testPartners("rabbitmq", { old, variables: { MUON_BROKER: rabbitmq, MUON_TRANSPORT: rabbitmq }, skip });
   if (old.commit !== LAST_RELEASE) continue;
-  test(`a pause fails while a node of ${old.commit} serves the queue, and outlasts its list of queues`, {
+  test(`a queue with a node of ${old.commit} is paused, and that outlasts its list of queues`, {
     skip: skip || old.skip,
   }, async () => {
     const code = { registry: "memory", broker: url, log: SILENT };
@@ -38,10 +38,6 @@ for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrS
     await using released = release.createService({ ...code, name: "mailer" });
     await released.subscribe("paused", () => {}, { queue: "mailer" }).start();
     await using mesh = await connect(code);
-    await assert.rejects(mesh.queue("paused", "mailer").pause(), {
-      detail: /1 of its members may ignore a pause/,
-    });
-    await released.stop();
     await mesh.queue("paused", "mailer").pause();
     await using releasedMesh = await release.connect(code);
     await releasedMesh.broker.queues();

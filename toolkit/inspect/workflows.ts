@@ -5,13 +5,13 @@
  * @module
  */
 
+import { type Store, stores } from "../../os/kv/stores.ts";
 import { type NodeAccess, streamAsOwner } from "../../os/shared/owner_call.ts";
 import { isOnEdge, type RegisteredNode, registeredNodesOf } from "../../os/shared/registered_nodes.ts";
 import { countFailures } from "../../os/workflow/inspect/failure_groups.ts";
 import {
   type FailureCount,
   joinResponseMessages,
-  OPERATOR_PROTOCOL_VERSION,
   type OperatorAction,
   type OperatorRequest,
   type OperatorResponses,
@@ -19,8 +19,8 @@ import {
   type PauseAction,
   type WorkflowSummary,
 } from "../../os/workflow/inspect/messages.ts";
-import { sendPauseRequest } from "../../os/workflow/inspect/pause_call.ts";
-import type { PauseState } from "../../os/workflow/store/pause_flag.ts";
+import { changePause, type PauseResult } from "../../os/workflow/inspect/pause_call.ts";
+import { WORKFLOW_BUCKET } from "../../os/workflow/store/keys.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/base/model/workflow.ts";
 import { CommandError } from "../../runtime/config/settings.ts";
@@ -112,7 +112,7 @@ export class WorkflowOperatorClient {
   ): Promise<OperatorResponses[A]> {
     const nodeAccess = await this.#nodeAccess();
     // Omit the fields without a value, because a node refuses any field that it does not know, even an empty one.
-    const fields = Object.entries({ ...request, workflow, protocol: OPERATOR_PROTOCOL_VERSION }).filter((
+    const fields = Object.entries({ ...request, workflow }).filter((
       [, value],
     ) => value !== undefined);
     const callRequest = {
@@ -143,9 +143,18 @@ export class WorkflowOperatorClient {
   async changePause(
     { service, workflow, records }: DeployedWorkflow,
     action: PauseAction,
-  ): Promise<PauseState> {
+  ): Promise<PauseResult> {
+    const openStore = async (): Promise<Store> => {
+      const store = (await this.#line.mesh()).use(stores).of(WORKFLOW_BUCKET);
+      store.leaveEvents();
+      return store;
+    };
     const pauseCall = { service, workflow, action, signal: this.#signal };
-    return await sendPauseRequest(await this.#nodeAccess(), registeredNodesOf(records), pauseCall);
+    return await changePause(
+      { ...await this.#nodeAccess(), openStore },
+      registeredNodesOf(records),
+      pauseCall,
+    );
   }
 
   async #nodeAccess(): Promise<NodeAccess> {

@@ -28,14 +28,6 @@ export interface DurableObjectOperations
   find(
     query: DbQuery & { readonly withRowsRead?: boolean },
   ): readonly KvEntry[] | { readonly entries: readonly KvEntry[]; readonly rowsRead: number };
-  /** The name under which a Worker of 0.1.0 calls `find` with `has` or `offset`. */
-  findWithOptions: DurableObjectOperations["find"];
-  /** The name under which a Worker of 0.1.0 calls `count` with `has`. */
-  countWithOptions: ObjectSql["count"];
-  /** The name under which a Worker of 0.1.0 calls `index` for a list. */
-  indexList: ObjectSql["index"];
-  /** The name under which a Worker of 0.1.0 calls `index` for several fields. */
-  indexCompound: ObjectSql["index"];
   /** Applies all steps atomically, or none of them. */
   commit(steps: readonly KvStep[]): Promise<number | undefined>;
   /** Assigns a job to this Durable Object, and makes the object check whether the job is due. */

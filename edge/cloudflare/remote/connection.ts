@@ -140,7 +140,7 @@ export class WorkerConnection {
     if (httpStatus === 403) {
       throw this.#error(
         "permission_denied",
-        `refuses. ${JSON.parse(text(body)).message}. If it still runs muon 0.1.0, upgrade the Worker`,
+        `refuses. ${JSON.parse(text(body)).message}`,
       );
     }
     if (httpStatus === 200) return this.#marshal.decode(body);

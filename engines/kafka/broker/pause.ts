@@ -5,6 +5,7 @@
  */
 
 import { type QueueControl, serverRetentionText } from "../../../runtime/broker/queue_control.ts";
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { looseText } from "../../../runtime/base/util/bytes.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
@@ -76,17 +77,28 @@ export function controlKafkaQueue(
     metadata.length > 0 &&
     looseText(kafka.decodeConsumerProtocolSubscription(metadata).userData ?? new Uint8Array(0))
       .includes('"obeysPause":true');
-  return {
-    setPaused: (isPaused) => origins.setPaused(queueId.queue, topic, isPaused),
 
-    async countOutdatedConsumers() {
-      for (const deadline = clock.now() + REBALANCE_WAIT.most;; await sleep(clock, REBALANCE_WAIT.step)) {
-        const members = await cluster.withRetries(async () =>
-          await describeMembers(cluster, { node: await cluster.coordinator(group), group, topic: topic.name })
-        );
-        if (clock.now() < deadline && members.some(({ length }) => length === 0)) continue;
-        return members.filter((metadata) => !obeysPause(metadata)).length;
+  /** Counts the members that would go on: other clients, and those whose account may not read the pause. */
+  async function countDeafMembers(): Promise<number> {
+    for (const deadline = clock.now() + REBALANCE_WAIT.most;; await sleep(clock, REBALANCE_WAIT.step)) {
+      const members = await cluster.withRetries(async () =>
+        await describeMembers(cluster, { node: await cluster.coordinator(group), group, topic: topic.name })
+      );
+      if (clock.now() < deadline && members.some(({ length }) => length === 0)) continue;
+      return members.filter((metadata) => !obeysPause(metadata)).length;
+    }
+  }
+
+  return {
+    async setPaused(isPaused) {
+      const deafCount = isPaused ? await countDeafMembers() : 0;
+      if (deafCount > 0) {
+        const detail =
+          `The queue "${queueId.queue}" is not paused, because ${deafCount} of its members would ignore a pause. ` +
+          `Stop the other programs in the group "${group}", and let each member read the topic ${names.queueOriginsTopic}`;
+        throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
       }
+      await origins.setPaused(queueId.queue, topic, isPaused);
     },
 
     async describeRetention() {

@@ -20,8 +20,8 @@ export type LateSuccess = readonly [topicId: string, index: number, offset: numb
 
 /** The data that a member sends to the group leader when it joins. */
 export interface GroupJoinData extends Omit<JoiningMember, "id"> {
-  /** Whether the member obeys a pause. Absent in the members of 0.1.0. */
-  readonly obeysPause?: boolean;
+  /** Whether the member's account may read the pause of its queue. */
+  readonly obeysPause: boolean;
   /** The events that the member handled after it had lost their partitions. The leader forwards them to the new owners. */
   readonly late: readonly LateSuccess[];
 }

@@ -11,7 +11,6 @@ import {
   type Reserved,
   RetryShare,
 } from "../../../runtime/broker/create_broker.ts";
-import { FIRST_PAUSABLE_CONSUMER_ID } from "../../../runtime/broker/queue_control.ts";
 import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import { SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/base/system/poll_tick.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
@@ -140,12 +139,10 @@ export async function joinQueue(
   let drainEndPosition: string | undefined;
 
   async function join(previous: Membership | undefined): Promise<Membership> {
-    const number = 1 + Math.floor(random.next() * (2 ** 52 - 1));
+    const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
     const start = startArgumentsOf(options.from);
     const joinResult = await server.consumerClient.run(async (session, origin) => {
       await server.listen(session);
-      // The function with five parameters is never updated, so it ignores a pause.
-      const id = number + (origin.takeParameterCount > 5 ? FIRST_PAUSABLE_CONSUMER_ID : 0);
       const startPosition = previous === undefined
         ? start
         : ["resume", await findResumePosition(session, previous, origin)];

@@ -6,11 +6,7 @@
 
 import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import { checkSequencePosition } from "../../../runtime/broker/create_broker.ts";
-import {
-  FIRST_PAUSABLE_CONSUMER_ID,
-  type QueueControl,
-  waitingStateOf,
-} from "../../../runtime/broker/queue_control.ts";
+import { type QueueControl, waitingStateOf } from "../../../runtime/broker/queue_control.ts";
 import { tableCreationAdvice } from "../../../runtime/base/system/server_errors.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { lastPositionSql } from "./queue_sql.ts";
@@ -73,14 +69,6 @@ export async function controlPostgresQueue(
   return {
     async setPaused(isPaused) {
       await database.query(SET_PAUSED_SQL, [id, isPaused]);
-    },
-
-    async countOutdatedConsumers() {
-      const rows = await database.query(
-        "SELECT id FROM muon_broker_member WHERE queue = $1 AND until > now() AND id < $2",
-        [id, FIRST_PAUSABLE_CONSUMER_ID],
-      );
-      return rows.length;
     },
 
     async list({ after = "0", limit }) {

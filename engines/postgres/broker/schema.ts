@@ -63,11 +63,13 @@ const RELATIONS_COLUMN_SQL = `(SELECT coalesce(json_agg(relation), '[]') FROM (
 const SETTINGS_COLUMNS_SQL =
   `current_setting('server_version_num') AS version, current_setting('server_encoding') AS encoding,
   current_setting('transaction_isolation') AS isolation`;
-const mayTakeSql = (types: string): string =>
-  `has_function_privilege(to_regprocedure('muon_broker_take(bigint, bigint, int, float8, bigint, ${types})'), 'EXECUTE')`;
+// Use the newest `muon_broker_take` that exists, even if the role may not run it. The others stay as they were stored,
+// and would ignore a pause.
+const hasTakeSql = (types: string): string =>
+  `to_regprocedure('muon_broker_take(bigint, bigint, int, float8, bigint, ${types})') IS NOT NULL`;
 const ORIGIN_COLUMNS_SQL = `origin AS id, pg_relation_filenode('muon_broker_event'::regclass)::text AS file,
-  CASE WHEN ${mayTakeSql("bool, int")} THEN 7 WHEN ${
-  mayTakeSql("bool")
+  CASE WHEN ${hasTakeSql("bool, int")} THEN 7 WHEN ${
+  hasTakeSql("bool")
 } THEN 6 ELSE 5 END AS "takeParameterCount"`;
 const SELECT_ORIGIN_SQL = `SELECT ${ORIGIN_COLUMNS_SQL} FROM muon_broker`;
 /**

@@ -165,7 +165,7 @@ describe("the tables of the postgres broker", { skip }, () => {
     assert.match(lines.join(), /could not be updated.*muon sql broker/);
   });
 
-  test("a role that may not run the newest function takes events with the stored one", async () => {
+  test("a role that may not run the newest function takes no event with a stored one, which would ignore a pause", async () => {
     await sql(url, (await readFixture("d7ac3eb1", "broker_postgres")).records.join("\n"));
     await sql(url, brokerSql("public"));
     const address = await restricted("hooks");
@@ -173,8 +173,14 @@ describe("the tables of the postgres broker", { skip }, () => {
       url,
       "REVOKE ALL ON FUNCTION muon_broker_take(bigint, bigint, int, float8, bigint, bool, int) FROM PUBLIC",
     );
-    await using broker = await open(address);
-    await (await receiving(broker))("1", "2");
+    await using broker = await open(address, { log });
+    const handled = [];
+    await using _ = await broker.subscribe("t", (event) => void handled.push(event), { queue: "q" });
+    await broker.publish("t", messageOf("1"));
+    await until(() => /permission denied for function muon_broker_take/.test(lines.join()));
+    assert.deepEqual(handled, []);
+    await sql(url, "GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA public TO hooks");
+    await until(() => handled.length === 1);
   });
 
   test("an open transaction postpones the update of the functions, and not the start", async () => {

@@ -55,29 +55,20 @@ function takeDueSql(condition: string, count: string): string {
 }
 
 /**
- * Returns the statements that create the function, with and without `most_retries`, which processes of 0.1.0 do not
- * pass. Neither calls the other, because a role may have been granted only one.
+ * Returns the statement that creates the function.
  *
  * @param schema The quoted name of the function's schema.
  */
 export function takeSql(schema: string): string {
-  return takeFunctionSql(schema, { parameter: ", most_retries int", variable: "" }) +
-    takeFunctionSql(schema, { parameter: "", variable: "most_retries int := most;" });
-}
-
-function takeFunctionSql(
-  schema: string,
-  { parameter, variable }: Record<"parameter" | "variable", string>,
-): string {
   const remainingCapacitySql = "most - coalesce(cardinality(taken), 0)";
   return `
-CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint, prefers_new bool${parameter})
+CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint, prefers_new bool, most_retries int)
 RETURNS TABLE (wait float8, members int, "position" bigint, attempt int, interrupted bool, id text, key text, header text,
   body bytea, retries int) ${functionSettingsSql(schema)} AS $$
 #variable_conflict use_column
 DECLARE
   own muon_broker_queue; now timestamptz := clock_timestamp(); soonest timestamptz; page int; seen int; reached bigint;
-  taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0; ${variable}
+  taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0;
 BEGIN
   SELECT * INTO own FROM muon_broker_queue WHERE id = q;
   IF NOT FOUND THEN RETURN; END IF;

@@ -81,7 +81,7 @@ export class QueuePauses {
       if (clock.now() < deadline) continue;
       const detail =
         `The queue "${queue}" is not paused, because ${deafCount} of its members may ignore a pause, as ` +
-        "those of muon 0.1.0 and other programs do. Upgrade or stop them first. Each member also needs " +
+        "other programs do. Stop them first. Each member also needs " +
         `"configure" and "read" on "${names.pauseSignal(queue)}"`;
       throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
     }

@@ -18,8 +18,6 @@ import { type Keyspace, type Reply, SHORT_RETRY_OPTIONS, timeOfPosition } from "
  * that.
  */
 export const IDLE_CONSUMER_TTL = 15_000;
-/** Ends the id of a consumer that obeys a pause. The consumers of 0.1.0 lack it. */
-export const PAUSABLE_CONSUMER_SUFFIX = "+pause";
 /** The maximum number of events that a consumer takes at once while its queue has other consumers. */
 const MAX_TAKE_WHEN_SHARED = 16;
 

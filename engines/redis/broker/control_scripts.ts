@@ -32,10 +32,6 @@ ${requirePermissions("PUBLISH")}
 if ARGV[2] == '1' then call('HSET', NOTES, 'paused', 1) else call('HDEL', NOTES, 'paused') end
 return call('PUBLISH', EVENTS, '')`),
 
-  /** Returns the ids of the consumers that are alive. ARGV: group. */
-  muonMembers: queueScript(`
-return call('ZRANGEBYSCORE', MEMBERS, now(), '+inf')`),
-
   /**
    * Lists unhandled events.
    *

@@ -13,7 +13,7 @@ import {
 import { looseText, text } from "../../../runtime/base/util/bytes.ts";
 import { countEvents } from "./backlog.ts";
 import { checkPosition, type Keyspace, type Reply, timeOfPosition } from "./keys.ts";
-import { messageOf, PAUSABLE_CONSUMER_SUFFIX, type RedisStore } from "./commands.ts";
+import { messageOf, type RedisStore } from "./commands.ts";
 
 /** An event in the reply of `muonWaiting`. */
 type WaitingReply = readonly [
@@ -48,11 +48,6 @@ export async function controlRedisQueue(
   return {
     async setPaused(isPaused) {
       await call("muonPause", Number(isPaused));
-    },
-
-    async countOutdatedConsumers() {
-      const ids = await call("muonMembers") as Uint8Array[];
-      return ids.filter((id) => !text(id).endsWith(PAUSABLE_CONSUMER_SUFFIX)).length;
     },
 
     async list({ after = "0-0", limit }) {

@@ -36,7 +36,7 @@ import { Notifications } from "./notifications.ts";
 import { createTopicPublisher } from "./outgoing.ts";
 import { BROKER_SCRIPTS } from "./scripts.ts";
 import { checkServer, EvictionPolicy, storedIdOf } from "./server.ts";
-import { PAUSABLE_CONSUMER_SUFFIX, RedisStore } from "./commands.ts";
+import { RedisStore } from "./commands.ts";
 import { Sweeper } from "./sweeper.ts";
 
 /** The largest possible sequence number, which is the second part of a position. */
@@ -240,7 +240,7 @@ function redisDriver(
       untilAborted(awaitWrite(messages.map(({ topic }) => topic), store.publish(messages, signal)), signal),
 
     async join(topic, { queue, from }) {
-      const consumerId = { topic, queue, id: uuid(system.entropy) + PAUSABLE_CONSUMER_SUFFIX };
+      const consumerId = { topic, queue, id: uuid(system.entropy) };
       // Resolve `from` only for a new queue. An existing queue continues where it is, even if its original start has
       // been deleted.
       const isNew = from !== "new" && !await store.hasQueue(topic, queue);

@@ -18,7 +18,6 @@ const READERS = [
   "muonState",
   "muonLaterFind",
   "muonLaterNext",
-  "muonMembers",
   "muonWaiting",
 ];
 const COMMANDS = new Set(

@@ -9,7 +9,6 @@ import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import type { JoinOptions } from "../../../runtime/broker/driver.ts";
 import { type InternalMember, RetryShare } from "../../../runtime/broker/create_broker.ts";
-import { FIRST_PAUSABLE_CONSUMER_ID } from "../../../runtime/broker/queue_control.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 import type { EventHistory, ReaderProgress } from "./history.ts";
 import { Reservation, Reservations } from "./reservation.ts";
@@ -53,7 +52,7 @@ export async function subscribeInEventsFile(
     const openedFile = await file.open();
     file.listen();
     file.retain(openedFile, topic, "subscriber");
-    const id = FIRST_PAUSABLE_CONSUMER_ID + Math.floor(random.next() * (2 ** 52 - 1));
+    const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
     // Compute the start position outside the transaction, because the computation may throw. An existing queue needs no
     // start position. Limit the position to the newest event, because a position from tables that were lost may be
     // ahead of all events.

@@ -8,7 +8,6 @@ import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import { checkSequencePosition } from "../../../runtime/broker/create_broker.ts";
 import {
-  FIRST_PAUSABLE_CONSUMER_ID,
   type QueueControl,
   type WaitingMessage,
   waitingStateOf,
@@ -73,13 +72,6 @@ export async function controlSqliteQueue(
   return {
     async setPaused(isPaused) {
       await write(() => sql("UPDATE queue SET paused=? WHERE id=?").run(Number(isPaused), id));
-    },
-
-    countOutdatedConsumers() {
-      const count = sql("SELECT count(*) AS n FROM member WHERE queue=? AND until>? AND id<?");
-      return Promise.resolve(
-        Number(file.repairAndRead(() => count.get(id, clock.wall(), FIRST_PAUSABLE_CONSUMER_ID)!.n)),
-      );
     },
 
     list({ after = "0", limit }) {

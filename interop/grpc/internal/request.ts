@@ -123,7 +123,7 @@ export class GrpcRequest implements RequestHeader {
           firstMessageTimeout = value;
           break;
         case TRACE_SEED:
-          if (/^[\da-f]{16}m$/.test(value)) this.traceSeed = value;
+          if (/^[\da-f]{16}m?$/.test(value)) this.traceSeed = value;
           break;
         case NAMESPACES_HEADER_NAME:
           this.namespaces = value;

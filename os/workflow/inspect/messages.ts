@@ -112,7 +112,7 @@ export interface OperatorRequest<A extends OperatorAction = OperatorAction> exte
   readonly runs?: readonly SelectedRun[] | undefined;
   /** With `orphans`: the workflows that at least one node serves, as `service/name`. */
   readonly served?: readonly string[] | undefined;
-  /** Has no effect. Tools send it, also those of 0.1.0, and a node refuses each field that it does not know. */
+  /** Has no effect. The tools of 0.2.0 send it, and a node refuses each field that it does not know. */
   readonly protocol?: typeof OPERATOR_PROTOCOL_VERSION | undefined;
 }
 

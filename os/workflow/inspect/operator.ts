@@ -73,8 +73,7 @@ async function* respond(
 ): AsyncIterable<unknown> {
   const { parts: dependencies } = engine;
   if (Object(request).action === REREAD) {
-    const { id } = Object(request);
-    return id === undefined ? yield { obeysPause: true } : void engine.worker.slots?.notifyRecordChanged(id);
+    return void engine.worker.slots?.notifyRecordChanged(Object(request).id);
   }
   const { action, id, exact, runs, noEffect, force, for: selectedFor, served = [], protocol: _, ...filter } =
     parseOperatorRequest(

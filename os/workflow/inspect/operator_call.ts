@@ -9,13 +9,15 @@ import type { CallOptions } from "../../../runtime/base/model/call.ts";
 import type { Caller, Resource, ResourceContext } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
+import { type Store, stores } from "../../kv/stores.ts";
 import { callAsOwner } from "../../shared/owner_call.ts";
 import { recordsOf, registeredNodesOf } from "../../shared/registered_nodes.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../internal/schemas.ts";
+import { WORKFLOW_BUCKET } from "../store/keys.ts";
 import type { OperatorRequest, PauseAction } from "./messages.ts";
-import { sendPauseRequest } from "./pause_call.ts";
+import { changePause } from "./pause_call.ts";
 
 /** Identifies a run of a service, and the operator's action to apply to it. */
 export interface OperatorRunChange
@@ -79,5 +81,6 @@ export async function pauseAsOperator(
 ): Promise<void> {
   const { caller, registry, system } = process.use(nodeAccess);
   const nodes = registeredNodesOf(await recordsOf(registry, { service, signal }));
-  await sendPauseRequest({ caller, system, timeout }, nodes, { service, workflow, action, signal });
+  const openStore = (): Store => process.use(stores).of(WORKFLOW_BUCKET);
+  await changePause({ caller, system, timeout, openStore }, nodes, { service, workflow, action, signal });
 }

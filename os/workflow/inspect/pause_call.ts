@@ -1,15 +1,17 @@
 /**
- * Pauses or resumes a workflow through one of its nodes, for the command, the dashboard and programs.
+ * Pauses or resumes a workflow, for the command, the dashboard and programs.
  *
  * @module
  */
 
 import { MuonError } from "../../../runtime/base/model/errors.ts";
-import { REREAD } from "../../../runtime/base/model/workflow.ts";
-import { callAsOwner, type NodeAccess, streamAsOwner } from "../../shared/owner_call.ts";
+import type { Store } from "../../kv/stores.ts";
+import { callAsOwner, type NodeAccess } from "../../shared/owner_call.ts";
 import { isOnEdge, type RegisteredNode } from "../../shared/registered_nodes.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
-import type { PauseState } from "../store/pause_flag.ts";
+import { WorkflowKeys } from "../store/keys.ts";
+import { PauseFlag, type PauseState } from "../store/pause_flag.ts";
+import { RunStore } from "../store/run_store.ts";
 import type { PauseAction } from "./messages.ts";
 
 /** A request to pause or resume a workflow. */
@@ -20,60 +22,60 @@ export interface PauseCall extends Readonly<Record<"service" | "workflow", strin
   readonly signal: AbortSignal;
 }
 
+/** The two ways to a workflow's pause flag. */
+export interface PauseAccess extends NodeAccess {
+  /** Returns the store in which this process would keep workflows. */
+  openStore(): Store | Promise<Store>;
+}
+
+/** The state of a workflow after a request. */
+export interface PauseResult extends PauseState {
+  /** The URL of the store that has the state, without a password. @default {a node has stored it} */
+  readonly store?: string;
+}
+
 /**
- * Sets the pause flag of a workflow. A node that does not respond is no obstacle, because a registry lists a dead node
- * for a while.
+ * Sets the pause flag of a workflow through a node, because a node knows its store. If no node responds, sets the flag
+ * in this process's store. That store must already know the workflow, or the pause could land where no node reads it.
  *
  * @param nodes All nodes of the workflow's service.
- * @throws {MuonError} `failed_precondition`, if a node would ignore the pause. Otherwise the error of the last node.
+ * @throws {MuonError} The error of the last node.
  */
-export async function sendPauseRequest(
-  access: NodeAccess,
+export async function changePause(
+  access: PauseAccess,
   nodes: readonly RegisteredNode[],
   { service, workflow, action, signal }: PauseCall,
-): Promise<PauseState> {
+): Promise<PauseResult> {
   const createError = (status: MuonError["status"], text: string): MuonError =>
     new MuonError(status, text, { id: WORKFLOW_ERROR_ID });
-  const callWith = (fields: object) => ({
-    endpoint: "Debug.Workflows",
-    input: { workflow, ...fields },
-    signal,
-  });
   let failure = nodes.some(({ node }) => isOnEdge(node))
     ? createError("unimplemented", `${service} runs on the edge: ask its Worker at /.muon/workflows`)
     : createError("unavailable", `${service} has no node`);
-  const rememberFailure = (thrown: unknown): undefined => {
-    signal.throwIfAborted();
-    failure = MuonError.from(thrown);
-    if (!["unavailable", "deadline_exceeded", "not_found"].includes(failure.status)) throw failure;
-  };
-  // Probe with the one action that every release accepts, and that changes nothing. A node of 0.1.0 sends no message.
-  const probes = await Promise.all(
-    nodes.filter(({ node }) => !isOnEdge(node)).map(async (registeredNode) => ({
-      registeredNode,
-      messages: await Array.fromAsync(streamAsOwner(access, registeredNode, callWith({ action: REREAD })))
-        .catch(rememberFailure),
-    })),
-  );
-  const oldNodeIds = probes.flatMap(({ registeredNode, messages }) =>
-    messages?.length === 0 ? registeredNode.node.id : []
-  );
-  const capableNodes = probes.flatMap(({ registeredNode, messages }) =>
-    messages?.length ? registeredNode : []
-  );
-  if (oldNodeIds.length > 0 && (action === "pause" || capableNodes.length === 0)) {
+  const call = { endpoint: "Debug.Workflows", input: { workflow, action }, signal };
+  for (const registeredNode of nodes.filter(({ node }) => !isOnEdge(node))) {
+    try {
+      return await callAsOwner<PauseState>(access, registeredNode, call);
+    } catch (thrown) {
+      signal.throwIfAborted();
+      failure = MuonError.from(thrown);
+      if (!["unavailable", "deadline_exceeded", "not_found"].includes(failure.status)) throw failure;
+    }
+  }
+  if (failure.status === "unimplemented" || failure.status === "not_found") throw failure;
+
+  const runs = new RunStore(await access.openStore(), new WorkflowKeys(service, workflow));
+  if (!await isKnown(runs)) {
     throw createError(
-      "failed_precondition",
-      `These nodes of ${service} run muon 0.1.0, which ignores a pause: ${
-        oldNodeIds.join(", ")
-      }. Upgrade them first`,
+      failure.status,
+      `${failure.detail}, and the store ${runs.store.url} has no run of ${service} ${workflow}. ` +
+        "Check both names, and name the service's store with --kv",
     );
   }
-  for (const registeredNode of capableNodes) {
-    const state = await callAsOwner<PauseState>(access, registeredNode, callWith({ action })).catch(
-      rememberFailure,
-    );
-    if (state !== undefined) return state;
-  }
-  throw failure;
+  return { ...await new PauseFlag(runs, access).set(action === "pause"), store: runs.store.url };
+}
+
+/** Whether a store has a run or the pause flag of a workflow. */
+async function isKnown(runs: RunStore): Promise<boolean> {
+  return (await runs.list(runs.keys.of("run"), { limit: 1 })).length > 0 ||
+    await runs.get(runs.keys.pause) !== undefined;
 }

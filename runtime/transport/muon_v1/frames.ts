@@ -71,9 +71,6 @@ const MAX_DETAIL = 1_024;
 /** Longest error id that is sent, in UTF-16 units. */
 const MAX_ID = 256;
 
-/** Feature of HELLO: the right half of a derived trace id is evenly spread. */
-export const MIXED_TRACES = "mixed-traces";
-
 /** The contents of HELLO. */
 export interface Hello extends
   Pick<

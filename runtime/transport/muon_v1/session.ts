@@ -162,7 +162,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
         node: from.node,
         namespace: from.accept.namespace,
         realm: from.accept.realm,
-        features: [...packingFeatures(from.accept), frames.MIXED_TRACES],
+        features: packingFeatures(from.accept),
       },
       from.trace,
     );

@@ -107,23 +107,30 @@ test(
   },
 );
 
-test(`a pause fails while a node of ${old.commit} serves the workflow`, { skip: old.skip }, async () => {
+test(`a node of ${old.commit} stores a pause, and obeys one that was stored while it was down`, {
+  skip: old.skip,
+}, async () => {
   const [registry, kv] = [`file://${join(folder, "old")}`, `sqlite://${join(folder, "old.db")}`];
   cpSync(join(ROOT, NODE), join(old.folder, NODE));
-  await using released = await startNode(old.folder, registry, kv);
-  await using current = await startNode(ROOT, registry, kv);
-  await using mesh = await connect({ registry, broker: "memory", log: SILENT });
-  const run = workflows<Videos>(mesh, "videos", { filters: [current.here] }).encode;
-  await assert.rejects(pauseWorkflow(mesh, ENCODE), {
-    status: "failed_precondition",
-    detail: /run muon 0\.1\.0/,
-  });
-  await run("a").start(1);
-  assert.equal(await run("a").result(), 1);
-  const status = await workflows<Videos>(mesh, "videos", { filters: [released.here] }).encode("a").status();
-  assert.equal(status.state, "done");
-  await released.kill();
+  await using mesh = await connect({ registry, broker: "memory", settings: { kv }, log: SILENT });
+  const run = workflows<Videos>(mesh, "videos").encode("a");
+  {
+    await using released = await startNode(old.folder, registry, kv);
+    await pauseWorkflow(mesh, ENCODE);
+    await run.start(1);
+    await resumeWorkflow(mesh, ENCODE);
+    assert.equal(await run.result(), 1);
+    await released.kill();
+  }
   await pauseWorkflow(mesh, ENCODE);
+  await using released = await startNode(old.folder, registry, kv);
+  const next = workflows<Videos>(mesh, "videos", { filters: [released.here] }).encode("b");
+  await until(() => next.start(2).then(() => true), { despiteErrors: true });
+  await until(async () => {
+    for await (const { queued } of next.watch()) return queued;
+  });
+  await resumeWorkflow(mesh, ENCODE);
+  assert.equal(await next.result(), 2);
 });
 
 test(

@@ -33,7 +33,7 @@ for (const [name, broker, skip] of BROKERS) {
 
   // This test comes first, so that the last release creates the tables.
   test(
-    `on ${name}, a pause fails while a node of ${old.commit} serves the queue`,
+    `on ${name}, a node of ${old.commit} obeys a pause`,
     { skip: skip || old.skip },
     async () => {
       const handled = [];
@@ -43,14 +43,12 @@ for (const [name, broker, skip] of BROKERS) {
         log: SILENT,
       });
       await released.subscribe("mail", (n) => void handled.push(n), { queue: "mailer" }).start();
-      assert.match(
-        await muon("--pause mailer"),
-        /is not paused, because 1 of its members may ignore a pause/,
-      );
-      await released.publish("mail", 1);
-      await until(() => handled.length === 1);
-      await released.stop();
       assert.match(await muon("--pause mailer"), /^Paused/);
+      await released.publish("mail", 1);
+      const { events } = await released.queue("mail", "mailer").waiting();
+      assert.deepEqual([events.map(({ state }) => state), handled], [["due"], []]);
+      await muon("--resume mailer");
+      await until(() => handled.length === 1);
     },
   );
 

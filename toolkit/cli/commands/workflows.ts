@@ -76,8 +76,11 @@ export default defineCommand({
     checkFlags(workflowArguments, flags);
     if (io.guest !== undefined) checkRemoteUserAction(workflowArguments, flags);
     const registry = await commandLine.registry();
+    const changesPause = action === "pause" || action === "unpause";
     const records = serviceName === undefined
       ? await allServiceRecords(registry, io.signal)
+      : changesPause
+      ? await registry.getService(serviceName, { signal: io.signal })
       : await findService(registry, serviceName, io.signal);
     const operatorClient = new WorkflowOperatorClient(commandLine, io.signal);
     if (workflowName === undefined) {
@@ -97,9 +100,12 @@ export default defineCommand({
       );
       return workflowOverviews.some(({ error }) => error !== undefined) ? 1 : 0;
     }
-    const deployedWorkflow = await operatorClient.findWorkflow(records, workflowName);
+    // Only a pause and its end work without a node.
+    const deployedWorkflow = records.length === 0
+      ? { service: serviceName!, workflow: workflowName, records }
+      : await operatorClient.findWorkflow(records, workflowName);
     try {
-      if (action === "pause" || action === "unpause") {
+      if (changesPause) {
         const pauseState = await operatorClient.changePause(deployedWorkflow, action);
         io.out(io.json ? `${jsonLine(pauseState)}\n` : pauseText(deployedWorkflow, pauseState));
       } else if (runId !== undefined) {

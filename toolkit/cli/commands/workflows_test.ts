@@ -99,6 +99,32 @@ test("a workflow is paused and resumed past a dead node, is a finding, and shows
   assert.doesNotMatch((await cluster.muon("doctor")).out, /paused/);
 });
 
+test("a workflow is paused and resumed while its nodes are down, but only in a store that has its runs", async () => {
+  await using cluster = new VirtualCluster();
+  const first = await startShop(cluster);
+  await first.run("1").start();
+  await cluster.clock.advance(1);
+  await first.service.stop();
+  for (const wrong of ["shop orders", "shops order", "shop order --namespace other"]) {
+    assert.match(
+      (await cluster.muon(`workflows pause ${wrong}`)).err,
+      /has no node, and the store .* has no run of/,
+    );
+  }
+  assert.match(
+    (await cluster.muon("workflows pause shop order")).out,
+    /^shop order is paused since .*\nNo node responds, so this is written to the store /,
+  );
+  const second = await startShop(cluster);
+  await cluster.clock.advance(5 * MINUTE);
+  assert.match((await cluster.muon("workflows shop order --state queued")).out, /\n1 +queued/);
+  await second.service.stop();
+  assert.equal((await json(cluster, "workflows resume shop order")).isPaused, false);
+  const third = await startShop(cluster);
+  await cluster.clock.advance(1_000);
+  assert.equal((await third.run("1").status()).state, "done");
+});
+
 test("an operator gets runs past once, with the command, a filter or the client, and must force a deletion", async () => {
   await using cluster = new VirtualCluster();
   const booked = [];

@@ -14,7 +14,7 @@ import {
   type TimedTask,
 } from "../../../os/workflow/inspect/messages.ts";
 import type { RunValue } from "../../../os/workflow/inspect/values.ts";
-import type { PauseState } from "../../../os/workflow/store/pause_flag.ts";
+import type { PauseResult } from "../../../os/workflow/inspect/pause_call.ts";
 import type { DeployedWorkflow, WorkflowOverview } from "../../inspect/workflows.ts";
 import type { Io } from "../command.ts";
 import { formatDuration } from "./duration.ts";
@@ -72,13 +72,19 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
 }
 
 /** Says that a workflow has been paused or resumed. */
-export function pauseText({ service, workflow }: DeployedWorkflow, { isPaused, since }: PauseState): string {
+export function pauseText(
+  { service, workflow }: DeployedWorkflow,
+  { isPaused, since, store }: PauseResult,
+): string {
   const label = sanitize(`${service} ${workflow}`);
-  if (!isPaused) return `${label} is not paused: its runs go on\n`;
+  const storeText = store === undefined
+    ? ""
+    : `No node responds, so this is written to the store ${sanitize(store)}\n`;
+  if (!isPaused) return `${label} is not paused: its runs go on\n${storeText}`;
   return `${label} is paused since ${
     dateText(since)
   }. Running steps finish, and runs can still be started.\n` +
-    `To go on:  muon workflows resume ${label}\n`;
+    `${storeText}To go on:  muon workflows resume ${label}\n`;
 }
 
 /** Returns the problem and the advice for a workflow that has stored runs, but whose code no node has. */
