@@ -4,8 +4,9 @@
  * @module
  */
 
-import type { DenoKvStore } from "../../runtime/base/system/kv_store.ts";
+import { type DenoKvStore, isRemoteKv } from "../../runtime/base/system/kv_store.ts";
 import { openNpmKv } from "../machine/kv.ts";
+import { realPathOf } from "../machine/paths.ts";
 
 /**
  * Opens a KV file or a remote KV.
@@ -17,5 +18,6 @@ export async function openDenoKv(address?: string): Promise<DenoKvStore> {
   // Missing without the flag, in Deno and in its types.
   const own = (Deno as { openKv?(path?: string): Promise<DenoKvStore> }).openKv;
   if (own === undefined) return await openNpmKv(address);
-  return await own(address);
+  // Deno opens no path with a link.
+  return await own(address === undefined || isRemoteKv(address) ? address : realPathOf(address));
 }

@@ -20,7 +20,7 @@ import {
   type SystemOptions,
 } from "../machine/machine.ts";
 import { outputWriter } from "../machine/output_writer.ts";
-import { inodeOf } from "../machine/paths.ts";
+import { inodeOf, linkedFileOf } from "../machine/paths.ts";
 import { fitsOwnServer } from "../web/runtime_host.ts";
 import { createEndOfTurn } from "./event_loop.ts";
 import { dropIdleConnections, fetchWithDeno } from "./fetch.ts";
@@ -84,6 +84,7 @@ export function createSystem(options: SystemOptions = {}): System {
       return (await importDial()).dialWs(url, dial);
     },
     inodeOf: (path) => mayRead(path) ? inodeOf(path) : undefined,
+    linkedFileOf: (path) => mayRead(path) ? linkedFileOf(path) : undefined,
     // Its test for spare files must not make Deno prompt.
     loadDialers: mayRead(".") ? () => loadDialers(prepareWs) : undefined,
     fetchWith: fetchWithDeno,

@@ -10,6 +10,7 @@ import { messageOf, MuonError } from "../../runtime/base/model/errors.ts";
 import { type DenoKvStore, isRemoteKv } from "../../runtime/base/system/kv_store.ts";
 import { loadPackage, rethrow } from "../../runtime/base/system/packages.ts";
 import { type KvFetcher, kvFetcher } from "./kv_fetcher.ts";
+import { realPathOf } from "./paths.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, needed or not.
 const { deserialize, serialize } = process.getBuiltinModule("node:v8");
@@ -52,7 +53,7 @@ export async function openNpmKv(
   const { openKv } = await loadKvPackage(load);
   // Bun has its own serialisation format, which the package accepts only if it is passed in. muon stores only bytes.
   const codec = { encodeV8: serialize, decodeV8: (value: Uint8Array): unknown => deserialize(value) };
-  if (!isRemoteKv(address)) return await openKv(address, codec);
+  if (!isRemoteKv(address)) return await openKv(realPathOf(address), codec);
   const fetcher = kvFetcher(address);
   const kv = await openKv(address, { ...codec, fetcher: fetcher.fetch }).catch((error) => {
     fetcher.close();

@@ -1,5 +1,5 @@
 /**
- * What `node:fs` and Deno's own functions share: missing paths, and watching a path.
+ * What `node:fs` and Deno's own functions share: missing paths, links, and watching a path.
  *
  * @module
  */
@@ -54,4 +54,36 @@ export function watchPath(path: string, changed: (name?: string) => void): Dispo
 /** Returns the inode at a path; `undefined` if nothing is there. */
 export function inodeOf(path: string): number | undefined {
   return process.getBuiltinModule("node:fs").statSync(path, { throwIfNoEntry: false })?.ino;
+}
+
+/**
+ * Returns an absolute path without symbolic links. The file need not exist yet, and neither need the target of a link.
+ * SQLite's `:memory:` is not a file, and is returned unchanged.
+ */
+export function realPathOf(path: string): string {
+  if (path === ":memory:") return path;
+  const { realpathSync } = process.getBuiltinModule("node:fs");
+  const { basename, dirname, join } = process.getBuiltinModule("node:path");
+  try {
+    // Windows removes `..` before it follows links, as the function in JavaScript does. Other systems do so afterwards.
+    return process.platform === "win32" ? realpathSync(path) : realpathSync.native(path);
+  } catch (error) {
+    if (!isMissing(error) || dirname(path) === path) throw error;
+  }
+  const target = linkTargetOf(path);
+  return target === undefined ? join(realPathOf(dirname(path)), basename(path)) : realPathOf(target);
+}
+
+/** Returns the path to which a symbolic link points; `undefined` if `path` is not a link. */
+function linkTargetOf(path: string): string | undefined {
+  const { lstatSync, readlinkSync } = process.getBuiltinModule("node:fs");
+  const { dirname, isAbsolute, sep } = process.getBuiltinModule("node:path");
+  if (!lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink()) return undefined;
+  const target = readlinkSync(path);
+  return isAbsolute(target) ? target : dirname(path) + sep + target;
+}
+
+/** Returns the file to which a symbolic link leads in the end; `undefined` if `path` is not a link. */
+export function linkedFileOf(path: string): string | undefined {
+  return linkTargetOf(path) === undefined ? undefined : realPathOf(path);
 }

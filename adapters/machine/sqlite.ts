@@ -10,7 +10,7 @@ import type { DatabaseSync } from "node:sqlite";
 import { messageOf } from "../../runtime/base/model/errors.ts";
 import { type SqlDatabase, sqlFailure, type SqlStatement } from "../../runtime/base/system/database.ts";
 import { hasCode } from "../../runtime/base/system/system_error.ts";
-import { inodeOf, watchPath } from "./paths.ts";
+import { absolute, inodeOf, realPathOf, watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";
 
 const { accessSync, constants, closeSync, fdatasync, openSync, writeSync } = process
@@ -64,7 +64,10 @@ async function flushDirectory(path: string): Promise<void> {
  *
  * @throws The errors of `node:sqlite`.
  */
-export function openSqlite(path: string): SqlDatabase {
+export function openSqlite(givenPath: string): SqlDatabase {
+  // Use the real path, because SQLite keeps its log beside the target of a link, and Deno opens no path with a link.
+  const path = realPathOf(givenPath);
+  const linkedPath = path === givenPath || path === absolute(givenPath) ? undefined : givenPath;
   // Close other connections to this file whose write-ahead log was deleted or replaced. All connections of a process to
   // one file share the log's index, so the new connection would inherit a stale index.
   for (const openConnection of OPEN_CONNECTIONS) {
@@ -80,6 +83,8 @@ export function openSqlite(path: string): SqlDatabase {
     if (!inodes.includes(undefined)) logInodes = inodes;
   };
   const hasLostLog = () => logInodes !== undefined && currentLogInodes().join() !== logInodes.join();
+  // A link that is gone does not count, because a deployment deletes the folders of its earlier releases.
+  const isRelinked = () => linkedPath !== undefined && (inodeOf(linkedPath) ?? inode) !== inode;
   const checkpoints = new Checkpoints(path, () => [inode, ...logInodes ?? []]);
   // A file that is written after each commit, to notify watchers. They cannot watch SQLite's own files, which change
   // before the commit can be read.
@@ -157,7 +162,8 @@ export function openSqlite(path: string): SqlDatabase {
       };
     },
     // A closed connection counts as replaced, because new files can then reuse its inodes.
-    replaced: () => !OPEN_CONNECTIONS.has(connection) || inodeOf(path) !== inode || hasLostLog(),
+    replaced: () =>
+      !OPEN_CONNECTIONS.has(connection) || inodeOf(path) !== inode || hasLostLog() || isRelinked(),
     close,
   };
 }

@@ -28,7 +28,8 @@ async function isStoreFileMissing(
   bucket: string,
 ): Promise<boolean> {
   const { name, address = `${platform.stateDirectory}/muon/kv.db` } = splitUrl(use(stores).urlOf(bucket));
-  return name === "sqlite" && await platform.files?.stat(fileInNamespace(namespace, address)) === undefined;
+  return name === "sqlite" &&
+    await platform.files?.stat(fileInNamespace(namespace, address, platform)) === undefined;
 }
 
 /**

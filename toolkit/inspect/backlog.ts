@@ -207,7 +207,7 @@ export async function existingDefaultFile(
   name: string,
 ): Promise<string | undefined> {
   const [{ platform }, { namespace }] = [line.system, (await line.mesh()).registry];
-  const path = fileInNamespace(namespace, `${platform.stateDirectory}/muon/${name}`);
+  const path = fileInNamespace(namespace, `${platform.stateDirectory}/muon/${name}`, platform);
   return await platform.files?.stat(path) === undefined ? undefined : path;
 }
 

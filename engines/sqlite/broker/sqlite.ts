@@ -86,7 +86,11 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
   const lease = checkLease(options.lease);
   if (retention !== undefined) checkRetention(retention);
   const path = (): string =>
-    fileInNamespace(namespace, typeof configuredPath === "string" ? configuredPath : configuredPath());
+    fileInNamespace(
+      namespace,
+      typeof configuredPath === "string" ? configuredPath : configuredPath(),
+      system.platform,
+    );
   const onUse = (): void => {
     if (hasDefaultFile()) broker.unsharedFiles?.check("broker");
   };

@@ -492,7 +492,7 @@ export default definePlugin({
       throw new TypeError(`${platform.runtime} has no files and no SQLite: choose another store with --kv`);
     }
     return new SqliteKv(
-      fileInNamespace(namespace, address ?? `${platform.stateDirectory}/muon/kv.db`),
+      fileInNamespace(namespace, address ?? `${platform.stateDirectory}/muon/kv.db`, platform),
       system,
       { acceptDataLoss },
     );

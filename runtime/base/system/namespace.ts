@@ -5,6 +5,7 @@
  */
 
 import { startOfFileName } from "./file_path.ts";
+import type { Inodes, Platform } from "./platform.ts";
 
 /** The rule for a valid namespace, in words, for error messages. */
 export const NAMESPACE_RULE =
@@ -27,16 +28,29 @@ export function nameIn(namespace: string | undefined, name: string): string {
 /**
  * Returns the path of a file in a namespace. SQLite's `:memory:` is not a file, and is returned unchanged.
  *
+ * If the path is a symbolic link, the namespace's folder is beside the link's target, so that all links to one file share
+ * their data. A file that the namespace already has beside the link stays in use.
+ *
  * @example
  * ```ts
- * fileInNamespace("staging", "data/kv.db"); // "data/staging/kv.db"
- * fileInNamespace(undefined, "data/kv.db"); // "data/kv.db"
+ * fileInNamespace("staging", "data/kv.db", platform); // "data/staging/kv.db"
+ * fileInNamespace(undefined, "data/kv.db", platform); // "data/kv.db"
  * ```
  */
-export function fileInNamespace(namespace: string | undefined, path: string): string {
+export function fileInNamespace(
+  namespace: string | undefined,
+  path: string,
+  platform: Platform & Inodes,
+): string {
   if (namespace === undefined || path === ":memory:") return path;
-  const nameStart = startOfFileName(path);
-  return `${path.slice(0, nameStart)}${namespace}/${path.slice(nameStart)}`;
+  const beside = (file: string): string => {
+    const nameStart = startOfFileName(file);
+    return `${file.slice(0, nameStart)}${namespace}/${file.slice(nameStart)}`;
+  };
+  const linkedFile = platform.linkedFileOf?.(path);
+  return beside(
+    linkedFile === undefined || platform.inodeOf?.(beside(path)) !== undefined ? path : linkedFile,
+  );
 }
 
 /** A built-in registry that can detect records in other namespaces. */

@@ -432,6 +432,8 @@ export interface ModuleLoading {
 export interface Inodes {
   /** Returns the inode at a path; `undefined` if nothing is there, or if Deno would prompt for a permission. */
   readonly inodeOf?: (path: string) => number | undefined;
+  /** Returns the file to which a symbolic link leads; `undefined` if the path is not a link, or if Deno would prompt. */
+  readonly linkedFileOf?: (path: string) => string | undefined;
 }
 
 /** What muon's own platforms say about the current async context. */

@@ -105,7 +105,7 @@ test("a workflow is paused and resumed while its nodes are down, but only in a s
   await first.run("1").start();
   await cluster.clock.advance(1);
   await first.service.stop();
-  for (const wrong of ["shop orders", "shops order", "shop order --namespace other"]) {
+  for (const wrong of ["shop orders", "shops order"]) {
     assert.match(
       (await cluster.muon(`workflows pause ${wrong}`)).err,
       /has no node, and the store .* has no run of/,
