@@ -4,6 +4,7 @@
  * @module
  */
 
+import process from "node:process";
 import { messageOf } from "../../runtime/base/model/errors.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { Host } from "../../runtime/base/http/host.ts";
@@ -20,7 +21,7 @@ import {
   type SystemOptions,
 } from "../machine/machine.ts";
 import { outputWriter } from "../machine/output_writer.ts";
-import { inodeOf, linkedFileOf } from "../machine/paths.ts";
+import { entryFolder, inodeOf, linkedFileOf } from "../machine/paths.ts";
 import { fitsOwnServer } from "../web/runtime_host.ts";
 import { createEndOfTurn } from "./event_loop.ts";
 import { dropIdleConnections, fetchWithDeno } from "./fetch.ts";
@@ -85,6 +86,7 @@ export function createSystem(options: SystemOptions = {}): System {
     },
     inodeOf: (path) => mayRead(path) ? inodeOf(path) : undefined,
     linkedFileOf: (path) => mayRead(path) ? linkedFileOf(path) : undefined,
+    entryFolder: () => mayRead(process.argv[1] ?? "") ? entryFolder() : undefined,
     // Its test for spare files must not make Deno prompt.
     loadDialers: mayRead(".") ? () => loadDialers(prepareWs) : undefined,
     fetchWith: fetchWithDeno,

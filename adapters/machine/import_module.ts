@@ -6,6 +6,7 @@
 
 import { dirname, join, resolve } from "node:path";
 import process from "node:process";
+import { entryFolder } from "./paths.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, needed or not.
 const { pathToFileURL } = process.getBuiltinModule("node:url");
@@ -47,12 +48,7 @@ export async function importModule(
 }
 
 function searchFolders(): Set<string> {
-  const [, mainFile] = process.argv;
-  const { realpathSync } = process.getBuiltinModule("node:fs");
-  const mainFolder = mainFile === undefined
-    ? undefined
-    : tryOrUndefined(() => dirname(realpathSync(mainFile)));
-  return new Set([process.cwd(), ...(mainFolder === undefined ? [] : [mainFolder])]);
+  return new Set([process.cwd(), entryFolder()].filter((folder) => folder !== undefined));
 }
 
 function pathIfFile(path: string): string | undefined {

@@ -36,7 +36,7 @@ import { PARENT_TERMINAL } from "../../runtime/base/log/log.ts";
 import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
 import { tlsFaults } from "../net/tls_check.ts";
 import { containRejections, ignoreCutStreams, ignoreRejection } from "./unhandled_rejections.ts";
-import { inodeOf, linkedFileOf } from "./paths.ts";
+import { entryFolder, inodeOf, linkedFileOf } from "./paths.ts";
 import { windowsFiles } from "./windows_files.ts";
 
 /** The part of the system that each runtime provides itself. */
@@ -138,6 +138,7 @@ function machinePlatform(
   return {
     inodeOf,
     linkedFileOf,
+    entryFolder,
     runAtTopLevel: own.captureContext?.(),
     writeError,
     openLog(path) {

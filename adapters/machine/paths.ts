@@ -87,3 +87,15 @@ function linkTargetOf(path: string): string | undefined {
 export function linkedFileOf(path: string): string | undefined {
   return linkTargetOf(path) === undefined ? undefined : realPathOf(path);
 }
+
+/** Returns the real folder of the program's entry file, or `undefined` if there is no such file. */
+export function entryFolder(): string | undefined {
+  const [, entryFile] = process.argv;
+  const { realpathSync } = process.getBuiltinModule("node:fs");
+  const { dirname } = process.getBuiltinModule("node:path");
+  try {
+    return entryFile === undefined ? undefined : dirname(realpathSync(entryFile));
+  } catch {
+    return undefined;
+  }
+}

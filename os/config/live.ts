@@ -157,7 +157,7 @@ export class LiveConfig implements Disposable {
       value: this.#context.use(stores).of(CONFIG_BUCKET).url,
       note: versions.join(", "),
     };
-    return [...this.ignoredChanges, ...settings, store];
+    return [...this.ignoredChanges, ...settings, ...versions.length === 0 ? [] : [store]];
   }
 
   async #loadSettings(): Promise<unknown> {

@@ -59,7 +59,9 @@ export class Databases implements AsyncDisposable {
     const url = this.urlOf(table);
     // Reuse the key-value store if it has the same URL. `muon:` is the exception, because for a table it means the
     // service `muon.db`, and not `muon.kv`.
-    if (url === kvUrl && !/^muon(:|$)/.test(url)) return this.#kvStores.of(table);
+    const isNamedOnlyForTables = (this.#urls.has(table) || this.#urls.has("")) &&
+      this.#kvStores.mustNameStoreFor(table);
+    if (url === kvUrl && !/^muon(:|$)/.test(url) && !isNamedOnlyForTables) return this.#kvStores.of(table);
     return this.#dbStores.getOrInsertComputed(url, () => this.#kvStores.create(url, DB_STORE_KIND));
   }
 

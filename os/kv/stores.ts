@@ -11,6 +11,7 @@ import { processOf } from "../../runtime/mesh/process.ts";
 import { endedContext } from "../../runtime/base/model/ended_context.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import { losesDefaultFiles, unnamedStoreError } from "../../runtime/base/system/unshared_files.ts";
 import { localStore } from "../../runtime/service/local_store.ts";
 import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
 import { redactCredentials } from "../../runtime/base/log/redact.ts";
@@ -171,10 +172,20 @@ export class Store {
   #originCheck: StoreOriginCheck | undefined;
   #isolateCopies: IsolateCopies | undefined;
   readonly #outbox: StoreOutbox;
+  readonly #refusal: MuonError | undefined;
   #timersRegistration: Disposable | undefined;
 
-  constructor(context: ResourceContext, url: string, kind: StoreKind = KV_STORE_KIND) {
+  /** @param options `refusal`: the error with which each use fails, if the process may not open the store. */
+  constructor(
+    context: ResourceContext,
+    url: string,
+    { kind = KV_STORE_KIND, refusal }: {
+      readonly kind?: StoreKind;
+      readonly refusal?: MuonError | undefined;
+    } = {},
+  ) {
     this.#kind = kind;
+    this.#refusal = refusal;
     this.#context = context;
     this.#urlWithPassword = url;
     this.url = redactCredentials(url);
@@ -302,6 +313,7 @@ export class Store {
   }
 
   async #openKv(): Promise<Kv> {
+    if (this.#refusal !== undefined) throw this.#refusal;
     const { kind, ...choice } = this.#kind;
     const { unsharedFiles } = processOf(this.#context);
     using _loads = this.#timeoutState.loads = new PackageLoads(this.#context.system.clock);
@@ -475,17 +487,37 @@ export class Stores implements AsyncDisposable {
       (openDatabase === undefined && openDenoKv !== undefined ? "deno:" : "sqlite:");
   }
 
+  /** Whether a bucket has no store: the process has named none, and runs where the default file would be lost. */
+  lacksStoreFor(bucket: string): boolean {
+    return this.#isInUnnamedFile(bucket) && losesDefaultFiles(this.#context.system.platform);
+  }
+
+  /** Whether the process may not use the store of a bucket, because other machines may reach it and it has named none. */
+  mustNameStoreFor(bucket: string): boolean {
+    return processOf(this.#context).exposure !== undefined && this.#isInUnnamedFile(bucket) &&
+      !this.lacksStoreFor(bucket);
+  }
+
+  #isInUnnamedFile(bucket: string): boolean {
+    return !this.#urls.has(bucket) && !this.#urls.has("") && this.urlOf(bucket) === "sqlite:";
+  }
+
   /** Returns the store of a bucket. Buckets with the same URL share a store. */
   of(bucket: string): Store {
     const url = this.urlOf(bucket);
-    let store = this.#stores.get(url);
-    if (store === undefined) this.#stores.set(url, store = this.create(url, KV_STORE_KIND));
-    return store;
+    if (!this.mustNameStoreFor(bucket)) {
+      return this.#stores.getOrInsertComputed(url, () => this.create(url, KV_STORE_KIND));
+    }
+    // Keep this store apart, because another bucket may name the same file.
+    return this.#stores.getOrInsertComputed("", () => {
+      const refusal = unnamedStoreError(processOf(this.#context).exposure!);
+      return this.#runInOwnContext(() => new Store(this.#context, url, { refusal }));
+    });
   }
 
   /** Creates a store that is not shared. The caller must close it. */
   create(url: string, kind: StoreKind): Store {
-    return this.#runInOwnContext(() => new Store(this.#context, url, kind));
+    return this.#runInOwnContext(() => new Store(this.#context, url, { kind }));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

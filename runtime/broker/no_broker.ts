@@ -13,10 +13,10 @@ import type { Broker } from "./broker.ts";
 export function noBrokerError(use: string): MuonError {
   return new MuonError(
     "failed_precondition",
-    `${use} needs a broker. The default, a local SQLite file, is only for the registry "file" outside of a cluster. ` +
-      "Give all processes the same MUON_BROKER or --broker: a server that stores events, such as " +
-      "postgres://HOST/DATABASE, redis://HOST or jetstream://HOST; sqlite:PATH on a single host; or http, which stores " +
-      "nothing, as with Go Micro",
+    `${use} needs a broker. The default is only for a process that listens only on loopback, without a fetchHandler, a ` +
+      "cluster or a registry for several hosts. Give all processes the same MUON_BROKER or --broker: a server that " +
+      "stores events, such as postgres://HOST/DATABASE, redis://HOST or jetstream://HOST; on a single host, sqlite: for " +
+      "the default file and its events, or sqlite:PATH; or http, which stores nothing, as with Go Micro",
     { id: "muon.broker", notProcessed: true },
   );
 }

@@ -38,7 +38,8 @@ import { TRACE_PAYLOADS } from "../base/model/span.ts";
 import { Payloads } from "../tracing/payloads.ts";
 import { Recorder } from "../tracing/recorder.ts";
 import { createScopeRunner } from "../base/system/scopes.ts";
-import { hasUnsharedFiles, spansHosts, UnsharedFiles } from "../base/system/unshared_files.ts";
+import { UNDER_DEV } from "../base/system/under_dev.ts";
+import { losesDefaultFiles, spansHosts, UnsharedFiles } from "../base/system/unshared_files.ts";
 
 const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
 
@@ -99,12 +100,11 @@ export async function assembleComponents(
           runInMeshContext(createNameSelector, namedNode, { ...balancingOptions, strategy });
       }),
     );
-    const isUnshared = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn });
+    // `muon dev` chooses the default files for its processes, and a sandbox has files of its own.
+    const isExempt = options.sandbox !== undefined || Boolean(system.platform.env(UNDER_DEV));
+    const exposure = isExempt ? undefined : context.exposure;
     const broker = options.broker ?? {
-      plugin: await defaultBroker(registry, {
-        ...context,
-        hasFile: !isUnshared || options.brokerAddress !== undefined,
-      }),
+      plugin: await defaultBroker(registry, { ...context, exposure, address: options.brokerAddress }),
       settings: { address: options.brokerAddress },
     };
     const transport = options.transport ?? {
@@ -114,8 +114,8 @@ export async function assembleComponents(
     const transports = await createTransports(transport, { parts: factory, builtIn });
     const ownBroker = await factory.create("broker", broker, { chosen: options.broker !== undefined });
     const routedBroker = await withExternalTopics(ownBroker, { options, parts: factory, context });
-    const unsharedFiles = isUnshared || spansHosts(registry)
-      ? new UnsharedFiles(isUnshared, system.platform)
+    const unsharedFiles = losesDefaultFiles(system.platform) || spansHosts(registry)
+      ? new UnsharedFiles(system.platform)
       : undefined;
     for (const part of [ownBroker, routedBroker, ...allBrokersOf(routedBroker)]) {
       unsharedFiles?.attachTo(part);
@@ -151,6 +151,7 @@ export async function assembleComponents(
       broker: routedBroker,
       brokerName,
       unsharedFiles,
+      exposure,
       // Do not search a custom registry for subscribers on other brokers: publishing an event must not read a program's
       // own registry.
       findElsewhere: ownBroker.can?.uncounted || !Object.hasOwn(builtIn.plugins.registry, registry.name)
@@ -176,20 +177,25 @@ export async function assembleComponents(
 
 /**
  * Returns the broker of a process that has named none. That is the one which all processes of its registry share, so
- * that processes which find each other get each other's events. Most registries have no such broker.
+ * that processes which find each other get each other's events. Most registries have no such broker, and neither has a
+ * process that other machines may reach.
  *
- * @param process `hasFile`: whether the broker's file is named, or is shared by the other processes.
+ * @param process `address`: the broker's address, which names a file.
  */
 async function defaultBroker(
   { name }: Registry,
-  { builtIn, system, hasFile }: Pick<PartOptions, "system"> & {
-    readonly builtIn: BuiltIn;
-    readonly hasFile: boolean;
-  },
+  { builtIn, system: { platform }, exposure, address, storesEvents }:
+    & Pick<PartOptions, "system" | "exposure" | "storesEvents">
+    & { readonly builtIn: BuiltIn; readonly address: string | undefined },
 ): Promise<PluginDefinition> {
-  if (name === "memory") return await loadPlugin(builtIn.plugins.broker.memory!);
-  const canUseFile = name === "file" && hasFile && system.platform.openDatabase !== undefined;
-  return canUseFile ? await loadPlugin(builtIn.plugins.broker[builtIn.defaults.broker]!) : noBroker;
+  if (name === "memory" && !storesEvents) {
+    return exposure === undefined ? await loadPlugin(builtIn.plugins.broker.memory!) : noBroker;
+  }
+  const mayUseFile = address !== undefined || exposure === undefined && !losesDefaultFiles(platform);
+  const isOnOneHost = name === "file" || name === "memory";
+  return isOnOneHost && mayUseFile && platform.openDatabase !== undefined
+    ? await loadPlugin(builtIn.plugins.broker[builtIn.defaults.broker]!)
+    : noBroker;
 }
 
 /** Returns the broker for all topics. That is `ownBroker` itself, unless the options list external topics. */

@@ -31,7 +31,7 @@ import type { ResourceSettings } from "../config/values.ts";
 import type { OptionalParts } from "./optional_parts.ts";
 import type { PartOptions } from "./part_factory.ts";
 import type { Recorder } from "../tracing/recorder.ts";
-import type { UnsharedFiles } from "../base/system/unshared_files.ts";
+import type { Exposure, UnsharedFiles } from "../base/system/unshared_files.ts";
 
 /** The parts of a mesh or a service. */
 export interface Components {
@@ -55,8 +55,10 @@ export interface Components {
   readonly broker: Broker;
   /** Returns the name and address of the broker, without credentials. @default {its name} */
   readonly brokerName?: () => string;
-  /** Warns of default files that other processes cannot read. @default {the files may be shared} */
+  /** Set in a process that is meant for several hosts. @default {it is meant for one} */
   readonly unsharedFiles?: UnsharedFiles | undefined;
+  /** Why the process must name its store and its broker. @default {it may use the default files} */
+  readonly exposure?: Exposure;
   /** Finds the subscribers on other brokers, for an event that nobody has taken. @default {none are known} */
   readonly findElsewhere?: FindElsewhere | undefined;
   /** Encode and decode values. */

@@ -165,6 +165,7 @@ export class MeshCore implements Mesh, Outgoing {
         recorder,
         os: components.os,
         unsharedFiles: components.unsharedFiles,
+        exposure: components.exposure,
         outgoing: this,
         services,
         tls: options.tls,

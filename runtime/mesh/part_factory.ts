@@ -27,6 +27,7 @@ import {
   type PartContext,
 } from "./create_plugin.ts";
 import { ErrorReports } from "../base/log/error_reports.ts";
+import type { Exposure } from "../base/system/unshared_files.ts";
 import type { WithScope } from "../base/system/scopes.ts";
 
 /** The context in which plugin implementations are created. */
@@ -37,8 +38,10 @@ export interface PartOptions {
   readonly service?: string | undefined;
   /** How other processes can reach this process. @default {other processes cannot reach it} */
   readonly advertised?: Advertised | undefined;
-  /** The host on which the service listens. @default {there is no service} */
-  readonly listensOn?: string | undefined;
+  /** Why other machines may reach the process. @default {it listens only on loopback} */
+  readonly exposure?: Exposure;
+  /** Whether the default broker is the file, even with the registry `memory`. @default {false} */
+  readonly storesEvents?: boolean;
   /**
    * Records which flag or environment variable set each option, for error messages.
    * @default {all options were set in code}

@@ -14,7 +14,7 @@ import type { Components } from "./components.ts";
 
 /** The components and functions of a mesh that only muon's built-in resources use. */
 export type Process =
-  & Pick<Components, "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles">
+  & Pick<Components, "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles" | "exposure">
   & {
     readonly tls: DialTlsOptions | undefined;
     /** Makes the calls of handlers. */

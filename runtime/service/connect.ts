@@ -61,7 +61,7 @@ export async function connectMesh(assembler: Assembler, connectOptions: ConnectO
  */
 export async function openMesh(
   assembler: Assembler,
-  setup: Pick<PartOptions, "system" | "openedRegistry"> & {
+  setup: Pick<PartOptions, "system" | "openedRegistry" | "exposure"> & {
     readonly options: MeshOptions;
     readonly settings: Settings;
   },
@@ -76,6 +76,7 @@ export async function openMesh(
     system,
     origins,
     openedRegistry,
+    exposure: setup.exposure,
   }).catch(rethrowWithPermissionAdvice);
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);

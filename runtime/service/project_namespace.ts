@@ -1,6 +1,6 @@
 /**
- * Refuses a process that runs in the folder of a project, but has no namespace. It would use other services and other
- * data than the project.
+ * Refuses a process that belongs to a project, but has no namespace. It would use other services and other data than
+ * the project. A process belongs to the project around its working directory, and to that around its entry file.
  *
  * @module
  */
@@ -15,8 +15,8 @@ export const PROJECT_FILE = "muon.json";
 
 /**
  * @param process `options` already have the values of `settings`.
- * @throws {StartError} If the process has no namespace, and the nearest project file has one.
- * @throws {UsageError} If the process has no namespace, and that file has a syntax error.
+ * @throws {StartError} If the process has no namespace, and its project has one.
+ * @throws {UsageError} If the process has no namespace, and its project's file has a syntax error.
  */
 export async function checkProjectNamespace(
   platform: Platform & Inodes,
@@ -26,24 +26,30 @@ export async function checkProjectNamespace(
   if (
     (options.namespace ?? options.sandbox ?? options.worker) !== undefined || "namespace" in settings.options
   ) return;
-  const path = nearestProjectFile(platform);
-  const bytes = path === undefined ? undefined : await platform.files?.read(path);
-  if (path === undefined || bytes === undefined) return;
+  for (const folder of [".", platform.entryFolder?.()]) {
+    const path = folder === undefined ? undefined : nearestProjectFile(folder, platform);
+    if (path !== undefined) await refuseNamespaceIn(path, platform);
+  }
+}
+
+async function refuseNamespaceIn(path: string, { files }: Platform): Promise<void> {
+  const bytes = await files?.read(path);
+  if (bytes === undefined) return;
   const { parseConfig } = await import("../config/config_formats.ts");
   const { namespace } = await parseConfig(bytes, { path, what: path });
   if (typeof namespace !== "string" || namespace === "") return;
   throw new StartError(
     `This process has no namespace, so it would see neither the services nor the data of the project in ${path}. ` +
       `Pass { namespace: ${JSON.stringify(namespace)} }, or set MUON_NAMESPACE. ` +
-      "For data without a namespace, start a service with --namespace=, and a client in another folder",
+      "For data without a namespace, start a service with --namespace=, and keep a client outside of the project",
   );
 }
 
-/** Returns the path of the project file in the working directory, or in the nearest folder above it. */
-function nearestProjectFile({ inodeOf, files }: Platform & Inodes): string | undefined {
+/** Returns the path of the project file in a folder, or in the nearest folder above it. */
+function nearestProjectFile(start: string, { inodeOf, files }: Platform & Inodes): string | undefined {
   try {
-    if (files?.absolute === undefined || inodeOf?.(".") === undefined) return undefined;
-    for (let folder = "", below = ""; files.absolute(`${folder}.`) !== below; folder += "../") {
+    if (files?.absolute === undefined || inodeOf?.(start) === undefined) return undefined;
+    for (let folder = `${start}/`, below = ""; files.absolute(`${folder}.`) !== below; folder += "../") {
       if (inodeOf(folder + PROJECT_FILE) !== undefined) return files.absolute(folder + PROJECT_FILE);
       below = files.absolute(`${folder}.`);
     }

@@ -41,6 +41,21 @@ for (const [name, start] of Object.entries(STARTS)) {
     assert.match(await failureOf(start, { files: { "/bank/muon.json": "{" } }), /\/bank\/muon\.json/);
   });
 
+  test(`${name} fails without a namespace if its file is in a project, wherever it is started`, async () => {
+    for (const others of [{}, { "/bank/muon.json": "{}" }]) {
+      const failure = await failureOf(start, {
+        files: { ...others, "/shop/muon.json": '{ "namespace": "shop" }' },
+        entryFolder: () => "/shop/scripts",
+        inodeOf: (path) =>
+          /^(\.|\/shop\/scripts)$/.test(path) ||
+            posix.resolve("/bank/scripts/old", path) in { ...others, "/shop/muon.json": 1 }
+            ? 1
+            : undefined,
+      });
+      assert.match(failure, /has no namespace.* in \/shop\/muon\.json/);
+    }
+  });
+
   test(`${name} succeeds if it has a namespace, or wants none, or its project has none`, async () => {
     const accepted = [
       { files: {} },

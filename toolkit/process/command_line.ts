@@ -22,6 +22,8 @@ import { PluginCatalog } from "../../runtime/config/plugin_catalog.ts";
 import type { Service } from "../../runtime/service/service.ts";
 import type { ServiceRecord } from "../../runtime/base/model/record/record.ts";
 import { type Logger, loggerFor } from "../../runtime/base/log/log.ts";
+import { parseAddress } from "../../runtime/base/system/host_port.ts";
+import { type Exposure, exposureOfPorts } from "../../runtime/base/system/unshared_files.ts";
 import type { System } from "../../runtime/base/system/platform.ts";
 
 /** The names of command flags that a plugin may also define. The plugin's flag then takes precedence over the command's. */
@@ -29,6 +31,16 @@ const PLUGIN_OVERRIDABLE_FLAGS: readonly string[] = ["worker", "save", "against"
 
 /** Matches the environment variables of the flags whose values `--worker` replaces. */
 const WORKER_REPLACED_VARIABLES = /^MUON_(kv|db|(registry|broker|transport)(_address)?)$/i;
+
+/** The flags with which a command opens a port of its own. */
+const PORT_FLAGS: readonly string[] = [
+  "api_address",
+  "mcp_address",
+  "sidecar_address",
+  "stats_address",
+  "web_address",
+  "web_apps_address",
+];
 
 /** Options that override the command line. `undefined` restores the default. */
 export type ServiceOverrides = { readonly [K in keyof ServiceOptions]?: ServiceOptions[K] | undefined };
@@ -201,6 +213,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     const openedMesh = await openMesh(assembler, {
       system,
       openedRegistry,
+      exposure: exposureOfCommand(settings.own),
       options: { ...options, ...meshOptions },
       settings,
     });
@@ -302,6 +315,16 @@ export async function readCommandLine<const F extends OwnFlags>(
     ...createServiceOwner(openedResources, {}),
   };
   return line;
+}
+
+function exposureOfCommand(flags: OwnFlagValues<OwnFlags>): Exposure {
+  return exposureOfPorts(PORT_FLAGS.flatMap((name) => {
+    try {
+      return [{ ...parseAddress(String(flags[name] ?? "")), setting: `--${name}` }];
+    } catch {
+      return []; // The command refuses a wrong address itself, with its own advice.
+    }
+  }));
 }
 
 /** The text of `--help` on the flags that choose the registry, the broker and the rest. */

@@ -8,6 +8,7 @@ import { assembler } from "../../../assembler.ts";
 import type { ServiceOptions } from "../../../runtime/config/options.ts";
 import { processOf } from "../../../runtime/mesh/process.ts";
 import type { Resource } from "../../../runtime/base/model/resource.ts";
+import { NO_BROKER } from "../../../runtime/base/model/event.ts";
 import { splitUrl } from "../../../runtime/plugin/plugin.ts";
 import { ServiceCore, type ServiceParts } from "../../../runtime/service/service_core.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";
@@ -74,7 +75,7 @@ function withPlatformSettings(options: ServiceOptions, platform: Platform): Serv
     registry: "memory",
     transport: "memory",
     overrideFlags: ["registry", "transport", ...options.overrideFlags ?? []],
-    broker: options.broker ?? databaseUrl ?? "sqlite",
+    ...databaseUrl && { broker: options.broker ?? databaseUrl },
     settings: { ...databaseUrl && { kv: databaseUrl }, ...options.settings },
     // Deno listens on the platform's address in addition to this address, or instead of it.
     publicAddress: options.publicAddress ?? `127.0.0.1:${platform.env("DENO_SERVE_ADDRESS") ? 0 : 8000}`,
@@ -89,7 +90,8 @@ function platformCheck(lacksCron: boolean): Resource<void> {
     open(context): void {
       const [kv, db] = [parseStoreUrls(context, "kv"), parseStoreUrls(context, "db")];
       const usesSqliteFile = [...kv.values(), ...db.values()].some((url) => splitUrl(url).name === "sqlite");
-      if (!kv.has("") || usesSqliteFile || processOf(context).broker?.name === "sqlite") {
+      const lacksBrokerServer = ["sqlite", NO_BROKER].includes(processOf(context).broker!.name);
+      if (!kv.has("") || usesSqliteFile || lacksBrokerServer) {
         throw new StartError(
           "Each instance has its own disk, and loses it when it stops. Assign a PostgreSQL database to the app, which " +
             "sets DATABASE_URL. If you set MUON_KV, MUON_DB or MUON_BROKER, name a server for all buckets and for the events",

@@ -67,13 +67,16 @@ interface SourceOptions {
   readonly failed: (error: unknown) => void;
 }
 
-/** Returns the sources of a config. A later source overrides an earlier source. */
+/**
+ * Returns the sources of a config. A later source overrides an earlier source. The store is left out only where it
+ * cannot have any settings: in a pod and on Deno Deploy, if none is named.
+ */
 export function sourcesOf(context: ResourceContext, options: SourceOptions): readonly Source[] {
   const environment = context.setting("environment", "");
   const files = configFiles(context.setting("config_file", ""), environment);
   return [
     ...files.map((file) => fileSource(file, context, options)),
-    ...storeSources(context, options, environment),
+    ...context.use(stores).lacksStoreFor(CONFIG_BUCKET) ? [] : storeSources(context, options, environment),
   ];
 }
 

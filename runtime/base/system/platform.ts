@@ -434,6 +434,8 @@ export interface Inodes {
   readonly inodeOf?: (path: string) => number | undefined;
   /** Returns the file to which a symbolic link leads; `undefined` if the path is not a link, or if Deno would prompt. */
   readonly linkedFileOf?: (path: string) => string | undefined;
+  /** Returns the real folder of the program's entry file; `undefined` if there is none, or if Deno would prompt. */
+  readonly entryFolder?: () => string | undefined;
 }
 
 /** What muon's own platforms say about the current async context. */

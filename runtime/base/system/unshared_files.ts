@@ -1,7 +1,6 @@
 /**
- * Handles default SQLite files in a process whose settings show that it is meant for several hosts, which do not share
- * those files. The errors of such a process do not recommend SQLite. If other hosts can already reach the process, it
- * may not use a default file.
+ * Decides who may use the default files of the store and the broker. They are for a process that listens only on
+ * loopback. Any other process may be one of several replicas, or may lose its disk, so it must name where its data is.
  *
  * @module
  */
@@ -16,30 +15,51 @@ const DEFAULT_FILES = {
   broker: { harm: "events would not pass between them", flag: "--broker", variable: "MUON_BROKER" },
 } as const;
 
-/** The default files of a mesh or a service that is meant for several hosts. */
+/**
+ * Why other machines may reach a process, as words that follow "this process": `has a fetchHandler`. It is `undefined`
+ * for a process that listens only on loopback.
+ */
+export type Exposure = string | undefined;
+
+/** Returns the exposure of a process with these ports. `setting` names what has set the address of a port. */
+export function exposureOfPorts(
+  ports: readonly { readonly hostname: string; readonly setting: string }[],
+): Exposure {
+  const port = ports.find(({ hostname }) => !isLoopback(hostname));
+  return port && `listens beyond loopback (${port.setting})`;
+}
+
+/** Returns the error for a use of the store by an exposed process that has named none. */
+export function unnamedStoreError(exposure: string): MuonError {
+  return refusal(
+    `This process ${exposure}, so it must name its store. Set MUON_KV or --kv to a server that all replicas share, ` +
+      "such as postgres://HOST/DATABASE. For a single replica on a disk that lasts, MUON_KV=sqlite: keeps the default " +
+      "file and its data",
+  );
+}
+
+/** Marks a mesh or a service that is meant for several hosts. Its errors do not recommend SQLite. */
 export class UnsharedFiles {
-  readonly #isRefused: boolean;
   readonly #platform: Pick<Platform, "env">;
 
-  /** @param isRefused `false` while all processes still share the files: see {@link hasUnsharedFiles}. */
-  constructor(isRefused: boolean, platform: Pick<Platform, "env">) {
-    this.#isRefused = isRefused;
+  constructor(platform: Pick<Platform, "env">) {
     this.#platform = platform;
   }
 
   /**
-   * Call this before a default file is opened.
+   * Call this before a default file is opened, also if the process has named it.
    *
-   * @throws {MuonError} `failed_precondition`, if other processes do not share the file.
+   * @throws {MuonError} `failed_precondition`, in a pod and on Deno Deploy.
    */
   check(file: keyof typeof DEFAULT_FILES): void {
-    if (!this.#isRefused) return;
+    if (!losesDefaultFiles(this.#platform)) return;
     const { harm, flag, variable } = DEFAULT_FILES[file];
-    const detail = isOnDenoDeploy(this.#platform)
-      ? `The default ${file} is a file, which Deno Deploy throws away. Set ${variable} to the value of DATABASE_URL`
-      : `The default ${file} is a file that other pods and hosts do not share, so ${harm}. Set ${variable} or ${flag} ` +
-        "to a server, such as postgres://HOST/DATABASE. For a single replica, name a file on a disk that lasts: sqlite:PATH";
-    throw new MuonError("failed_precondition", detail, { id: "muon.service", notProcessed: true });
+    throw refusal(
+      isOnDenoDeploy(this.#platform)
+        ? `The default ${file} is a file, which Deno Deploy throws away. Set ${variable} to the value of DATABASE_URL`
+        : `The default ${file} is a file that other pods and hosts do not share, so ${harm}. Set ${variable} or ${flag} ` +
+          "to a server, such as postgres://HOST/DATABASE. For a single replica, name a file on a disk that lasts: sqlite:PATH",
+    );
   }
 
   /** Sets the member `unsharedFiles` of a broker or a store, which has no other reference to its process. */
@@ -48,26 +68,19 @@ export class UnsharedFiles {
   }
 }
 
+function refusal(detail: string): MuonError {
+  return new MuonError("failed_precondition", detail, { id: "muon.service", notProcessed: true });
+}
+
 /** Whether a process runs on Deno Deploy, either as an instance or as a command before the deployment. */
 export function isOnDenoDeploy(platform: Pick<Platform, "env">): boolean {
   return Boolean(platform.env("DENO_DEPLOY") || platform.env("DENO_DEPLOYMENT_ID"));
 }
 
-/**
- * Whether a process runs in a pod or on Deno Deploy, or listens beyond loopback with a registry for several hosts.
- *
- * @param settings `listensOn`: the host of the service's own port; `undefined` in a process that only calls.
- */
-export function hasUnsharedFiles(
-  platform: Pick<Platform, "env">,
-  { registry, listensOn }: {
-    readonly registry: { readonly name: string; readonly address?: string | undefined };
-    readonly listensOn: string | undefined;
-  },
-): boolean {
+/** Whether a process runs in a pod or on Deno Deploy, where the default files end with the process. */
+export function losesDefaultFiles(platform: Pick<Platform, "env">): boolean {
   // Detect a pod by `KUBERNETES_SERVICE_HOST`, which the kubelet sets in every container.
-  if (platform.env("KUBERNETES_SERVICE_HOST") || isOnDenoDeploy(platform)) return true;
-  return spansHosts(registry) && listensOn !== undefined && !isLoopback(listensOn);
+  return Boolean(platform.env("KUBERNETES_SERVICE_HOST")) || isOnDenoDeploy(platform);
 }
 
 /** Whether a registry is meant for several hosts. */

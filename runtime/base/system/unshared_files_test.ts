@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, system } from "../../../mod.ts";
-import { kv, lock, table } from "../../../os/mod.ts";
+import { config, kv, lock, table } from "../../../os/mod.ts";
+import { configStore } from "../../../os/config/store.ts";
 import { createMemoryRegistry } from "../../registry/memory/memory.ts";
-import { hasUnsharedFiles } from "./unshared_files.ts";
 
 const POD = { KUBERNETES_SERVICE_HOST: "127.0.0.1" };
 const folder = mkdtempSync(join(tmpdir(), "muon-unshared-"));
@@ -19,6 +19,7 @@ async function processWith(variables) {
   const real = await system();
   const platform = Object.create(real.platform, {
     env: { value: (name) => variables[name] },
+    envNames: { value: () => Object.keys(variables) },
     stateDirectory: { value: folder },
   });
   return {
@@ -27,27 +28,6 @@ async function processWith(variables) {
     registry: createMemoryRegistry({ system: real }),
   };
 }
-
-test("files are unshared in a pod, and beyond loopback with a registry for several hosts", () => {
-  const rows = [
-    [true, POD, "file", undefined],
-    [true, {}, "gossip", "0.0.0.0"],
-    [true, {}, "denokv https://kv.example", "10.0.0.1"],
-    [false, {}, "denokv ./registry.db", "0.0.0.0"],
-    [false, {}, "gossip", "127.0.0.1"],
-    [false, {}, "etcd", undefined],
-    [false, {}, "file", "0.0.0.0"],
-    [false, {}, "memory", "0.0.0.0"],
-  ];
-  for (const [expected, variables, registry, listensOn] of rows) {
-    const [name, address] = registry.split(" ");
-    const found = hasUnsharedFiles({ env: (key) => variables[key] }, {
-      registry: { name, address },
-      listensOn,
-    });
-    assert.equal(found, expected, `${registry} ${listensOn}`);
-  }
-});
 
 test("a pod may not use a default file, however often it tries", async () => {
   const options = await processWith({ ...POD, MUON_BROKER: "sqlite" });
@@ -67,28 +47,6 @@ test("a script on Deno Deploy may not use a default file, and the error names DA
   }
 });
 
-test("a default file fails the start beyond loopback, with a registry for several hosts", async () => {
-  const uses = { MUON_KV: { uses: [sold] }, MUON_BROKER: {} };
-  for (const [variable, more] of Object.entries(uses)) {
-    const start = async (address) => {
-      const options = await processWith({ MUON_BROKER: "sqlite" });
-      Object.defineProperty(options.registry, "name", { value: "company" });
-      // With this transport and broker, the service opens no port.
-      await using service = createService({
-        ...options,
-        ...more,
-        name: "stock",
-        transport: "memory",
-        address,
-        insecure: true,
-      }).subscribe("a", () => {}, { queue: "stock" });
-      await service.start();
-    };
-    await start("127.0.0.1:0");
-    await assert.rejects(start("0.0.0.0:0"), new RegExp(`do not share.* ${variable} `));
-  }
-});
-
 test("a pod may use the files that it names", async () => {
   const brokers = [{ MUON_BROKER: `sqlite:${folder}/named.db` }, {
     MUON_BROKER_ADDRESS: `${folder}/named.db`,
@@ -100,6 +58,27 @@ test("a pod may use the files that it names", async () => {
     await mesh.use(sold).set("tea", 1);
     await mesh.publish("a", {});
     assert.deepEqual([await mesh.use(sold).get("tea"), mesh.broker.name], [1, "sqlite"]);
+  }
+});
+
+test("in a pod and on Deno Deploy, a config without a named store reads only its variables", async () => {
+  const prices = config("prices", z.object({ discount: z.number() }));
+  for (const platform of [POD, { DENO_DEPLOY: "true" }]) {
+    const options = await processWith({ ...platform, PRICES_DISCOUNT: "0.3" });
+    await using service = createService({ ...options, name: "shop", uses: [prices] });
+    await service.start();
+    assert.deepEqual(await service.use(prices).get(), { discount: 0.3 });
+    await assert.rejects(async () => await service.use(configStore).read("prices"), /default store/);
+  }
+});
+
+test("in a pod, a config reads the store that is named, also if it is named only for configs", async () => {
+  const prices = config("prices", z.object({ discount: z.number().default(0) }));
+  for (const MUON_KV of [`sqlite:${folder}/all.db`, `muon.config=sqlite:${folder}/configs.db`]) {
+    const options = await processWith({ ...POD, MUON_KV });
+    await using mesh = await connect(options);
+    await mesh.use(configStore).create("prices", { discount: 0.5 }, { author: "ada" });
+    assert.deepEqual(await mesh.use(prices).get(), { discount: 0.5 });
   }
 });
 

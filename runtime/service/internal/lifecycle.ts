@@ -139,7 +139,7 @@ export class Lifecycle {
       catalog: this.catalog(system.platform),
       code: declared.options,
     });
-    const { runtimeOptions: partsOptions, warnings } = startOptions(declared, { system, settings });
+    const { runtimeOptions: partsOptions, warnings, exposure } = startOptions(declared, { system, settings });
     const { options, origins, tls, handled } = partsOptions;
     await checkProjectNamespace(system.platform, { options, settings });
 
@@ -152,7 +152,8 @@ export class Lifecycle {
         secure: tls !== undefined,
         cors: options.cors ?? [],
       },
-      listensOn: partsOptions.listen.hostname,
+      exposure,
+      storesEvents: partsOptions.onlySite !== undefined,
       origins,
       signal: cancelSignal,
       withScope: options.withScope,

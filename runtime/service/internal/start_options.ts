@@ -12,6 +12,7 @@ import type { ServiceOptions, ServiceTls } from "../../config/options.ts";
 import { hostsProblemOf } from "../web.ts";
 import type { TlsOptions } from "../../base/http/host.ts";
 import type { System } from "../../base/system/platform.ts";
+import { type Exposure, exposureOfPorts } from "../../base/system/unshared_files.ts";
 import type { Components } from "../../mesh/components.ts";
 import { type PublicPort, publicPort } from "./public_port.ts";
 import { checkTimes } from "../registration.ts";
@@ -83,6 +84,8 @@ export interface StartOptions {
   readonly runtimeOptions: Omit<ServiceRuntimeOptions, "system" | "optional" | "components" | "health">;
   /** Problems of the keys and certificates that do not prevent the start. */
   readonly warnings: readonly string[];
+  /** Why other machines may reach the service. */
+  readonly exposure: Exposure;
 }
 
 /**
@@ -136,5 +139,9 @@ export function startOptions(
       onlySite,
     },
     warnings,
+    exposure: hasFetchHandler ? "has a fetchHandler" : exposureOfPorts([
+      { ...listenAddress, setting: origins.nameOf("address") },
+      ...publicPortOptions ? [{ ...publicPortOptions, setting: origins.nameOf("publicAddress") }] : [],
+    ]),
   };
 }

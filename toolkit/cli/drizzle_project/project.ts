@@ -114,8 +114,11 @@ ${runScriptCommand} start
 
 Run \`migrate\` before each deployment. Several replicas may run it together.${bunBinaryNote}
 
-On several hosts, also set \`MUON_BROKER\` and \`MUON_KV\` to a server, such as this
-database. To develop on the server, run \`${muonCommand} dev main.ts\`.
+\`main.ts\` keeps muon's events, jobs and logins in this database, too, so
+replicas need no other variable. The \`muon\` command does not read \`main.ts\`:
+give it the same URL in \`MUON_KV\` and \`MUON_BROKER\`.
+
+To develop on the server, run \`${muonCommand} dev main.ts\`.
 
 `;
 }

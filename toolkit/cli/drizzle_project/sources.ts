@@ -290,8 +290,11 @@ export const services = [Customers];
 
 // With --public_address 127.0.0.1:8080, this process serves the site itself.
 if (import.meta.main) {
+  // muon keeps its events, jobs and logins in the project's database, too.
+  const url = process.env.MUON_SQL;
+  const data = url ? { broker: url, settings: { kv: url } } : {};
   if (process.argv[2] === "migrate") await migrateDatabase();
-  else await run(services, { namespace: project.namespace, web });
+  else await run(services, { namespace: project.namespace, web, ...data });
 }
 `;
 }

@@ -67,7 +67,8 @@ export function dockerFilesOf(
 WORKDIR /app
 COPY . .
 RUN ${installCommand}
-# The default store and broker keep their files in /state. Mount a volume there, or set MUON_KV and MUON_BROKER.
+# With an open port, set MUON_KV and MUON_BROKER to a server. For a single container, mount a volume at /state, and set
+# both to sqlite: instead.
 ENV XDG_STATE_HOME=/state
 RUN mkdir /state && chown 1000:1000 /state
 USER 1000:1000
