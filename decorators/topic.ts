@@ -6,7 +6,7 @@
 
 import type { Topic } from "../runtime/base/model/context.ts";
 import { checkTopicName } from "../runtime/base/model/definition.ts";
-import { isSchema, type StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
+import { isSchema, schemaProblem, type StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
 
 /**
  * Creates a topic with a schema for its events. `@Subscribe` and `publish` are checked against it.
@@ -28,5 +28,7 @@ export function topic<S extends StandardSchemaV1>(name: string, schema: S): Topi
         `for events without one, use the name alone; for a protobuf message, use message(…) of @muon/muon/protobuf`,
     );
   }
+  const problem = schemaProblem({ schema }, "schema");
+  if (problem !== undefined) throw new TypeError(`Topic "${name}": ${problem}`);
   return Object.freeze({ name, schema });
 }

@@ -20,7 +20,12 @@ import type {
   ResourceFact,
 } from "../../runtime/base/model/resource.ts";
 import { parseStored } from "../../runtime/base/schema/converted_json.ts";
-import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/base/schema/schema.ts";
+import {
+  isSchema,
+  schemaProblem,
+  type StandardSchemaV1,
+  valueOfResult,
+} from "../../runtime/base/schema/schema.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
 import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
@@ -89,10 +94,13 @@ export function kv<S extends StandardSchemaV1>(
 
 /** @throws {TypeError} If the schema of a bucket or table is invalid. */
 export function checkBucketSchema(name: string, schema: unknown): void {
-  if (isSchema(schema)) return;
-  throw new TypeError(
-    `${name} needs a Standard Schema (zod, valibot, arktype): current value is ${textOf(schema)}`,
-  );
+  if (!isSchema(schema)) {
+    throw new TypeError(
+      `${name} needs a Standard Schema (zod, valibot, arktype): current value is ${textOf(schema)}`,
+    );
+  }
+  const problem = schemaProblem({ schema }, "schema");
+  if (problem !== undefined) throw new TypeError(`${name}: ${problem}`);
 }
 
 /**

@@ -8,7 +8,7 @@ import { LIMITS, type Limits } from "../../runtime/base/model/policy.ts";
 import { isObject } from "../../runtime/base/model/record/record.ts";
 import { type Replacement, replaceScalars } from "../../runtime/base/schema/json_input.ts";
 import { type Schema, Shape, valuesOf } from "../../runtime/base/schema/json_shape.ts";
-import { sizeOf } from "../../runtime/base/schema/large_values.ts";
+import { sizeOf } from "../../runtime/base/schema/value_size.ts";
 import { decodeBody, isJsonContentType, type Reading, type RequestBody } from "./body.ts";
 import { fieldLimitError, invalidFieldError, refusal } from "./errors.ts";
 import { objectFromFields } from "./internal/field_tree.ts";

@@ -16,7 +16,7 @@ import {
   ScalarType,
 } from "@bufbuild/protobuf";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
-import { MAX_ISSUES } from "../../../runtime/base/schema/large_values.ts";
+import { MAX_ISSUES } from "../../../runtime/base/schema/limited_zod.ts";
 import type { StandardIssue } from "../../../runtime/base/schema/schema.ts";
 import { type Fields, fieldsOf, hasFields, parseMapKey, valueIn } from "../derived/message_type.ts";
 import { SCALARS, throwExpected } from "../derived/scalars.ts";

@@ -4,12 +4,12 @@ import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
 import * as mini from "zod/mini";
-import { z as z3 } from "zod/v3";
 import { connect, type Context, createService, Method, Service } from "../../../mod.ts";
 import { lineLogger } from "../../../runtime/base/log/log.ts";
 import { VirtualClock } from "../../../testing.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { withStore } from "../../../tests/support/stores.ts";
+import { asUnknownLibrary } from "../../../tests/support/unknown_library.ts";
 import { stores } from "../../kv/stores.ts";
 import { duplicateField, kv, table } from "../../mod.ts";
 
@@ -235,7 +235,7 @@ const OPAQUE = {
     Object(row).roles.length > 0 ? ValibotUser : v.never()
   ),
   "zod's catchall": z.object({ roles: list }).catchall(email),
-  "another library": z3.object({ email: z3.string(), roles: z3.string() }).transform(tidy),
+  "another library": asUnknownLibrary(z.object({ email: z.string(), roles: z.string() }).transform(tidy)),
 };
 
 for (const [name, schema] of Object.entries({ ...WRAPPED, ...OPAQUE })) {
@@ -364,7 +364,7 @@ const DERIVED = {
     .transform(withLogin as never),
   "zod's overwrite": Address.extend({ login: z.string() }).overwrite(withLogin as never),
   "valibot": v.pipe(v.object({ email: v.string() }), v.transform(withLogin)),
-  "another library": z3.object({ email: z3.string() }).transform(withLogin),
+  "another library": asUnknownLibrary(z.object({ email: z.string() }).transform(withLogin)),
 };
 
 for (const [name, schema] of Object.entries(DERIVED)) {

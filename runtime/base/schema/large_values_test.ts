@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
-import { z as z3 } from "zod/v3";
-import { sizeOf } from "./large_values.ts";
+import { asUnknownLibrary } from "../../../tests/support/unknown_library.ts";
 import { validate } from "./schema.ts";
+import { sizeOf } from "./value_size.ts";
 
 const many = (length: number, item: (at: number) => unknown) => Array.from({ length }, (_, at) => item(at));
 const refusal = (detail: RegExp) => ({ status: "invalid_argument", detail });
@@ -40,6 +40,10 @@ describe("zod", () => {
       ["a map", z.map(z.string(), Wrong), new Map(Object.entries(record))],
       ["a union in a pipe", z.unknown().pipe(z.union([z.string(), z.array(Wrong)])), list],
       ["an intersection", z.array(z.number()).and(z.array(Wrong)), list],
+      ["a compiled list", z.compile(z.array(Wrong)), list],
+      ["a list in a compiled object", z.compile(z.object({ items: z.array(Wrong) })), { items: list }],
+      ["a compiled field", z.object({ a: z.compile(z.object({ b: z.array(Wrong) })) }), { a: { b: list } }],
+      ["the keys of a map", z.map(z.array(Wrong), z.null()), new Map([[list, null]])],
       ["a tree", Tree, tree],
       ["a tree of new schemas", fresh(), tree],
     ] as const
@@ -118,6 +122,46 @@ describe("zod", () => {
     assert.equal(schema.safeParse(value).error!.issues.length, 5_000, "the program's own use is as before");
   });
 
+  test("gives a large value the result that zod gives, and leaves the schema as it is", () => {
+    let nextId = 0;
+    const Node = z.lazy(() => z.object({ kids: z.array(Node) })).describe("node");
+    const Item = z.discriminatedUnion("kind", [
+      z.object({ kind: z.literal("a"), id: z.number().default(() => nextId++), node: Node.optional() }),
+      z.looseObject({
+        kind: z.literal("b"),
+        at: z.codec(z.number(), z.date(), { decode: (n) => new Date(n), encode: Number }),
+      }),
+    ]);
+    const Items = z.array(Item).readonly();
+    const schema = z.object({
+      items: Items,
+      some: z.partialRecord(z.literal("x").or(z.literal("y")), z.json()),
+    });
+    const items = many(
+      2_000,
+      (at) => at % 2 ? { kind: "a", node: { kids: [{ kids: [] }] } } : { kind: "b", at, z: 1 },
+    );
+    const value = { items, some: { x: [1] } };
+    const expected = schema.parse(value);
+    const { run } = Items._zod;
+    nextId = 0;
+    assert.deepEqual(validate(schema, value, "input"), expected);
+    assert.equal(Items._zod.run, run);
+    const Labeled = z.array(z.number(), { error: ({ inst }) => inst.meta().title }).meta({ title: "Sizes" });
+    assert.throws(() => validate(Labeled, record, "input"), refusal(/Sizes/));
+  });
+
+  test("accepts a large value whose items refer to each other", () => {
+    const Graph = z.object({ ids: z.array(z.number()), links: z.array(z.number()) }).superRefine(
+      (graph, ctx) => {
+        const ids = new Set(graph.ids);
+        for (const link of graph.links) if (!ids.has(link)) ctx.addIssue("unknown id");
+      },
+    );
+    const ids = many(150_000, (at) => at);
+    assert.equal(validate(z.compile(Graph), { ids, links: ids }, "input").links.length, 150_000);
+  });
+
   test("accepts what is valid: by a later member of a union, a fallback, or asynchronously", async () => {
     assert.deepEqual(validate(z.union([z.array(z.string()), z.array(z.number())]), list, "input"), list);
     assert.deepEqual(validate(z.array(z.string()).catch([]), list, "input"), []);
@@ -139,6 +183,15 @@ test("valibot stops at the first issue of a large value, and accepts a valid one
   const list = many(5_000, (at) => at);
   assert.deepEqual(validate(schema, list, "input"), list);
   assert.deepEqual(await validate(v.arrayAsync(v.number()), list, "input"), list);
+});
+
+test("an asynchronous schema of valibot does not start on all items of a large invalid value", async () => {
+  let checked = 0;
+  const schema = v.arrayAsync(
+    v.pipeAsync(v.number(), v.checkAsync((n) => Promise.resolve((checked++, n >= 0)))),
+  );
+  await assert.rejects(validate(schema, many(300_000, () => -1), "input"), refusal(/Invalid input/));
+  assert.ok(checked <= 110_000, `${checked} items were checked`);
 });
 
 describe("another library", () => {
@@ -168,8 +221,10 @@ describe("another library", () => {
   }
 
   test("accepts a large value whose pieces are not valid by themselves", () => {
-    const schema = z3.object({ ids: z3.array(z3.number()).min(15_000), names: z3.record(z3.number()) })
-      .refine(({ ids, names }) => ids.length === Object.keys(names).length);
+    const schema = asUnknownLibrary(
+      z.object({ ids: z.array(z.number()).min(15_000), names: z.record(z.string(), z.number()) })
+        .refine(({ ids, names }) => ids.length === Object.keys(names).length),
+    );
     const ids = many(15_000, (at) => at);
     const value = { ids, names: Object.fromEntries(ids.map((id) => [`k${id}`, id])) };
     assert.deepEqual(validate(schema, value, "input"), value);

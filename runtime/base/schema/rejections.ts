@@ -11,12 +11,11 @@
 import {
   hasInnerSchemas,
   innerSchemasOf,
-  isZod,
-  SCHEMA_SIZE_LIMITS,
   type ZodContext,
   type ZodPayload,
   type ZodRun,
   type ZodSchema,
+  zodVersionProblem,
 } from "./zod_parts.ts";
 
 /**
@@ -25,14 +24,6 @@ import {
  */
 interface Validator<Result> {
   readonly "~standard": { readonly vendor: string; readonly validate: (value: unknown) => Result };
-}
-
-/** The fields of a zod 3 schema's definition that are used here. */
-interface Zod3Definition {
-  readonly typeName: string;
-  readonly effect?: object;
-  readonly shape?: () => object;
-  getter?: (() => unknown) | undefined;
 }
 
 /** The state of one validation that muon has started. */
@@ -61,7 +52,6 @@ export function runSchema<Result>(schema: Validator<Result>, value: unknown): Re
   const standardSchemaProps = schema["~standard"];
   if (standardSchemaProps.vendor !== "zod") return standardSchemaProps.validate(value);
   if (!preparedSchemas.has(schema)) prepareSchema(schema);
-  if (!isZod(schema)) return standardSchemaProps.validate(value);
   const outerValidation = startingValidation;
   const validation: Validation = startingValidation = {};
   try {
@@ -73,11 +63,12 @@ export function runSchema<Result>(schema: Validator<Result>, value: unknown): Re
   }
 }
 
-function prepareSchema(schema: object): void {
+function prepareSchema(schema: Validator<unknown>): void {
+  const problem = zodVersionProblem(schema);
+  if (problem !== undefined) throw new TypeError(`The schema ${problem}`);
   preparedSchemas.add(schema);
-  if (!isZod(schema)) return void patchZod3(schema);
-  redirectErrors(schema);
-  patchPart(schema);
+  redirectErrors(schema as typeof schema & ZodSchema);
+  patchPart(schema as typeof schema & ZodSchema);
 }
 
 /**
@@ -157,52 +148,7 @@ function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): Retu
     const result = run(payload, context);
     return isNativePromise(result) ? result.catch(rejectValidation) : result;
   } catch (error) {
-    // Rethrow symbols, because `runBounded` throws a symbol to end a loop.
-    if (typeof error === "symbol") throw error;
     return rejectValidation(error);
-  }
-}
-
-/**
- * Patches a zod 3 schema, so that its promises cause no unhandled rejections. Only refinements and transforms need the
- * patch, because zod 3 leaves no other promise unawaited. Returns `false` if the schema is infinite: then only its
- * upper levels are patched.
- */
-function patchZod3(schema: unknown): boolean {
-  const depthsBySchema = new Map([[schema, 0]]);
-  for (const [part, depth] of depthsBySchema) {
-    if (depthsBySchema.size > SCHEMA_SIZE_LIMITS.parts || depth > SCHEMA_SIZE_LIMITS.depth) return false;
-    const definition = definitionOfZod3(part);
-    if (definition === undefined || visitedObjects.has(definition)) continue;
-    visitedObjects.add(definition);
-    for (const name of ["refinement", "transform"]) markHandled(definition.effect ?? {}, name);
-    const { getter } = definition;
-    if (definition.typeName === "ZodLazy") {
-      definition.getter = (): unknown => {
-        const innerSchema = getter!();
-        // Remove the patch from the getter of an infinite schema. Otherwise each validation would create thousands of
-        // parts.
-        if (!patchZod3(innerSchema)) definition.getter = getter;
-        return innerSchema;
-      };
-    }
-    for (const innerSchema of innerOfZod3(definition)) {
-      if (!depthsBySchema.has(innerSchema)) depthsBySchema.set(innerSchema, depth + 1);
-    }
-  }
-  return true;
-}
-
-function definitionOfZod3(schema: unknown): Zod3Definition | undefined {
-  const definition = Object(schema)._def;
-  return typeof definition?.typeName === "string" ? definition : undefined;
-}
-
-function innerOfZod3(def: Zod3Definition): unknown[] {
-  try {
-    return [...Object.values(def), ...Object.values(def.shape?.() ?? {})].flat().filter(definitionOfZod3);
-  } catch {
-    return []; // Ignoring the error is safe: zod throws the same error if a value reaches this part.
   }
 }
 

@@ -4,7 +4,6 @@ import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
 import * as mini from "zod/mini";
-import { z as z3 } from "zod/v3";
 import { accepts, validate } from "./schema.ts";
 
 const turn = () => new Promise((resolve) => setTimeout(resolve));
@@ -12,23 +11,6 @@ const away = () => turn().then(() => Promise.reject(new Error("away")));
 const slow = (value) => turn().then(turn).then(() => value);
 const broken = () => assert.fail("away");
 const tree = () => z.object({ n: z.int().refine((n) => n > 0 || away()), next: z.lazy(tree).optional() });
-/** Schemas of zod 3 whose function creates a new schema for each level. */
-const LATE_TREES = {
-  one: () => z3.late.object(() => ({ n: z3.number(), left: LATE_TREES.one().optional() })),
-  two: () =>
-    z3.late.object(() => ({
-      n: z3.number(),
-      left: LATE_TREES.two().optional(),
-      right: LATE_TREES.two().optional(),
-    })),
-  getter: () =>
-    z3.object({
-      n: z3.number(),
-      get left() {
-        return LATE_TREES.getter().optional();
-      },
-    }),
-};
 
 // The runner fails a file that leaves a rejection unhandled.
 const REJECTING = {
@@ -47,12 +29,6 @@ const REJECTING = {
   "a deep level": () => [tree(), { n: 1, next: { n: 1, next: { n: 0 } } }],
   "a large list": () => [z.array(z.int().refine((n) => n > 0 || away())), [...Array(3_000).fill(1), 0]],
   "zod/mini": () => [mini.object({ a: mini.pipe(mini.int(), mini.transform(away)) }), { a: 1 }],
-  "a refine of zod 3": () => [z3.object({ a: z3.array(z3.number().refine(away)) }), { a: [1] }],
-  "a transform of zod 3": () => [z3.lazy(() => z3.number().transform(away).or(z3.string())), 1],
-  "a field of zod 3 behind an endless one": () => [
-    z3.object({ tree: LATE_TREES.two().optional(), a: z3.array(z3.number().refine(away)) }),
-    { a: [1] },
-  ],
   "valibot": () => [v.pipeAsync(v.number(), v.checkAsync(away)), 1],
 };
 for (const [name, create] of Object.entries(REJECTING)) {
@@ -104,28 +80,4 @@ test("a program's own use of a schema works as before, also inside of a validati
 test("an asynchronous schema still gives up on a large value with many issues", async () => {
   const schema = z.object({ a: z.int().refine(slow), b: z.tuple([], z.int()).refine(() => true) });
   await assert.rejects(validate(schema, { a: 1, b: Array(3_000).fill("x") }, "input"), /and many more/);
-});
-
-test("a tree of zod 3 may create a schema for each level", () => {
-  for (const create of Object.values(LATE_TREES)) {
-    const [schema, value] = [create(), { n: 1, left: { n: 2, left: { n: 3 } } }];
-    assert.deepEqual(validate(schema, value, "input"), value);
-    assert.equal(accepts(schema, { n: 1, left: { n: "2" } }), false);
-  }
-});
-
-test("an endless tree of zod 3 is searched only once, also inside of z.lazy", () => {
-  let levels = 0;
-  const endless = () => z3.late.object(() => (levels++, { left: endless().optional() }));
-  const schema = z3.lazy(endless);
-  validate(schema, {}, "input");
-  assert.ok(levels <= 100, `${levels}`);
-  levels = 0;
-  validate(schema, {}, "input");
-  assert.equal(levels, 1);
-});
-
-test("a part of zod 3 that cannot be created fails only the values that reach it", () => {
-  const schema = z3.object({ later: z3.late.object(broken).optional() });
-  assert.deepEqual(validate(schema, {}, "input"), {});
 });

@@ -8,8 +8,10 @@ import { messageOf, MuonError, textOf, withOrigin } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 import { isPromise } from "../util/async.ts";
 import { messageWithoutSecret } from "./internal/issue_messages.ts";
-import { MAX_ISSUES, runBounded } from "./large_values.ts";
+import { runBounded } from "./large_values.ts";
+import { MAX_ISSUES } from "./limited_zod.ts";
 import { runSchema } from "./rejections.ts";
+import { zodVersionProblem } from "./zod_parts.ts";
 import { markingChecks } from "./internal/text_checks.ts";
 
 /**
@@ -96,7 +98,10 @@ export function isSchema(value: unknown): value is AnySchema {
 export function schemaProblem(holder: object, field: string): string | undefined {
   if (!(field in holder)) return undefined;
   const schema = (holder as Readonly<Record<string, unknown>>)[field];
-  if (isSchema(schema)) return undefined;
+  if (isSchema(schema)) {
+    const problem = zodVersionProblem(schema);
+    return problem && `${field} ${problem}`;
+  }
   return `${field} must be a Standard Schema (zod, valibot, arktype): current value is ` +
     (schema === undefined
       ? "undefined (do two files import each other?); leave it out to accept anything"

@@ -3,19 +3,15 @@ import { test } from "node:test";
 import * as v from "valibot";
 import * as z from "zod";
 import * as mini from "zod/mini";
-import { z as z3 } from "zod/v3";
 import { connect, SILENT, topic } from "../../../mod.ts";
 import { inMemory } from "../../../testing.ts";
+import { asUnknownLibrary } from "../../../tests/support/unknown_library.ts";
 import { inputShapeOf } from "../../base/schema/json_input.ts";
 import { declaredPartOf, isPartOf } from "./declared_part.ts";
 
 const ID = { id: "1" };
 const ROW = { id: "1", password: "the hash" };
-const [User, VUser, User3] = [
-  z.object({ id: z.string() }),
-  v.object({ id: v.string() }),
-  z3.object({ id: z3.string() }),
-];
+const [User, VUser] = [z.object({ id: z.string() }), v.object({ id: v.string() })];
 
 /** Returns what a reader without the schema gets. */
 async function sent(schema, event) {
@@ -89,7 +85,7 @@ const DROPPED = {
     (user) => user,
   ],
   "a library that does not describe its schemas": [
-    z3.object({ at: z3.date(), users: z3.array(User3) }),
+    asUnknownLibrary(z.object({ at: z.date(), users: z.array(User) })),
     (user) => ({ at: new Date(0), users: [user] }),
   ],
 };
@@ -111,9 +107,9 @@ const KEPT = {
   "a transform that renames a key": z.object({ id: z.string(), password: z.string() }).transform((
     { password },
   ) => ({ hash: password })),
-  "a transform of a library that does not describe its schemas": z3.any().transform(({ password }) => ({
-    id: password,
-  })),
+  "a transform of a library that does not describe its schemas": asUnknownLibrary(
+    z.any().transform(({ password }) => ({ id: password })),
+  ),
 };
 for (const [name, schema] of Object.entries(KEPT)) {
   test(`all keys are sent for ${name}`, async () => assert.deepEqual(await sent(schema, ROW), ROW));
