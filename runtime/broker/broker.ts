@@ -359,6 +359,11 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
   /** Connects, if `can` is only assumed until then. @default {`can` is known} */
   learnAbilities?(): Promise<void>;
   /**
+   * @internal Connects to the server and checks it, unless that has succeeded before. All other methods wait for this.
+   * @default {there is nothing to open}
+   */
+  open?(): Promise<void>;
+  /**
    * Receives events on the service's own port.
    *
    * @default {the broker needs no port}

@@ -46,6 +46,7 @@ import { Inbox } from "./inbox.ts";
 import type { InternalMember } from "./internal/member.ts";
 import { fitHeaders } from "./native.ts";
 import type { QueueControl } from "./queue_control.ts";
+import { DriverOpening } from "./internal/opening.ts";
 import { Scheduler } from "./internal/scheduler.ts";
 import { PublishSequence } from "./internal/sequence.ts";
 import { StoredDeadLetters } from "./internal/stored_letters.ts";
@@ -62,6 +63,7 @@ export {
   type Member,
   type Reserved,
 } from "./internal/member.ts";
+export { openBroker, type OpeningOptions } from "./internal/opening.ts";
 export { OrderedBatches } from "./internal/ordered_batches.ts";
 export { checkSequencePosition } from "./internal/position.ts";
 export {
@@ -152,6 +154,7 @@ class DriverBroker implements Broker {
   readonly namespace: string | undefined;
   declare readonly address?: string | undefined;
   // These optional methods are only declared, not initialized, because callers test whether they exist.
+  declare readonly open?: () => Promise<void>;
   declare readonly deadLetters?: DeadLetters;
   declare readonly read?: NonNullable<Broker["read"]>;
   declare readonly cancel?: NonNullable<Broker["cancel"]>;
@@ -162,6 +165,7 @@ class DriverBroker implements Broker {
   declare readonly deleteQueue?: NonNullable<Broker["deleteQueue"]>;
   declare readonly storedId?: NonNullable<Broker["storedId"]>;
   readonly #driver: BrokerDriver;
+  readonly #opening: DriverOpening;
   readonly #context: BrokerContext;
   readonly #log: Logger;
   readonly #policy: DeliveryPolicy;
@@ -183,12 +187,16 @@ class DriverBroker implements Broker {
     // Ask the driver each time, because it may learn its address only when it is first used.
     if ("address" in driver) Object.defineProperty(this, "address", { get: () => driver.address });
     this.#driver = driver;
+    this.#opening = new DriverOpening(driver);
+    if (driver.open !== undefined) this.open = () => this.#opening.open();
     this.#context = context;
     this.#log = log;
     this.#policy = deliveryPolicyOf(context.policy);
     if ("listen" in driver) this.deadLetters = new MemoryDeadLetters({ clock, log });
     else if (isInProcess(driver)) this.deadLetters = driver.deadLetters;
-    else if (driver.letters !== undefined) this.deadLetters = new StoredDeadLetters(driver.letters, clock);
+    else if (driver.letters !== undefined) {
+      this.deadLetters = new StoredDeadLetters(driver.letters, clock, this.#opening);
+    }
     if (driver.read !== undefined) this.read = (topic, options) => this.#read(topic, options);
     if (driver.queues !== undefined) this.queues = () => this.#runIfOpen("queues", () => driver.queues!());
     if (driver.deleteQueue !== undefined) {
@@ -210,7 +218,7 @@ class DriverBroker implements Broker {
     }
     this.cancel = async (topic, id) => {
       this.#checkTopicAndOpen("cancel", topic);
-      return await schedule.cancel(topic, id);
+      return await this.#opening.run(() => schedule.cancel(topic, id));
     };
   }
 
@@ -225,9 +233,13 @@ class DriverBroker implements Broker {
         `the message for "${topic}" has ${message.body.length} bytes: at most ${maxMessage} are taken (limits.maxMessage)`,
       );
     }
-    const pendingPublish = at === undefined
-      ? this.#publishNow(topic, message, options)
-      : this.#publishAt(topic, message, { ...options, at });
+    const pendingPublish = this.#opening.run(
+      () =>
+        at === undefined
+          ? this.#publishNow(topic, message, options)
+          : this.#publishAt(topic, message, { ...options, at }),
+      signal,
+    );
     this.#publishingCount++;
     try {
       return { id: message.id, accepted: await pendingPublish };
@@ -278,6 +290,7 @@ class DriverBroker implements Broker {
 
   async *#read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     this.#checkTopicAndOpen("read", topic);
+    if (this.open !== undefined) await this.#opening.run(() => Promise.resolve());
     if (options.follow && !options.inspectOnly) this.#scheduler?.start();
     const closeSignal = this.#closeController.signal;
     const signal = options.signal === undefined
@@ -291,14 +304,12 @@ class DriverBroker implements Broker {
 
   async controlQueue(topic: string, queue: string): Promise<QueueControl | undefined> {
     this.#checkTopicAndOpen("controlQueue", topic);
-    return await this.#driver.controlQueue?.(topic, queue);
+    return await this.#opening.run(async () => await this.#driver.controlQueue?.(topic, queue));
   }
 
   async #deleteQueue(topic: string, queue: string): Promise<boolean> {
     this.#checkTopicAndOpen("deleteQueue", topic);
-    const queueState = (await this.#driver.queues!()).find((state) =>
-      state.topic === topic && state.queue === queue
-    );
+    const queueState = (await this.queues!()).find((state) => state.topic === topic && state.queue === queue);
     if (queueState === undefined) return false;
     if (queueState.members > 0) {
       throw new MuonError(
@@ -329,10 +340,10 @@ class DriverBroker implements Broker {
     const request = { topic, handle, subscribe: options, join: joinOptions };
     const driver = this.#driver;
     const route = isInProcess(driver) ? driver.inboxRouteOf(topic, joinOptions) : undefined;
-    let subscription: Subscription;
-    if (route !== undefined) subscription = await this.#openInbox(route, request);
-    else if ("listen" in driver) subscription = await this.#listen(driver, request);
-    else subscription = await this.#joinQueue(driver, request);
+    const subscription = await this.#opening.run(() => {
+      if (route !== undefined) return this.#openInbox(route, request);
+      return "listen" in driver ? this.#listen(driver, request) : this.#joinQueue(driver, request);
+    });
     this.#subscriptions.add(subscription);
     void subscription.closed.then(() => this.#subscriptions.delete(subscription));
     if (this.#closeController.signal.aborted) await subscription[Symbol.asyncDispose]();
@@ -464,7 +475,7 @@ class DriverBroker implements Broker {
 
   async #runIfOpen<T>(operation: string, work: () => Promise<T>): Promise<T> {
     this.#assertOpen(operation);
-    return await work();
+    return await this.#opening.run(work);
   }
 
   #checkTopicAndOpen(operation: string, topic: string): void {

@@ -59,6 +59,14 @@ export interface DriverBase extends AsyncDisposable {
   readonly address?: string | undefined;
   /** The namespace that contains the broker's topics. @default {none} */
   readonly namespace?: string | undefined;
+  /**
+   * Connects to the server and checks it. No method that needs the server is called before this has succeeded once. A
+   * service whose server is down starts nevertheless, and calls this again. So `address` must not depend on it.
+   *
+   * @throws {MuonError} `unavailable`, if the server is down. Any other error fails the start.
+   * @default {there is nothing to open}
+   */
+  open?(): Promise<void>;
   /** Throws a `TypeError` if the server cannot have a topic of this name. */
   checkTopic?(topic: string): void;
   /**

@@ -66,6 +66,7 @@ export type PartContext =
       | "connectionTimes"
       | "acceptDataLoss"
       | "external"
+      | "opensLater"
     >
   >
   & {

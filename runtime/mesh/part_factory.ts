@@ -104,6 +104,7 @@ export class ComponentFactory {
       const createdPlugin = await this.open(choice as ConfiguredPlugin<K>, {
         chosen,
         signal: this.#context.signal,
+        opensLater: kind === "broker" && this.#context.advertised !== undefined,
       });
       this.addOwned(createdPlugin.closing);
       implementation = createdPlugin.part;
@@ -121,7 +122,7 @@ export class ComponentFactory {
   /** Creates the implementation of a plugin, which the caller must close. `signal` aborts the wait. */
   open<K extends PluginKind>(
     plugin: ConfiguredPlugin<K>,
-    openOptions: Pick<PartContext, "chosen" | "signal" | "external">,
+    openOptions: Pick<PartContext, "chosen" | "signal" | "external" | "opensLater">,
   ): Promise<CreatedPlugin<K>> {
     const { system, service, advertised } = this.#context;
     return instantiatePlugin(plugin, {

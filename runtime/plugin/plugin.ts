@@ -103,6 +103,8 @@ export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKi
   readonly codecs: readonly Codec[];
   /** Whether the user chose this plugin. It is `false` if muon uses the plugin as a default. */
   readonly chosen: boolean;
+  /** @internal Set for the broker of a service, which opens its broker itself. @default {false} */
+  readonly opensLater?: boolean | undefined;
   /** @internal Set for a broker whose topics are all external. @default {it is the process's own broker} */
   readonly external?: ExternalState | undefined;
 }

@@ -6,7 +6,13 @@
 
 import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import type { Broker, DeadLetters, RetryPolicy } from "../../../runtime/broker/broker.ts";
-import { checkLease, createBroker, LEASE_FLAG } from "../../../runtime/broker/create_broker.ts";
+import {
+  checkLease,
+  createBroker,
+  LEASE_FLAG,
+  openBroker,
+  type OpeningOptions,
+} from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import { createPipelinedPublishers } from "../../../runtime/broker/native.ts";
 import { EngineError } from "../../../runtime/base/system/server_errors.ts";
@@ -31,7 +37,7 @@ const DEFAULT_LEASE = 10_000;
 const ONE_DAY = { seconds: 86_400 };
 
 /** Options of {@link createGooglePubSubBroker}. */
-export interface GooglePubSubBrokerOptions {
+export interface GooglePubSubBrokerOptions extends OpeningOptions {
   /**
    * The id of the project, or `host:port/project` for a regional endpoint or an emulator.
    *
@@ -82,7 +88,7 @@ export async function createGooglePubSubBroker(
   options: GooglePubSubBrokerOptions,
 ): Promise<GooglePubSubBroker> {
   checkOptionNames(options, {
-    names: ["address", "namespace", "system", "log", "retry", "maxMessage", "lease"],
+    names: ["address", "namespace", "system", "log", "retry", "maxMessage", "lease", "opensLater"],
     of: "createGooglePubSubBroker",
     takesMore: true,
   });
@@ -92,19 +98,14 @@ export async function createGooglePubSubBroker(
   const { clock, platform } = system;
   const environment = { env: (name: string) => platform.env?.(name), files: platform.files };
   const client = await PubSubApi.open(address, { clock, platform: environment });
-  try {
-    const formatMarker = await client.find(
-      new PubSubNames(options.namespace, address.usesPlainQueueNames).formatMarker,
-    ).catch(
-      ignoreGrpcCodes(GRPC_CODES.denied),
-    );
-    checkFormat(`the events in Pub/Sub at ${client.text}`, formatMarker && 2);
-  } catch (error) {
-    await client[Symbol.asyncDispose]();
-    throw error;
-  }
   const driver = createPubSubDriver(client, address, options);
-  return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as GooglePubSubBroker;
+  driver.open = async () => {
+    const { formatMarker } = new PubSubNames(options.namespace, address.usesPlainQueueNames);
+    const foundMarker = await client.find(formatMarker).catch(ignoreGrpcCodes(GRPC_CODES.denied));
+    checkFormat(`the events in Pub/Sub at ${client.text}`, foundMarker && 2);
+  };
+  const broker = createBroker(driver, { system, log, retry, limits: { maxMessage } });
+  return await openBroker(broker as GooglePubSubBroker, options);
 }
 
 function createPubSubDriver(
@@ -225,7 +226,7 @@ export default definePlugin({
   name: "googlepubsub",
   namespaces: true,
   flags: { broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace(/5s$/, "10s") } },
-  create: ({ address, namespace, options, system, log, limits }) =>
+  create: ({ address, namespace, options, system, log, limits, opensLater }) =>
     createGooglePubSubBroker({
       address,
       namespace,
@@ -233,5 +234,6 @@ export default definePlugin({
       log,
       maxMessage: limits.maxMessage,
       lease: options.broker_lease,
+      opensLater,
     }),
 }) as Plugin<"broker", { readonly broker_lease: { readonly type: "period"; readonly help: string } }>;

@@ -17,6 +17,8 @@ import {
   checkRetention,
   createBroker,
   LEASE_FLAG,
+  openBroker,
+  type OpeningOptions,
   RETENTION_FLAG,
 } from "../../../runtime/broker/create_broker.ts";
 import type { InternalJoinOptions, QueueDriver } from "../../../runtime/broker/driver.ts";
@@ -59,7 +61,7 @@ const DEFAULT_LEASE = 10_000;
 const STARTUP_TIMEOUT = 15_000;
 
 /** Options of {@link createKafkaBroker}. */
-export interface KafkaBrokerOptions extends DataLossOptions {
+export interface KafkaBrokerOptions extends DataLossOptions, OpeningOptions {
   /**
    * Some nodes of the cluster: `host:port,host:port`, or `kafka://user:password@host:port`; `kafkas://` for TLS.
    *
@@ -140,6 +142,7 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
       "maxMessage",
       "lease",
       "acceptDataLoss",
+      "opensLater",
       "external",
     ],
     of: "createKafkaBroker",
@@ -161,18 +164,8 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
   }, log);
   const names = new KafkaNames(options.namespace, address.plainGroups, { isExternal });
   const driver = createKafkaDriver(cluster, names, options);
-  try {
-    const formatMarker = await cluster.withRetries(
-      () => cluster.find(names.formatMarker),
-      system.clock.now() + STARTUP_TIMEOUT,
-    )
-      .catch(ignoreAccessDenied);
-    checkFormat(`the events in Kafka at ${address.text}`, formatMarker && 2);
-  } catch (error) {
-    cluster.close();
-    throw error;
-  }
-  return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as KafkaBroker;
+  const broker = createBroker(driver, { system, log, retry, limits: { maxMessage } });
+  return await openBroker(broker as KafkaBroker, options);
 }
 
 function createTokenSource(
@@ -310,6 +303,12 @@ function createKafkaDriver(
     can: BROKER_ABILITIES.kafka!,
     namespace,
     address: options.address ?? DEFAULT_ADDRESS,
+    async open() {
+      const deadline = cluster.clock.now() + STARTUP_TIMEOUT;
+      const formatMarker = await cluster.withRetries(() => cluster.find(names.formatMarker), deadline)
+        .catch(ignoreAccessDenied);
+      checkFormat(`the events in Kafka at ${cluster.address.text}`, formatMarker && 2);
+    },
     letters: deadLetters,
     join: joinQueue,
     checkTopic: (topic) => names.check(topic),
@@ -367,7 +366,9 @@ export default definePlugin({
     broker_retention: RETENTION_FLAG,
     broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace(/5s$/, "10s") },
   },
-  create: ({ address, namespace, service, options, system, log, limits, tls, acceptDataLoss, external }) =>
+  create: (
+    { address, namespace, service, options, system, log, limits, tls, acceptDataLoss, external, opensLater },
+  ) =>
     createKafkaBroker({
       address,
       tls,
@@ -379,6 +380,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       acceptDataLoss,
+      opensLater,
       external,
     }),
 }) as Plugin<

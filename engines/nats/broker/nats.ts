@@ -12,7 +12,7 @@ import {
   withOccurrence,
 } from "../../../runtime/broker/rules.ts";
 import type { Broker, ExternalState } from "../../../runtime/broker/broker.ts";
-import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import { createBroker, openBroker } from "../../../runtime/broker/create_broker.ts";
 import type { MemoryDeadLetters } from "../../../runtime/broker/inbox.ts";
 import type { ListenDriver } from "../../../runtime/broker/driver.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
@@ -20,7 +20,7 @@ import { waitAtMost } from "../../../runtime/base/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
-import { connectNats, type Nats } from "../client/nats.ts";
+import { createNats, type Nats } from "../client/nats.ts";
 import {
   checkSize,
   checkSubject,
@@ -83,7 +83,6 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
   const { nats, system: { clock, platform }, log = SILENT } = options;
   const isExternal = options.external !== undefined;
   const prefix = isExternal ? "" : subjectPrefixOf(options.namespace);
-  const { connection } = nats;
   const waitForEndOfTick = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
   /** The pending flush. All events that are published in one tick of the event loop share it. */
   let pendingFlush: ReturnType<typeof flush> | undefined;
@@ -98,7 +97,7 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
     try {
       await waitForEndOfTick();
       pendingFlush = undefined;
-      await connection.flush();
+      await nats.connection.flush();
       // Wait one more tick: a refusal arrives before the response to the flush, but the package reports it slightly
       // later.
       await waitForEndOfTick();
@@ -113,13 +112,14 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
     can: BROKER_ABILITIES.nats!,
     namespace: options.namespace,
     address: nats.servers,
+    open: () => nats.open(),
     checkTopic: checkSubject,
 
     async publish(topic, message) {
       const { data, headers, size } = writeMessage(topic, message, { nats, isExternal });
-      checkSize(topic, size, connection);
+      checkSize(topic, size, nats.connection);
       try {
-        connection.publish(prefix + topic, data, headers && { headers });
+        nats.connection.publish(prefix + topic, data, headers && { headers });
         const refusalError = (await (pendingFlush ??= flush())).get(prefix + topic);
         if (refusalError !== undefined) throw refusalError;
       } catch (error) {
@@ -148,11 +148,11 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
           log.error("event dropped: it cannot be read", { topic: received.subject, error });
         }
       };
-      const subscription = connection.subscribe(prefix + topic, {
+      const subscription = nats.connection.subscribe(prefix + topic, {
         callback: onMessage,
         ...(queue === undefined ? {} : { queue }),
       });
-      await connection.flush().catch((error) => refusalError ??= error);
+      await nats.connection.flush().catch((error) => refusalError ??= error);
       const currentProblem = (): Error | undefined => {
         const cause = nats.connected ? refusalError : "the connection is lost";
         return cause === undefined ? undefined : nats.error(`subscribe to "${topic}"`, cause);
@@ -181,14 +181,10 @@ export default definePlugin({
   kind: "broker",
   name: "nats",
   namespaces: true,
-  create: async ({ address, namespace, system, log, tls, external }) =>
-    createNatsBroker({
-      nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
-      namespace,
-      system,
-      log,
-      external,
-    }),
+  create({ address, namespace, system, log, tls, external, opensLater }) {
+    const nats = createNats({ address, clock: system.clock, platform: system.platform, log, tls });
+    return openBroker(createNatsBroker({ nats, namespace, system, log, external }), { opensLater });
+  },
 }) as Plugin<"broker", Record<never, never>>;
 
 // Declaration files need these names for inferred types.

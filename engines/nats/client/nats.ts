@@ -6,13 +6,7 @@
  */
 
 import type { MsgHdrs, NatsConnection, NodeConnectionOptions } from "@nats-io/transport-node";
-import {
-  errorReason,
-  isError,
-  messageOf,
-  MuonError,
-  withReason,
-} from "../../../runtime/base/model/errors.ts";
+import { isError, messageOf, MuonError, withReason } from "../../../runtime/base/model/errors.ts";
 import { type Clock, sleep, waitAtMost } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { DialTlsOptions, Platform } from "../../../runtime/base/system/platform.ts";
@@ -141,6 +135,18 @@ export interface NatsOptions {
  * ```
  */
 export async function connectNats(options: NatsOptions): Promise<Nats> {
+  const nats = createNats(options);
+  try {
+    await nats.open();
+    return nats;
+  } catch (error) {
+    await nats[Symbol.asyncDispose]();
+    throw error;
+  }
+}
+
+/** Like {@link connectNats}, but does not connect until {@link Nats.open} is called. */
+export function createNats(options: NatsOptions): Nats {
   const { written: addressText, over: protocol } = resolveAddress(options);
   const address = parseAddress(
     addressText,
@@ -154,15 +160,17 @@ export async function connectNats(options: NatsOptions): Promise<Nats> {
   const sharedState = options.platform?.runtime === "workers"
     ? createSharedState()
     : sharedBy(options.clock, sharingKey, createSharedState);
-  sharedState.users++;
-  try {
-    const openedConnection =
-      await (sharedState.opening ??= openCountedConnection(protocol, address, options));
-    return new Nats(openedConnection, sharedState);
-  } catch (error) {
-    if (--sharedState.users === 0) sharedState.opening = undefined;
-    throw error;
-  }
+  return new Nats(sharedState, {
+    servers: address.text,
+    connect: (isWanted) => openCountedConnection(protocol, address, { ...options, isWanted }),
+  });
+}
+
+/** The servers of a {@link Nats}, and how to connect to them. */
+interface NatsTarget {
+  readonly servers: string;
+  /** Connects. Stops waiting for a server that is down once `isWanted` returns `false`. */
+  readonly connect: (isWanted: () => boolean) => Promise<OpenConnection>;
 }
 
 interface SharedConnectionState {
@@ -191,14 +199,36 @@ interface OpenConnection {
  * closes the connection.
  */
 export class Nats implements AsyncDisposable {
-  readonly #openConnection: OpenConnection;
   readonly #sharedState: SharedConnectionState;
+  readonly #target: NatsTarget;
   readonly #startingConsumers = new Set<Promise<unknown>>();
+  #openedConnection: OpenConnection | undefined;
   #isDisposed = false;
 
-  constructor(openedConnection: OpenConnection, sharedState: SharedConnectionState) {
-    this.#openConnection = openedConnection;
+  constructor(sharedState: SharedConnectionState, target: NatsTarget) {
     this.#sharedState = sharedState;
+    this.#target = target;
+    sharedState.users++;
+  }
+
+  /** Connects, unless this process has the connection already. Only `servers` and `connected` work before that. */
+  async open(): Promise<void> {
+    if (this.#isDisposed) throw this.error("connect", "the connection is closed");
+    const sharedState = this.#sharedState;
+    const opening: Promise<OpenConnection> = sharedState.opening ??= this.#target.connect(() =>
+      sharedState.opening === opening
+    );
+    try {
+      this.#openedConnection = await opening;
+    } catch (error) {
+      if (sharedState.opening === opening) sharedState.opening = undefined;
+      throw error;
+    }
+  }
+
+  get #openConnection(): OpenConnection {
+    if (this.#openedConnection === undefined) throw this.error("be used", "it is not connected yet", true);
+    return this.#openedConnection;
   }
 
   /** The underlying connection. Do not close it, because it is shared. */
@@ -208,12 +238,12 @@ export class Nats implements AsyncDisposable {
 
   /** The addresses of the servers without passwords, for error messages and logs. */
   get servers(): string {
-    return this.#openConnection.servers;
+    return this.#target.servers;
   }
 
   /** Whether the server is reachable at the moment. */
   get connected(): boolean {
-    return this.#openConnection.connected;
+    return this.#openedConnection?.connected === true;
   }
 
   /** Returns a new, unique subject. */
@@ -307,10 +337,14 @@ export class Nats implements AsyncDisposable {
       await this.#waitBriefly(() => Promise.allSettled(this.#startingConsumers));
     }
     if (--this.#sharedState.users > 0) return;
+    const { opening } = this.#sharedState;
     this.#sharedState.opening = undefined;
+    const close = ({ connection, closed }: OpenConnection) => connection.close().finally(closed);
+    // Do not wait for a connection that is still being opened, because its server may not respond.
+    if (this.#openedConnection === undefined) return void opening?.then(close).catch(() => {});
     // Send the messages that are still buffered.
     await this.#waitBriefly(() => this.connection.flush());
-    await this.connection.close().finally(this.#openConnection.closed);
+    await close(this.#openedConnection);
   }
 
   /** Waits a limited time for work that needs the server. Skips the work if the connection is lost. */
@@ -323,7 +357,7 @@ export class Nats implements AsyncDisposable {
 async function openCountedConnection(
   protocol: keyof typeof OPEN_CONNECTION_COUNTS,
   address: Address,
-  options: NatsOptions,
+  options: NatsOptions & { readonly isWanted: () => boolean },
 ): Promise<OpenConnection> {
   if (OPEN_CONNECTION_COUNTS.TCP + OPEN_CONNECTION_COUNTS.WebSocket > OPEN_CONNECTION_COUNTS[protocol]) {
     throw new StartError(
@@ -405,11 +439,12 @@ function webSocketOptionsOf(
 
 async function openConnection(
   address: Address,
-  { clock, log, tls, platform, over: protocol, closed: onClosed }:
+  { clock, log, tls, platform, over: protocol, closed: onClosed, isWanted }:
     & NatsOptions
     & Pick<OpenConnection, "closed">
     & {
       readonly over: keyof typeof OPEN_CONNECTION_COUNTS;
+      readonly isWanted: () => boolean;
     },
 ): Promise<OpenConnection> {
   const library = await loadLibrary(protocol);
@@ -470,7 +505,7 @@ async function openConnection(
       return openedConnection;
     } catch (thrown) {
       const cause = dialError ?? thrown;
-      if (isServerUnavailable(cause) && clock.now() < deadline) {
+      if (isServerUnavailable(cause) && clock.now() < deadline && isWanted()) {
         await sleep(clock, RECONNECT_DELAY);
         continue;
       }
@@ -497,11 +532,6 @@ function adviceFor(error: unknown): string {
   }
   return 'Start a server with "nats-server -js", or say where it is, as in --kv, --registry_address, --broker_address ' +
     "or --transport_address";
-}
-
-/** Whether {@link connectNats} failed only because no server responded. */
-export function isNatsDown(error: unknown): error is StartError {
-  return errorReason(error) === "server_down";
 }
 
 /**

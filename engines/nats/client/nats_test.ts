@@ -5,7 +5,8 @@ import { system } from "../../../mod.ts";
 import { SILENT } from "../../../runtime/base/log/log.ts";
 import { without } from "../../../tools/programs.ts";
 import { type Server, startServer } from "../../../tools/servers/server.ts";
-import { connectNats, isNatsDown } from "./nats.ts";
+import { isServerDown } from "../../../runtime/base/system/server_errors.ts";
+import { connectNats } from "./nats.ts";
 
 const { clock } = await system();
 
@@ -67,7 +68,7 @@ describe("a connection to NATS", { skip: without("nats") }, () => {
     const hasty = { ...clock, now: () => now += 3_600_000 };
     const isDown = () =>
       connectNats({ address: `ann:wrong@${server.address}`, clock: hasty, log: SILENT })
-        .catch((error) => isNatsDown(Object.assign(error, { message: "Other words" })));
+        .catch((error) => isServerDown(Object.assign(error, { message: "Other words" })));
     assert.equal(await isDown(), false);
     await server.stop();
     assert.equal(await isDown(), true);

@@ -9,7 +9,8 @@ import type { KV, KvEntry as NatsEntry, Kvm } from "@nats-io/kv";
 import { DataLossCheck, type DataLossOptions } from "../../shared/data_loss.ts";
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
 import { JETSTREAM_CODES, JetStreamApi } from "../client/jetstream.ts";
-import { connectNats, isNatsDown, type Nats } from "../client/nats.ts";
+import { isServerDown } from "../../../runtime/base/system/server_errors.ts";
+import { connectNats, type Nats } from "../client/nats.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
@@ -387,7 +388,9 @@ export default definePlugin({
       },
     });
     const nats = await connectNats({ address, tls, log, clock, platform }).catch((cause) => {
-      throw isNatsDown(cause) ? new MuonError("unavailable", cause.message, { id: "muon.kv", cause }) : cause;
+      throw isServerDown(cause)
+        ? new MuonError("unavailable", cause.message, { id: "muon.kv", cause })
+        : cause;
     });
     const backend = new NatsBackend(nats, {
       bucket: namespace === undefined ? "muon" : `muon_ns_${namespace}`,

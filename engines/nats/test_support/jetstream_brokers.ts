@@ -6,10 +6,10 @@
 import { system as machine } from "../../../mod.ts";
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import { createJetStreamBroker } from "../broker/jetstream/jetstream.ts";
-import { encodeJetStreamName, openJetStream } from "../broker/jetstream/streams.ts";
+import { createJetStream, encodeJetStreamName, type JetStream } from "../broker/jetstream/streams.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { SILENT } from "../../../runtime/base/log/log.ts";
-import { connectNats } from "../client/nats.ts";
+import { connectNats, type Nats } from "../client/nats.ts";
 import type { BrokerHarness, BrokerProcess } from "../../../testing/conformance/broker.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
@@ -86,4 +86,11 @@ export async function jetStreamHarness(
       await nats[Symbol.asyncDispose]();
     },
   };
+}
+
+/** Opens JetStream on a connection. */
+export async function openJetStream(nats: Nats, namespace?: string): Promise<JetStream> {
+  const jetstream = await createJetStream(nats, namespace);
+  await jetstream.open();
+  return jetstream;
 }

@@ -11,7 +11,13 @@ import {
   RefusedMessage,
   type RetryPolicy,
 } from "../../../runtime/broker/broker.ts";
-import { checkLease, createBroker, LEASE_FLAG } from "../../../runtime/broker/create_broker.ts";
+import {
+  checkLease,
+  createBroker,
+  LEASE_FLAG,
+  openBroker,
+  type OpeningOptions,
+} from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import {
   createPipelinedPublishers,
@@ -28,7 +34,7 @@ import {
   WHOLE_NUMBER_VALUE,
 } from "../../../runtime/base/system/server_address.ts";
 import { failureOf } from "../../../runtime/base/system/server_errors.ts";
-import { messageOf } from "../../../runtime/base/model/errors.ts";
+import { messageOf, withReason } from "../../../runtime/base/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { importApart } from "../../../runtime/base/system/async_context.ts";
 import { uuid } from "../../../runtime/base/system/entropy.ts";
@@ -77,7 +83,7 @@ const LOOKUPD_ADDRESS_FORMAT: AddressFormat = {
 const HTTP_ADDRESS_FORMAT: AddressFormat = { ...LOOKUPD_ADDRESS_FORMAT, engine: "nsqd", port: 4151 };
 
 /** Options of {@link createNsqBroker}. */
-export interface NsqBrokerOptions {
+export interface NsqBrokerOptions extends OpeningOptions {
   /**
    * The nsqd servers to publish to: `host:port`, or `nsq://:secret@host:port,host:port`. Options after `?`: `lookupd`,
    * `http`, `tls`, `format`, `envelope`, `max_msg_size`. With `lookupd`, the nsqd servers can be omitted.
@@ -118,7 +124,7 @@ export interface NsqBrokerOptions {
  */
 export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker> {
   checkOptionNames(options, {
-    names: ["address", "namespace", "tls", "system", "log", "retry", "lease"],
+    names: ["address", "namespace", "tls", "system", "log", "retry", "lease", "opensLater"],
     of: "createNsqBroker",
     takesMore: true,
   });
@@ -141,13 +147,19 @@ export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker
   };
   const writer = createWriter(connectOptions);
   const driver = createNsqDriver(connectOptions, { ...options, writer, lookup: lookupOptions });
-  await writer.connection(clock.now() + STARTUP_TIMEOUT).catch((cause) => {
-    const advice = failureOf(cause) === "unreachable"
-      ? "Start nsqd, or say where it is, as in --broker_address"
-      : "Check the secret, ?tls= and the certificates";
-    throw new StartError(`${messageOf(cause)}. ${advice}`, { cause });
-  });
-  return createBroker(driver, options);
+  driver.open = async () => {
+    await writer.connection(clock.now() + STARTUP_TIMEOUT).catch((cause) => {
+      const isDown = failureOf(cause) === "unreachable";
+      const advice = isDown
+        ? "Start nsqd, or say where it is, as in --broker_address"
+        : "Check the secret, ?tls= and the certificates";
+      throw withReason(
+        new StartError(`${messageOf(cause)}. ${advice}`, { cause }),
+        isDown ? "server_down" : undefined,
+      );
+    });
+  };
+  return await openBroker(createBroker(driver, options), options);
 }
 
 function parseNsqAddress(addressText: string): Address {
@@ -258,6 +270,6 @@ export default definePlugin({
   name: "nsq",
   namespaces: true,
   flags: { broker_lease: LEASE_FLAG },
-  create: ({ address, namespace, options, system, log, tls }) =>
-    createNsqBroker({ address, namespace, tls, system, log, lease: options.broker_lease }),
+  create: ({ address, namespace, options, system, log, tls, opensLater }) =>
+    createNsqBroker({ address, namespace, tls, system, log, lease: options.broker_lease, opensLater }),
 }) as Plugin<"broker", { readonly broker_lease: typeof LEASE_FLAG }>;

@@ -22,6 +22,8 @@ import {
   createBroker,
   deletedQueueRowOf,
   LEASE_FLAG,
+  openBroker,
+  type OpeningOptions,
   OrderedBatches,
   RETENTION_FLAG,
 } from "../../../runtime/broker/create_broker.ts";
@@ -58,7 +60,7 @@ FROM muon_broker_queue q,
 WHERE q.name IS NOT NULL ORDER BY q.topic, q.name`;
 
 /** Options of {@link createPostgresBroker}. */
-export interface PostgresBrokerOptions extends DataLossOptions {
+export interface PostgresBrokerOptions extends DataLossOptions, OpeningOptions {
   /**
    * The address of the database, as a URL that `psql` accepts.
    * @default {as `PGHOST` and the other variables of `psql` say}
@@ -123,6 +125,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       "retry",
       "maxMessage",
       "acceptDataLoss",
+      "opensLater",
     ],
     of: "createPostgresBroker",
     takesMore: true,
@@ -149,11 +152,10 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   });
   const deadLetters = new PostgresDeadLetters(brokerDatabase);
   const sweeper = new Sweeper(brokerDatabase, { deadLetters, retention, clock, log });
-  await deadLetters.count().catch(async (error) => {
-    await brokerDatabase[Symbol.asyncDispose]();
-    throw error;
-  });
-  if (clock.savesStatements) {
+
+  async function open(): Promise<void> {
+    await deadLetters.count();
+    if (!clock.savesStatements) return;
     // Open the connection for notifications early, while the store is being checked. Ignore a failure, because a
     // subscription reports it later.
     brokerDatabase.consumerClient.run(async (session) =>
@@ -184,8 +186,9 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     },
   });
 
-  return createBroker({
+  const broker = createBroker({
     name: "postgres",
+    open,
     can: BROKER_ABILITIES.postgres!,
     namespace,
     address: `${address.servers.map(({ text }) => text).join()}/${address.database ?? ""}`,
@@ -253,7 +256,8 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     log,
     retry,
     limits: { maxMessage: Math.min(maxMessage, MAX_MESSAGE_BYTES) },
-  }) as PostgresBroker;
+  });
+  return await openBroker(broker as PostgresBroker, options);
 }
 
 /** The plugin for `--broker postgres`. The address is a URL that `psql` accepts. */
@@ -262,7 +266,7 @@ export default definePlugin({
   name: "postgres",
   namespaces: true,
   flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
-  create: ({ address, namespace, options, acceptDataLoss, system, log, limits, tls }) =>
+  create: ({ address, namespace, options, acceptDataLoss, opensLater, system, log, limits, tls }) =>
     createPostgresBroker({
       address,
       namespace,
@@ -273,6 +277,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       acceptDataLoss,
+      opensLater,
     }),
 }) as Plugin<
   "broker",

@@ -6,7 +6,13 @@
 
 import { BROKER_ABILITIES } from "../../../runtime/broker/rules.ts";
 import type { Broker, DeadLetters, ExternalState, RetryPolicy } from "../../../runtime/broker/broker.ts";
-import { checkLease, createBroker, LEASE_FLAG } from "../../../runtime/broker/create_broker.ts";
+import {
+  checkLease,
+  createBroker,
+  LEASE_FLAG,
+  openBroker,
+  type OpeningOptions,
+} from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import {
   createPipelinedPublishers,
@@ -24,7 +30,7 @@ import { type Logger, SILENT } from "../../../runtime/base/log/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/base/system/platform.ts";
 import { StartError } from "../../../runtime/base/system/start_error.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
-import { connectRabbitMq, heartbeatTimeoutOf, parseRabbitMqAddress } from "../client/rabbitmq.ts";
+import { heartbeatTimeoutOf, loadAmqp, parseRabbitMqAddress, RabbitMq } from "../client/rabbitmq.ts";
 import { QueueBrowser } from "./browser.ts";
 import { QueueDirectory } from "./directory.ts";
 import { QueueDispatcher } from "./dispatcher.ts";
@@ -51,7 +57,7 @@ const ADDRESS_OPTIONS = {
 };
 
 /** Options of {@link createRabbitMqBroker}. */
-export interface RabbitMqBrokerOptions {
+export interface RabbitMqBrokerOptions extends OpeningOptions {
   /**
    * The servers: `host:port`, or `amqp://user:password@host:port,host:port/vhost`; `amqps://` for TLS. Options after `?`:
    * `exchange`, `queue`, `format`, `envelope`, `management`, `dead_letters`, `bind`, `heartbeat`,
@@ -100,7 +106,18 @@ export interface RabbitMqBroker extends Broker {
  */
 export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Promise<RabbitMqBroker> {
   checkOptionNames(options, {
-    names: ["address", "namespace", "tls", "system", "log", "retry", "maxMessage", "lease", "external"],
+    names: [
+      "address",
+      "namespace",
+      "tls",
+      "system",
+      "log",
+      "retry",
+      "maxMessage",
+      "lease",
+      "external",
+      "opensLater",
+    ],
     of: "createRabbitMqBroker",
     takesMore: true,
   });
@@ -121,7 +138,13 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     );
   }
   const names = new RabbitNames({ namespace, exchange, queue, isExternal: external !== undefined });
-  const publishingConnection = await connectRabbitMq({ address, clock, log, tls, heartbeatTimeout: lease });
+  const publishingConnection = new RabbitMq(await loadAmqp(), {
+    address,
+    clock,
+    log,
+    tls,
+    heartbeatTimeout: lease,
+  });
   const defaultExchangeSender = new ExchangeSender(publishingConnection, { exchange: "", clock });
   const rabbit = publishingConnection.createSecondConnection();
   const context: RabbitBrokerContext = {
@@ -145,14 +168,13 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     ...createRabbitDriver(context, { lease, format: format as MessageFormat, dispatchers }),
     namespace,
     address: `${address.text}/${address.path.replace(/^\/$/, "")}?exchange=${names.exchange}`,
+    async open() {
+      await publishingConnection.open();
+      await checkServer({ ...context, rabbit: publishingConnection }, address.text);
+    },
   };
-  try {
-    await checkServer({ ...context, rabbit: publishingConnection }, address.text);
-  } catch (error) {
-    await driver[Symbol.asyncDispose]();
-    throw error;
-  }
-  return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as RabbitMqBroker;
+  const broker = createBroker(driver, { system, log, retry, limits: { maxMessage } });
+  return await openBroker(broker as RabbitMqBroker, options);
 }
 
 /** The dispatcher of each queue, by the server's name of the queue. */
@@ -270,7 +292,7 @@ export default definePlugin({
   name: "rabbitmq",
   namespaces: true,
   flags: { broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace("Default: 5s", "Default: 10s") } },
-  create: ({ address, namespace, options, system, log, limits, tls, external }) =>
+  create: ({ address, namespace, options, system, log, limits, tls, external, opensLater }) =>
     createRabbitMqBroker({
       address,
       tls,
@@ -280,5 +302,6 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       lease: options.broker_lease,
       external,
+      opensLater,
     }),
 }) as Plugin<"broker", { readonly broker_lease: { readonly type: "period"; readonly help: string } }>;

@@ -9,7 +9,7 @@ import type { Channel, ChannelModel, ConfirmChannel } from "amqplib";
 import { type Address, parseAddress, type Server } from "../../../runtime/base/system/server_address.ts";
 import { EngineError, type EngineFailure } from "../../../runtime/base/system/server_errors.ts";
 import { coalesceWrites, type Socket } from "../../shared/node_streams.ts";
-import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
+import { messageOf, MuonError, withReason } from "../../../runtime/base/model/errors.ts";
 import { type Clock, rejectAfter, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
@@ -130,30 +130,9 @@ export function loadAmqp(): Promise<AmqpLibrary> {
  *   15 seconds.
  */
 export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitMq> {
-  const { address, clock } = options;
-  const library = await loadAmqp();
-  const rabbit = new RabbitMq(library, options);
-  for (const deadline = clock.now() + STARTUP_TIMEOUT;; await sleep(clock, RABBITMQ_RECONNECT_DELAY)) {
-    try {
-      await rabbit.connection();
-      return rabbit;
-    } catch (cause) {
-      const failureKind = classifyAmqpError(cause);
-      if (failureKind === "unreachable" && clock.now() < deadline) continue;
-      const reason = failureKind === "unreachable"
-        ? `${
-          messageOf(cause)
-        }. Start a server, or say where it is, as in --broker_address or --transport_address`
-        : failureKind === "login"
-        ? "it refuses the user or the password. Write them into the address: amqp://user:password@host"
-        : /ConnectionOpenOk/.test(messageOf(cause))
-        ? `it has no virtual host "${
-          address.path || "/"
-        }", the user has no permissions there, or max-connections is reached`
-        : `${messageOf(cause)}. Check the address and the certificates`;
-      throw new StartError(`Cannot connect to RabbitMQ at ${address.text}: ${reason}`, { cause });
-    }
-  }
+  const rabbit = new RabbitMq(await loadAmqp(), options);
+  await rabbit.open();
+  return rabbit;
 }
 
 /**
@@ -180,6 +159,39 @@ export class RabbitMq implements AsyncDisposable {
   constructor(library: AmqpLibrary, options: RabbitMqOptions) {
     this.#library = library;
     this.#options = options;
+  }
+
+  /**
+   * Opens the first connection.
+   *
+   * @throws {StartError} If the server refuses the connection, or no server responds within 15 seconds.
+   */
+  async open(): Promise<void> {
+    const { address, clock } = this.#options;
+    for (const deadline = clock.now() + STARTUP_TIMEOUT;; await sleep(clock, RABBITMQ_RECONNECT_DELAY)) {
+      try {
+        return void await this.connection();
+      } catch (cause) {
+        const failureKind = classifyAmqpError(cause);
+        const isDown = failureKind === "unreachable";
+        if (isDown && clock.now() < deadline && !this.#isClosed) continue;
+        const reason = isDown
+          ? `${
+            messageOf(cause)
+          }. Start a server, or say where it is, as in --broker_address or --transport_address`
+          : failureKind === "login"
+          ? "it refuses the user or the password. Write them into the address: amqp://user:password@host"
+          : /ConnectionOpenOk/.test(messageOf(cause))
+          ? `it has no virtual host "${
+            address.path || "/"
+          }", the user has no permissions there, or max-connections is reached`
+          : `${messageOf(cause)}. Check the address and the certificates`;
+        throw withReason(
+          new StartError(`Cannot connect to RabbitMQ at ${address.text}: ${reason}`, { cause }),
+          isDown ? "server_down" : undefined,
+        );
+      }
+    }
   }
 
   /** Returns a second connection to the same servers. It opens at its first use. */

@@ -214,6 +214,7 @@ function redisDriver(
     can: BROKER_ABILITIES.redis!,
     namespace: options.namespace,
     address,
+    open: () => keyspace.connection.run(() => Promise.resolve()),
     letters: store,
     schedule: {
       ...delayedEventSchedule,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isError, messageOf, MuonError, type Status, withReason } from "../model/errors.ts";
+import { errorReason, isError, messageOf, MuonError, type Status, withReason } from "../model/errors.ts";
 
 /** Why an operation on a server failed. */
 export type EngineFailure =
@@ -81,6 +81,12 @@ export class MissingTablesError extends EngineError {
 /** Returns why an operation failed, or `undefined` if the error is not an engine error. */
 export function failureOf(error: unknown): EngineFailure | undefined {
   return error instanceof MuonError ? (error as Partial<EngineError>).failure : undefined;
+}
+
+/** Whether an error means that a server cannot be reached at the moment, so that waiting may help. */
+export function isServerDown(error: unknown): boolean {
+  return errorReason(error) === "server_down" ||
+    error instanceof MuonError && (error.status === "unavailable" || error.status === "deadline_exceeded");
 }
 
 /**

@@ -9,6 +9,7 @@ import type { Clock } from "../../base/system/clock.ts";
 import type { DeadLetter, DeadLetters } from "../broker.ts";
 import { LETTER_KEYS } from "./event_identity.ts";
 import { checkLetterAge } from "./old_letters.ts";
+import { DriverOpening } from "./opening.ts";
 
 /** A dead letter, and its id in the store. */
 export interface StoredLetter {
@@ -63,12 +64,14 @@ export class StoredDeadLetters implements DeadLetters {
   readonly refreshSize?: () => Promise<void>;
   readonly #store: LetterStore;
   readonly #clock: Clock;
+  readonly #opening: DriverOpening;
   readonly #ids = new WeakMap<DeadLetter, string>();
 
-  constructor(store: LetterStore, clock: Clock) {
+  constructor(store: LetterStore, clock: Clock, opening: DriverOpening = new DriverOpening({})) {
+    this.#opening = opening;
     this.#clock = clock;
     this.#store = store;
-    if (store.refreshSize !== undefined) this.refreshSize = () => store.refreshSize!();
+    if (store.refreshSize !== undefined) this.refreshSize = () => opening.run(() => store.refreshSize!());
   }
 
   get size(): number {
@@ -99,7 +102,8 @@ export class StoredDeadLetters implements DeadLetters {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<DeadLetter, void> {
-    for await (const storedLetter of this.#store.list()) yield this.#rememberId(storedLetter);
+    const storedLetters = await this.#opening.run(() => Promise.resolve(this.#store.list()));
+    for await (const storedLetter of storedLetters) yield this.#rememberId(storedLetter);
   }
 
   #rememberId({ id, letter }: StoredLetter): DeadLetter {

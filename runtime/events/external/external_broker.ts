@@ -8,6 +8,8 @@
 import { isCredential } from "../credentials.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import type { Clock } from "../../base/system/clock.ts";
+import { isServerDown } from "../../base/system/server_errors.ts";
+import { StartError } from "../../base/system/start_error.ts";
 import { untilAborted } from "../../base/util/async.ts";
 import type {
   Broker,
@@ -134,7 +136,14 @@ export class ExternalBroker implements Broker {
     handle: Parameters<Broker["subscribe"]>[1],
     options?: SubscribeOptions,
   ): Promise<Subscription> {
-    return await (await this.connect()).subscribe(
+    const broker = await this.connect().catch((error) => {
+      // Report a refused login or a wrong URL as such, because a service waits only for a server that is down.
+      const isRefused = error.cause instanceof StartError && !isServerDown(error.cause.cause);
+      throw isRefused
+        ? new MuonError("failed_precondition", error.detail, { id: "muon.broker", cause: error })
+        : error;
+    });
+    return await broker.subscribe(
       topic,
       (delivery) => handle({ ...delivery, message: withoutTrustedHeaders(delivery.message) }),
       options,

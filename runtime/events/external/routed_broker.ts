@@ -114,6 +114,7 @@ const PASSED_THROUGH_MEMBERS = [
   "address",
   "can",
   "protocol",
+  "open",
   "deadLetters",
   "publish",
   "subscribe",

@@ -20,6 +20,7 @@ import {
 import { captureContext, type RunInContext } from "../../base/system/async_context.ts";
 import { neverConnected } from "../../base/http/fetch.ts";
 import { hideQueryValues } from "../../base/log/error_texts.ts";
+import { isServerDown } from "../../base/system/server_errors.ts";
 import { StartError } from "../../base/system/start_error.ts";
 import { isPromise } from "../../base/util/async.ts";
 import { instantiatePlugin, type PartContext } from "../create_plugin.ts";
@@ -366,15 +367,10 @@ function throwMissingSetting(name: string): never {
 
 /** Whether an error shows a wrong setting or a mistake in the program, so that waiting would not help. */
 function isConfigOrProgramError(error: unknown): boolean {
-  if (isUnreachable(error)) return false;
+  if (neverConnected(error) || isServerDown(error)) return false;
   return error instanceof OpenError || error instanceof TypeError || error instanceof RangeError ||
     error instanceof SyntaxError ||
     error instanceof ReferenceError || error instanceof StartError || error instanceof MuonError;
-}
-
-function isUnreachable(error: unknown): boolean {
-  return neverConnected(error) ||
-    (error instanceof MuonError && (error.status === "unavailable" || error.status === "deadline_exceeded"));
 }
 
 /** Returns the message of an error, without the prefixes that the caller adds itself, such as the resource's name. */

@@ -90,7 +90,7 @@ export function readinessOf(parts: ServiceParts): Omit<OpsOptions, "metrics"> {
     debug: parts.server.debug,
     checks: {
       ...Object.fromEntries(
-        blockingSubscriptionProblems(parts).map((
+        [...blockingSubscriptionProblems(parts), ...Object.entries(parts.readiness.obstacles)].map((
           [name, problem],
         ) => [name, () => Promise.reject(new Error(problem))]),
       ),

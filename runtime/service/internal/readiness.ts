@@ -68,6 +68,7 @@ export class Readiness {
    * in the async context of that call.
    */
   readonly #runInOwnContext: RunInContext;
+  readonly #obstacles = new Map<string, string>();
   #failureReasonsByCheck: Readonly<Record<string, string>> | undefined;
   #remainingPassCount = 0;
   #wasReady = false;
@@ -124,10 +125,23 @@ export class Readiness {
     await until(signal, Promise.race([pendingRound, whenTimedOut.promise])).finally(() => timer.cancel());
   }
 
+  /** What keeps the node from being ready besides its checks: the reason for each obstacle, by name. */
+  get obstacles(): Readonly<Record<string, string>> {
+    return Object.fromEntries(this.#obstacles);
+  }
+
+  /** Makes the node not ready for a reason, or with `undefined` removes that obstacle. Never rejects. */
+  setObstacle(name: string, reason: string | undefined): Promise<void> {
+    if (reason === undefined) this.#obstacles.delete(name);
+    else this.#obstacles.set(name, reason);
+    return this.check();
+  }
+
   /** Runs the checks now, and from then on in the background. Never rejects. */
   check(): Promise<void> {
-    if (!this.hasChecks || this.#isStopped) return Promise.resolve();
     this.#timer?.cancel();
+    const hasWork = this.hasChecks || this.#obstacles.size > 0 || this.#failureReasonsByCheck !== undefined;
+    if (!hasWork || this.#isStopped) return Promise.resolve();
     this.#isIdle = false;
     return this.#currentRound ??= this.#runInOwnContext(() => this.#runRound());
   }
@@ -163,7 +177,7 @@ export class Readiness {
     const { system: { clock }, checked } = this.#options;
     const pendingChecks = runChecks(this.#checks, clock, this.#options.timeout);
     clock.track?.(pendingChecks);
-    const failingChecks = await pendingChecks;
+    const failingChecks = { ...await pendingChecks, ...this.obstacles };
     this.#currentRound = undefined;
     if (this.#isStopped) return;
     const hasFailed = Object.keys(failingChecks).length > 0;

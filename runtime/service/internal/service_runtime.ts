@@ -17,6 +17,7 @@ import { offerPacking } from "../../transport/muon_v1/packing.ts";
 import type { CallHandler } from "../../transport/transport.ts";
 import { checkAbilities } from "./abilities.ts";
 import { Backlog } from "./backlog.ts";
+import { BrokerStart } from "./broker_start.ts";
 import type { Components } from "../../mesh/components.ts";
 import { checkGuards, guardResourcesOf, prepareInterceptors } from "../../server/guard.ts";
 import { type JobStats, runJobs } from "../../mesh/jobs.ts";
@@ -66,6 +67,7 @@ export class ServiceRuntime implements ServiceParts {
   readonly jobStats: JobStats[] = [];
   readonly #closing: AsyncDisposable[] = [];
   readonly #storedQueues: StoredQueues;
+  readonly #brokerStart: BrokerStart;
   readonly #metrics: OpsOptions["metrics"];
   readonly #stopping = new AbortController();
 
@@ -177,6 +179,7 @@ export class ServiceRuntime implements ServiceParts {
         await late.drain(deadline.signal);
       },
     });
+    this.#brokerStart = new BrokerStart(this);
     this.backlog = new Backlog({ clock, mesh: this.mesh, subscriptions: this.subscriptions });
     this.#metrics = serviceMetrics({
       clock,
@@ -215,12 +218,16 @@ export class ServiceRuntime implements ServiceParts {
   }
 
   /**
-   * Opens the resources that the services list in `uses`.
+   * Opens the broker, and the resources that the services list in `uses`.
    *
    * @throws {StartError} If one cannot be opened, or if the namespace has nodes of another environment.
    */
   async open(signal: AbortSignal): Promise<void> {
     await this.#checkEnvironment(signal);
+    await Promise.all([this.#brokerStart.open(signal), this.#openResources(signal)]);
+  }
+
+  async #openResources(signal: AbortSignal): Promise<void> {
     if (this.uses.length === 0) return;
     const names = this.uses.map(({ name }) => name).join(", ");
     const phases = new Phases({ clock: this.how.system.clock, log: this.components.log });
@@ -255,7 +262,7 @@ export class ServiceRuntime implements ServiceParts {
     await phases.do("listening", () => this.ports.listen(signal));
     if (this.readiness.hasChecks) await phases.do("checked", () => this.readiness.start(signal));
     const { broker, registry } = this.components;
-    const subscribe = () => this.subscriptions.subscribe(signal);
+    const subscribe = () => this.#brokerStart.subscribe(signal);
     // By default, Kafka makes the first member of a group wait for 3 s.
     await phases.do("subscribed", subscribe, {
       what: `the broker "${broker.name}" to take the subscriptions`,
@@ -314,6 +321,7 @@ export class ServiceRuntime implements ServiceParts {
 
   /** Prepares the stop: from now on, calls between stopping services of this process stay inside the process. */
   beginStop(): void {
+    this.#brokerStart.stop();
     this.readiness.stop();
     const { within } = this.components;
     if (within === undefined) return;
@@ -352,6 +360,7 @@ export class ServiceRuntime implements ServiceParts {
 
   /** Closes everything immediately. After a failed start, finishes events that have already arrived first. */
   async close(): Promise<unknown[]> {
+    this.#brokerStart.stop();
     this.readiness.stop();
     this.announceStop();
     const errors: unknown[] = [];
@@ -379,6 +388,14 @@ export class ServiceRuntime implements ServiceParts {
   }
 
   get #ops(): OpsOptions {
-    return { ...readinessOf(this), metrics: this.#metrics };
+    const currentChecks = (): OpsOptions["checks"] => readinessOf(this).checks;
+    return {
+      ...readinessOf(this),
+      // The port keeps these options, and the problems of the broker come and go.
+      get checks() {
+        return currentChecks();
+      },
+      metrics: this.#metrics,
+    };
   }
 }

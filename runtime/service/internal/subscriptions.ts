@@ -33,6 +33,7 @@ import type { ServiceRuntimeOptions } from "./start_options.ts";
 import type { Readiness } from "./readiness.ts";
 import { queueWork, type SharedWork } from "./shared_work.ts";
 import type { StoredQueues } from "./stored_queues.ts";
+import { isServerDown } from "../../base/system/server_errors.ts";
 import { scoped } from "../../base/system/scopes.ts";
 
 /** How often to check for subscriptions that cannot receive events, in ms. */
@@ -51,6 +52,9 @@ interface OpenSubscription {
   /** The warnings of the subscription that have already been logged. */
   loggedWarnings?: readonly string[];
 }
+
+/** Joins a queue. The signal cancels the wait. */
+type QueueJoiner = (signal: AbortSignal) => Promise<OpenSubscription>;
 
 /** Options of {@link Subscriptions}. */
 export interface SubscriptionsOptions {
@@ -76,6 +80,7 @@ export class Subscriptions {
   readonly #openSubscriptions: OpenSubscription[] = [];
   readonly #stats: SubscriptionStats[] = [];
   readonly #runningHandlers = new Set<Promise<unknown>>();
+  #missingQueues = new Set<QueueJoiner>();
   #timer: Timer | undefined;
 
   constructor(options: SubscriptionsOptions) {
@@ -145,8 +150,8 @@ export class Subscriptions {
     );
   }
 
-  /** Subscribes to all topics concurrently, because a server may take seconds for each. */
-  async subscribe(signal: AbortSignal): Promise<void> {
+  /** Creates the handlers, and checks that no other service has the queues. Joins no queue yet. */
+  async prepare(signal: AbortSignal): Promise<void> {
     const {
       how: { system, components, options, handled, onlySite },
       outgoing,
@@ -168,7 +173,7 @@ export class Subscriptions {
     // Prepare all subscriptions first, so that an invalid subscription throws before any queue is joined.
     const queueJoiners = Array.from(
       groupMethodsByQueue(handled),
-      (methods): () => Promise<OpenSubscription> => {
+      (methods): QueueJoiner => {
         const { definition } = methods[0]!;
         const sharedOptions = mergeSubscriptionOptions(methods.map(({ subscription }) => subscription));
         const { topic, queue } = sharedOptions;
@@ -218,7 +223,7 @@ export class Subscriptions {
         const sharedWork = isStored
           ? queueWork({ service: definition.name, topic, queue }, components)
           : undefined;
-        return async () => {
+        return async (signal) => {
           const pendingSubscription = sharedWork !== undefined && readiness.hasChecks
             ? storedQueues.add({ work: sharedWork, labels: stats.labels }, subscribe)
             : subscribe();
@@ -229,9 +234,21 @@ export class Subscriptions {
       },
     );
     await checkQueueOwners(handled.map(({ definition }) => definition), components, signal);
-    const results = await Promise.allSettled(queueJoiners.map((join) => join()));
-    for (const result of results) if (result.status === "fulfilled") this.#watchSubscription(result.value);
-    for (const result of results) if (result.status === "rejected") throw result.reason;
+    this.#missingQueues = new Set(queueJoiners);
+  }
+
+  /**
+   * Joins the queues that are not joined yet. They are joined concurrently, because a server may take seconds for each.
+   *
+   * @throws The error of a queue. It says that a server is down only if no queue has another error.
+   */
+  async joinMissing(signal: AbortSignal): Promise<void> {
+    const results = await Promise.allSettled(Array.from(this.#missingQueues, async (join) => {
+      this.#watchSubscription(await join(signal));
+      this.#missingQueues.delete(join);
+    }));
+    const errors = results.flatMap((result) => result.status === "rejected" ? [result.reason] : []);
+    if (errors.length > 0) throw errors.find((error) => !isServerDown(error)) ?? errors[0];
   }
 
   #watchSubscription(openSubscription: OpenSubscription): void {

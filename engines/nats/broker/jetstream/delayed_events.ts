@@ -80,14 +80,8 @@ export interface JetStreamScheduleOptions {
  * receives an event too early asks the server to redeliver it after a delay, so the server acts as the timer.
  */
 export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleStore {
-  const {
-    nats,
-    api,
-    jetstream: { client, manager, layout: { delayedEvents: delayedStream } },
-    streams,
-    clock,
-    publish,
-  } = options;
+  const { nats, api, jetstream, streams, clock, publish } = options;
+  const { delayedEvents: delayedStream } = jetstream.layout;
   const subjectOf = (topic: string, id: string): string =>
     `${encodeJetStreamName(topic)}.${encodeJetStreamName(id) || "="}`;
 
@@ -128,7 +122,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   }
 
   async function addConsumer(): Promise<void> {
-    await manager.consumers.add(delayedStream.name, {
+    await jetstream.manager.consumers.add(delayedStream.name, {
       durable_name: SHARED_CONSUMER_NAME,
       ack_policy: "explicit",
       ack_wait: POLL_INTERVAL * NANOS_PER_MS,
@@ -143,7 +137,9 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   async function findWaitingEvent(
     subject: string,
   ): Promise<ReturnType<typeof decodeWithDueTime> & { readonly seq: number } | undefined> {
-    const storedMessage = await manager.streams.getMessage(delayedStream.name, { last_by_subj: subject })
+    const storedMessage = await jetstream.manager.streams.getMessage(delayedStream.name, {
+      last_by_subj: subject,
+    })
       .catch(
         (error) => {
           if (!isMissing(error)) throw error;
@@ -161,7 +157,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   async function* findMatchingEvents({ topic, id }: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
     const filter = [topic, id].map((part) => part === undefined ? "*" : encodeJetStreamName(part) || "=")
       .join(".");
-    const { state } = await manager.streams.info(delayedStream.name, {
+    const { state } = await jetstream.manager.streams.info(delayedStream.name, {
       subjects_filter: delayedStream.prefix + filter,
     });
     const subjects = Object.keys(state.subjects ?? {});
@@ -203,7 +199,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       try {
         const storedMessage = await findWaitingEvent(delayedStream.prefix + subjectOf(topic, id));
         return storedMessage !== undefined &&
-          await manager.streams.deleteMessage(delayedStream.name, storedMessage.seq, false);
+          await jetstream.manager.streams.deleteMessage(delayedStream.name, storedMessage.seq, false);
       } catch (error) {
         if (isMissing(error)) return false;
         throw nats.error("cancel the event", error);
@@ -240,17 +236,17 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       // Check whether the stream exists by listing stream names, because every account that may publish may also list
       // them.
       if (
-        (await manager.streams.names(delayedStream.config.subjects[0]).next()).every((name) =>
+        (await jetstream.manager.streams.names(delayedStream.config.subjects[0]).next()).every((name) =>
           name !== delayedStream.name
         )
       ) {
         return POLL_INTERVAL;
       }
-      const consumer = await client.consumers.get(delayedStream.name, SHARED_CONSUMER_NAME).catch(
+      const consumer = await jetstream.client.consumers.get(delayedStream.name, SHARED_CONSUMER_NAME).catch(
         async (error) => {
           if (!isMissing(error)) throw error;
           await addConsumer();
-          return await client.consumers.get(delayedStream.name, SHARED_CONSUMER_NAME);
+          return await jetstream.client.consumers.get(delayedStream.name, SHARED_CONSUMER_NAME);
         },
       );
       const { max_batch } = (await consumer.info(true)).config;
@@ -284,7 +280,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     async list() {
       const countsByTopic = new Map<string, number>();
       try {
-        const { state } = await manager.streams.info(delayedStream.name, {
+        const { state } = await jetstream.manager.streams.info(delayedStream.name, {
           subjects_filter: delayedStream.config.subjects[0],
         });
         for (const subject of Object.keys(state.subjects ?? {})) {

@@ -21,6 +21,8 @@ import {
   checkSequencePosition,
   createBroker,
   LEASE_FLAG,
+  openBroker,
+  type OpeningOptions,
   RETENTION_FLAG,
 } from "../../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../../runtime/broker/driver.ts";
@@ -34,7 +36,7 @@ import { sleep } from "../../../../runtime/base/system/clock.ts";
 import { type Logger, SILENT } from "../../../../runtime/base/log/log.ts";
 import { checkOptionNames } from "../../../../runtime/base/util/unknown_options.ts";
 import { JETSTREAM_CODES, JetStreamApi } from "../../client/jetstream.ts";
-import { connectNats, type Nats } from "../../client/nats.ts";
+import { createNats, type Nats } from "../../client/nats.ts";
 import { checkSize, checkSubject, type OutgoingNatsMessage, writeMessage } from "../message.ts";
 import { jetStreamSchedule } from "./delayed_events.ts";
 import { JetStreamDeadLetters } from "./dead_letters.ts";
@@ -53,6 +55,7 @@ import { StreamSettingsChecker } from "./settings.ts";
 import { readStored, readStoredExternal } from "./stored_message.ts";
 import {
   checkStreamFormat,
+  createJetStream,
   encodeJetStreamName,
   hasJetStreamCode,
   isRefusal,
@@ -60,7 +63,6 @@ import {
   type JetStream,
   MAX_JETSTREAM_NAME_LENGTH,
   NANOS_PER_MS,
-  openJetStream,
   storedIdOf,
   Streams,
 } from "./streams.ts";
@@ -77,7 +79,7 @@ const STREAM_POLL_INTERVAL = 500;
 const ID_HEADER_BYTES = 27;
 
 /** Options of {@link createJetStreamBroker}. */
-export interface JetStreamBrokerOptions extends DataLossOptions {
+export interface JetStreamBrokerOptions extends DataLossOptions, OpeningOptions {
   /** The NATS connection. The broker disposes it. */
   readonly nats: Nats;
   /** A namespace that separates this broker's topics from the topics of other namespaces. @default {none} */
@@ -141,6 +143,7 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
       "lease",
       "retry",
       "acceptDataLoss",
+      "opensLater",
       "external",
     ],
     of: "createJetStreamBroker",
@@ -148,8 +151,7 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
   });
   try {
     const isExternal = options.external !== undefined;
-    const jetstream = await openJetStream(options.nats, options.namespace, { isExternal });
-    await checkStreamFormat(jetstream, options.nats);
+    const jetstream = await createJetStream(options.nats, options.namespace, { isExternal });
     const driver = createJetStreamDriver(jetstream, options);
     const { letters: deadLetters } = driver;
     const broker = createBroker(driver, options);
@@ -157,7 +159,7 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
       count: deadLetters.count.bind(deadLetters),
       add: deadLetters.add.bind(deadLetters),
     });
-    return broker as JetStreamBroker;
+    return await openBroker(broker as JetStreamBroker, options);
   } catch (error) {
     await options.nats[Symbol.asyncDispose]();
     throw error;
@@ -186,7 +188,7 @@ function createJetStreamDriver(
   const settingsChecker = new StreamSettingsChecker(jetstream, clock);
   const dataLoss = new DataLossCheck(options);
   /** A unique prefix for message ids. With an id, the server stores a message only once even if it is sent twice. */
-  const messageIdPrefix = nats.createInbox();
+  let messageIdPrefix = "";
   let publishedCount = 0;
   let isClosed = false;
 
@@ -281,6 +283,11 @@ function createJetStreamDriver(
     can: isExternal ? { ...BROKER_ABILITIES.jetstream!, schedule: false } : BROKER_ABILITIES.jetstream!,
     namespace: options.namespace,
     address: nats.servers,
+    async open() {
+      await jetstream.open();
+      await checkStreamFormat(jetstream, nats);
+      messageIdPrefix = nats.createInbox();
+    },
     checkTopic(topic) {
       checkSubject(topic);
       checkNameLength(prefix + topic);
@@ -439,9 +446,9 @@ export default definePlugin({
   name: "jetstream",
   namespaces: true,
   flags: FLAGS,
-  create: async ({ address, namespace, system, log, tls, options, acceptDataLoss, external }) =>
+  create: async ({ address, namespace, system, log, tls, options, acceptDataLoss, external, opensLater }) =>
     await createJetStreamBroker({
-      nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
+      nats: createNats({ address, clock: system.clock, platform: system.platform, log, tls }),
       namespace,
       system,
       log,
@@ -449,6 +456,7 @@ export default definePlugin({
       lease: options.broker_lease,
       replicas: options.jetstream_replicas || undefined,
       acceptDataLoss,
+      opensLater,
       external,
     }),
 }) as Plugin<"broker", typeof FLAGS>;

@@ -6,7 +6,7 @@ import { system as machine } from "../../../../mod.ts";
 import { messageOf } from "../../../../testing/conformance/broker.ts";
 import { until } from "../../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../../tests/support/broker_pins.ts";
-import { jetStreamHarness } from "../../test_support/jetstream_brokers.ts";
+import { jetStreamHarness, openJetStream } from "../../test_support/jetstream_brokers.ts";
 import { serverOrSkip } from "../../../../tests/support/server.ts";
 import { startServer } from "../../../../tools/servers/server.ts";
 import { sleep } from "../../../../runtime/base/system/clock.ts";
@@ -16,7 +16,7 @@ import { connectNats, type Nats } from "../../client/nats.ts";
 import { type Delivery, RefusedMessage } from "../../../../runtime/broker/broker.ts";
 import { uniqueIdOf } from "../../../../runtime/broker/internal/event_identity.ts";
 import { createJetStreamBroker, type JetStreamBroker } from "./jetstream.ts";
-import { decodeJetStreamName, encodeJetStreamName, type JetStream, openJetStream } from "./streams.ts";
+import { decodeJetStreamName, encodeJetStreamName, type JetStream } from "./streams.ts";
 
 const system = await machine();
 const { skip, address } = await serverOrSkip("nats");
@@ -43,7 +43,7 @@ test("topics and queues with different names have different names on the server"
 test("a server without JetStream is recognized with another version of the client's core, too", async () => {
   const cause = Object.assign(new Error(), { name: "NoResponders" });
   const connection = { request: () => Promise.reject(new Error("", { cause })), options: {} };
-  await assert.rejects(openJetStream({ connection, servers: "nats" }), /has no JetStream/);
+  await assert.rejects(openJetStream({ connection, servers: "nats", open() {} }), /has no JetStream/);
 });
 
 test("the streams that hold dead letters lose the age limit of earlier releases", { skip }, async () => {

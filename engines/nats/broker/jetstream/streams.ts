@@ -103,6 +103,12 @@ export interface JetStream {
   readonly manager: JetStreamManager;
   /** Names of the streams and subjects. */
   readonly layout: StreamLayout;
+  /**
+   * Connects, and creates `client` and `manager`.
+   *
+   * @throws {StartError} If the server has no JetStream.
+   */
+  open(): Promise<void>;
 }
 
 /** Loads the package `@nats-io/jetstream`. */
@@ -120,19 +126,40 @@ export function loadJetStream(): Promise<typeof import("@nats-io/jetstream")> {
 }
 
 /**
- * Opens JetStream on a connection.
+ * Returns the JetStream clients of a connection. They are not open yet.
  *
- * @throws {StartError} If the package is not installed, or the server has no JetStream.
+ * @throws {StartError} If the package is not installed.
  */
-export async function openJetStream(
+export async function createJetStream(
   nats: Nats,
   namespace?: string,
   { isExternal = false }: { readonly isExternal?: boolean } = {},
 ): Promise<JetStream> {
   const library = await loadJetStream();
+  let client: JetStreamClient;
+  let manager: JetStreamManager;
+  return {
+    layout: layoutOf(namespace, isExternal),
+    get client() {
+      return client;
+    },
+    get manager() {
+      return manager;
+    },
+    async open() {
+      await nats.open();
+      manager = await openManager(nats, library);
+      client = library.jetstream(nats.connection);
+    },
+  };
+}
+
+async function openManager(
+  nats: Nats,
+  library: typeof import("@nats-io/jetstream"),
+): Promise<JetStreamManager> {
   try {
-    const manager = await retryIfNoResponse(() => library.jetstreamManager(nats.connection));
-    return { layout: layoutOf(namespace, isExternal), client: library.jetstream(nats.connection), manager };
+    return await retryIfNoResponse(() => library.jetstreamManager(nats.connection));
   } catch (cause) {
     if (!hasNoResponders(cause) && !/not enabled/i.test(messageOf(cause))) {
       throw nats.error("open JetStream", cause);
@@ -241,18 +268,16 @@ export interface InternalStreamMessage {
 export class Streams {
   /** Names of the streams and subjects. */
   readonly layout: StreamLayout;
-  readonly #manager: JetStreamManager;
-  readonly #client: JetStreamClient;
+  readonly #jetstream: JetStream;
   readonly #api: JetStreamApi;
   readonly #storageOptions: StreamStorageOptions;
   readonly #retentionCheckedStreams = new Set<string>();
   readonly #streamNameCache = new Map<string, Promise<string>>();
 
-  constructor({ manager, client, layout }: JetStream, api: JetStreamApi, storage: StreamStorageOptions) {
-    this.layout = layout;
+  constructor(jetstream: JetStream, api: JetStreamApi, storage: StreamStorageOptions) {
+    this.layout = jetstream.layout;
     this.#api = api;
-    this.#client = client;
-    this.#manager = manager;
+    this.#jetstream = jetstream;
     this.#storageOptions = storage;
   }
 
@@ -283,7 +308,7 @@ export class Streams {
   /** Like {@link Streams.of}, but returns `undefined` instead of creating a missing stream. */
   async find(topic: string): Promise<string | undefined> {
     const subject = this.layout.prefix + topic;
-    const [name, ...otherNames] = await this.#manager.streams.names(subject).next();
+    const [name, ...otherNames] = await this.#jetstream.manager.streams.names(subject).next();
     if (
       isPattern(topic) &&
       (name === undefined || otherNames.length > 0 || !await this.#coversPattern(name, subject))
@@ -303,7 +328,7 @@ export class Streams {
   }
 
   async #coversPattern(stream: string, pattern: string): Promise<boolean> {
-    const { subjects = [] } = (await this.#manager.streams.info(stream)).config;
+    const { subjects = [] } = (await this.#jetstream.manager.streams.info(stream)).config;
     return subjects.some((subject) => patternCovers(subject, pattern));
   }
 
@@ -312,7 +337,7 @@ export class Streams {
     return this.#cachedStreamName(name, async () => {
       // Look for the stream before creating it. An operator may have created it for an account that may not create
       // streams, or that has reached its limit of streams.
-      const existingNames = await this.#manager.streams.names(config.subjects[0]).next();
+      const existingNames = await this.#jetstream.manager.streams.names(config.subjects[0]).next();
       return existingNames.includes(name) ? name : await this.#createStream({ ...config, name });
     });
   }
@@ -328,7 +353,7 @@ export class Streams {
       await this.ensureInternalStream(this.layout.deadLetters).catch(() => {});
       await this.ensureInternalStream(stream);
       try {
-        const { seq } = await this.#client.publish(stream.prefix + subject, data, {
+        const { seq } = await this.#jetstream.client.publish(stream.prefix + subject, data, {
           ...(id === undefined ? {} : { msgID: id }),
           ...(after === undefined ? {} : { expect: { lastSubjectSequence: after } }),
         });
@@ -352,7 +377,7 @@ export class Streams {
   async #warnIfRetentionDiffers(stream: string, wantedMaxAge: number): Promise<void> {
     if (this.#retentionCheckedStreams.has(stream)) return;
     this.#retentionCheckedStreams.add(stream);
-    const streamInfo = await this.#manager.streams.info(stream).catch((): undefined => undefined);
+    const streamInfo = await this.#jetstream.manager.streams.info(stream).catch((): undefined => undefined);
     if (streamInfo === undefined || streamInfo.config.max_age === wantedMaxAge) return;
     this.#storageOptions.log.warn(
       `--broker_retention applies to new topics only: change this one with "nats stream edit ${stream} --max-age"`,
