@@ -120,7 +120,7 @@ export async function run(...args: readonly unknown[]): Promise<void> {
   const service = new ServiceCore(assembler, hasOptions ? args.at(-1) as ServiceOptions : {});
   const services = (hasOptions ? args.slice(0, -1) : args)
     .flatMap((target) => target?.constructor === Array ? target : [target]);
-  for (const target of services) service.handle(target as object);
+  ServiceCore.handleAll(service, services as readonly object[]);
   await service.run();
 }
 

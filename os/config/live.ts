@@ -8,6 +8,7 @@ import { messageOf, MuonError, textOf } from "../../runtime/base/model/errors.ts
 import type { ResourceContext, ResourceFact } from "../../runtime/base/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { deadlineIn } from "../../runtime/base/system/phases.ts";
+import { StartProblems } from "../../runtime/base/system/start_problems.ts";
 import { isSecret, redact, REDACTED } from "../../runtime/base/log/redact.ts";
 import { untilAborted } from "../../runtime/base/util/async.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
@@ -94,8 +95,23 @@ export class LiveConfig implements Disposable {
 
   /** Resolves if the settings can be read, and fit the schema. */
   async ready(): Promise<void> {
-    const store = this.#context.use(stores).of(CONFIG_BUCKET);
-    await (store.defersChecks ? store.ready(CONFIG_BUCKET) : this.get());
+    const allStores = this.#context.use(stores);
+    const store = allStores.of(CONFIG_BUCKET);
+    if (!allStores.mustNameStoreFor(CONFIG_BUCKET)) {
+      return void await (store.defersChecks ? store.ready(CONFIG_BUCKET) : this.get());
+    }
+    // The start fails for the store. Check the other sources all the same, so that the next start need not fail for them.
+    const problems = new StartProblems();
+    await problems.passes(store.ready(CONFIG_BUCKET));
+    const layers = Promise.all(
+      this.#sources.filter(({ stored }) => stored === undefined).map((source) => source.read()),
+    );
+    await layers.then((read) => this.#resolveLayers(read)).catch((cause) => {
+      if (!isUnavailable(cause)) {
+        problems.add(new Error(`${messageOf(cause)} (its store was not read)`, { cause }));
+      }
+    });
+    problems.throwAny();
   }
 
   get(): Promise<unknown> {

@@ -7,12 +7,19 @@
 import { messageOf } from "../../runtime/base/model/errors.ts";
 import { type CallPolicy, callPolicyOf } from "../../runtime/base/model/policy.ts";
 import type { PolicyProvider } from "../../runtime/base/model/policy_provider.ts";
-import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
+import type {
+  BuiltInResource,
+  ChecksStart,
+  Resource,
+  ResourceContext,
+} from "../../runtime/base/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/base/schema/schema.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { withoutNull } from "../../runtime/base/util/without_null.ts";
 import { isOsService } from "../auth/auth.ts";
+import { namedStoreCheck } from "../kv/stores.ts";
 import { type Config, config } from "./config.ts";
+import { CONFIG_BUCKET } from "./store.ts";
 
 /** Policies by `*`, `service` or `service/Handler.Method`. */
 export type CallPolicies = Readonly<Record<string, Partial<CallPolicy>>>;
@@ -107,9 +114,10 @@ class Policies implements Disposable {
  */
 export function livePolicy(defaults: Partial<CallPolicy> = {}): PolicyProvider & Resource<unknown> {
   const fallbackPolicy = callPolicyOf(defaults);
-  const provider: PolicyProvider & Resource<Policies> & BuiltInResource = {
+  const provider: PolicyProvider & Resource<Policies> & BuiltInResource & ChecksStart = {
     name: "call policies",
     isBuiltIn: true,
+    startChecks: [namedStoreCheck("call policies", CONFIG_BUCKET)],
     open: (context) => new Policies(context, fallbackPolicy),
     ready: (policies) => policies.ready(),
     // Calls to muon's own services always use the defaults. The settings may arrive through muon.kv, and a wrong

@@ -39,7 +39,8 @@ import type { EventName } from "../outbox/outbox_entries.ts";
 import type { PreparedEvent } from "../outbox/prepare_event.ts";
 import { StoreOutbox } from "../outbox/store_outbox.ts";
 import { KeyMutexes } from "./key_mutexes.ts";
-import { parseStoreUrls } from "./urls.ts";
+import { isMissingFile, parseStoreUrls } from "./urls.ts";
+import { splitUrl } from "../../runtime/plugin/plugin.ts";
 
 /** How long an operation waits for a silent store, in ms, unless its call has an earlier deadline. */
 const OPERATION_TIMEOUT = 5_000;
@@ -145,6 +146,16 @@ class TimedOperation extends WheelTimer implements KvOptions {
   }
 }
 
+/** Options of {@link Store}. */
+interface StoreOptions {
+  /** @default {KV_STORE_KIND} */
+  readonly kind?: StoreKind;
+  /** The error with which each use fails. @default {the process may open the store} */
+  readonly refusal?: MuonError;
+  /** Whether its user only reads, so that a check of the start may open its file. @default {false} */
+  readonly isOnlyRead?: boolean;
+}
+
 /** A store that is opened when it is first used. If opening fails, the next use tries again. */
 export class Store {
   /** The store's URL, without the password. */
@@ -172,20 +183,12 @@ export class Store {
   #originCheck: StoreOriginCheck | undefined;
   #isolateCopies: IsolateCopies | undefined;
   readonly #outbox: StoreOutbox;
-  readonly #refusal: MuonError | undefined;
+  readonly #options: StoreOptions;
   #timersRegistration: Disposable | undefined;
 
-  /** @param options `refusal`: the error with which each use fails, if the process may not open the store. */
-  constructor(
-    context: ResourceContext,
-    url: string,
-    { kind = KV_STORE_KIND, refusal }: {
-      readonly kind?: StoreKind;
-      readonly refusal?: MuonError | undefined;
-    } = {},
-  ) {
-    this.#kind = kind;
-    this.#refusal = refusal;
+  constructor(context: ResourceContext, url: string, options: StoreOptions = {}) {
+    this.#kind = options.kind ?? KV_STORE_KIND;
+    this.#options = options;
     this.#context = context;
     this.#urlWithPassword = url;
     this.url = redactCredentials(url);
@@ -200,6 +203,7 @@ export class Store {
     };
     this.#runInOwnContext = captureContext(context.system.platform);
     this.#outbox = new StoreOutbox(context, this);
+    if (processOf(context).isOffline) this.leaveEvents();
   }
 
   /** Opens the store if necessary, and returns its driver. */
@@ -313,15 +317,16 @@ export class Store {
   }
 
   async #openKv(): Promise<Kv> {
-    if (this.#refusal !== undefined) throw this.#refusal;
+    if (this.#options.refusal !== undefined) throw this.#options.refusal;
     const { kind, ...choice } = this.#kind;
-    const { unsharedFiles } = processOf(this.#context);
+    const { unsharedFiles, isOffline } = processOf(this.#context);
     using _loads = this.#timeoutState.loads = new PackageLoads(this.#context.system.clock);
     if (/^sqlite:?$/.test(this.#urlWithPassword)) {
       unsharedFiles?.check("store");
       this.#context.use(localStore);
     }
-    const openedKv = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#urlWithPassword }).catch(
+    const url = isOffline ? await this.#offlineUrl() : this.#urlWithPassword;
+    const openedKv = await this.#context.plugin<Kv>(kind, { ...choice, url }).catch(
       (error) => {
         // Rethrow the underlying `unavailable` error: a server that is down is not a wrong setting, so it must not abort
         // the start.
@@ -352,6 +357,15 @@ export class Store {
     const kv = withAbilityChecks(formatCheckedKv);
     this.#outbox.opened(kv);
     return this.#kv = kv;
+  }
+
+  /** Returns the URL for a check of the start. A check creates and changes no file, so it gets an empty store instead. */
+  async #offlineUrl(): Promise<string> {
+    const url = this.#urlWithPassword;
+    const needsStandIn = this.#options.isOnlyRead
+      ? await isMissingFile(url, this.#context)
+      : splitUrl(url).name === "sqlite";
+    return needsStandIn ? "memory:" : url;
   }
 
   /**
@@ -515,6 +529,16 @@ export class Stores implements AsyncDisposable {
     });
   }
 
+  /** Like {@link Stores.of}, for a user that only reads. In a check of the start, that user sees the entries of a file. */
+  toRead(bucket: string): Store {
+    if (!processOf(this.#context).isOffline || this.mustNameStoreFor(bucket)) return this.of(bucket);
+    const url = this.urlOf(bucket);
+    return this.#stores.getOrInsertComputed(
+      `read ${url}`,
+      () => new Store(this.#context, url, { isOnlyRead: true }),
+    );
+  }
+
   /** Creates a store that is not shared. The caller must close it. */
   create(url: string, kind: StoreKind): Store {
     return this.#runInOwnContext(() => new Store(this.#context, url, { kind }));
@@ -532,3 +556,17 @@ export const stores: Resource<Stores> & BuiltInResource = {
   open: (context) => new Stores(context),
   ready: (allStores) => allStores.of("").ready(),
 };
+
+/** Returns a resource that opens no store, but fails if the process must name the store of a bucket. */
+export function namedStoreCheck(name: string, bucket: string): Resource<void> & BuiltInResource {
+  return {
+    name,
+    isBuiltIn: true,
+    open(context): void {
+      const { exposure } = processOf(context);
+      if (exposure !== undefined && context.use(stores).mustNameStoreFor(bucket)) {
+        throw unnamedStoreError(exposure);
+      }
+    },
+  };
+}

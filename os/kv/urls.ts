@@ -6,6 +6,8 @@
 
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import { redactCredentials } from "../../runtime/base/log/redact.ts";
+import { fileInNamespace } from "../../runtime/base/system/namespace.ts";
+import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 
 /**
@@ -49,6 +51,17 @@ export function parseStoreUrls(
  */
 export function normalizeStoreUrl(url: string): string {
   return url.replace(/^postgresql:/, "postgres:").replace(/^rediss:/, "redis:rediss:");
+}
+
+/** Whether the URL of a store names an SQLite file that does not exist yet. */
+export async function isMissingFile(
+  url: string,
+  { namespace, system: { platform } }: Pick<ResourceContext, "namespace" | "system">,
+): Promise<boolean> {
+  const { name, address } = splitUrl(url);
+  if (name !== "sqlite") return false;
+  const path = fileInNamespace(namespace, address ?? `${platform.stateDirectory}/muon/kv.db`, platform);
+  return await platform.files?.stat(path) === undefined;
 }
 
 /**

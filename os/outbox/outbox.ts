@@ -12,7 +12,7 @@ import { checkEventId, NO_BROKER } from "../../runtime/base/model/event.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
-import { processOf } from "../../runtime/mesh/process.ts";
+import { offlineError, processOf } from "../../runtime/mesh/process.ts";
 import type { Topic } from "../../runtime/base/model/context.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import { valueText } from "../../runtime/base/model/errors.ts";
@@ -252,6 +252,7 @@ function openDatabaseOutbox(
   if (processOf(context).broker?.name === NO_BROKER) {
     throw noBrokerError(`The outbox of ${resource.name}`);
   }
+  if (processOf(context).isOffline) throw offlineError();
   const codecs = createCodecs([], LIMITS);
   const relays = new Relays({ codecs, context });
   const servicesWithOwnLane = lane === "common" ? [] : serviceNamesOf(context);

@@ -5,15 +5,14 @@
  * @module
  */
 
-import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import type { Interceptor } from "../../runtime/base/model/interceptor.ts";
 import type { Resource, ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Weight } from "../../runtime/base/model/selection.ts";
 import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
-import { fileInNamespace } from "../../runtime/base/system/namespace.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
+import { isMissingFile } from "../kv/urls.ts";
 import { cannotKeepRoutes, type MirrorStarter, routedBy, Routing } from "./routed.ts";
 import { ROUTES_BUCKET, RouteTable } from "./table.ts";
 
@@ -23,13 +22,8 @@ const ROUTE_READ_TIMEOUT = 2_000;
 const FILE_POLL_INTERVAL = 1_000;
 
 /** Whether a bucket's store is an SQLite file that does not exist yet. */
-async function isStoreFileMissing(
-  { use, namespace, system: { platform } }: ResourceContext,
-  bucket: string,
-): Promise<boolean> {
-  const { name, address = `${platform.stateDirectory}/muon/kv.db` } = splitUrl(use(stores).urlOf(bucket));
-  return name === "sqlite" &&
-    await platform.files?.stat(fileInNamespace(namespace, address, platform)) === undefined;
+function isStoreFileMissing(context: ResourceContext, bucket: string): Promise<boolean> {
+  return isMissingFile(context.use(stores).urlOf(bucket), context);
 }
 
 /**

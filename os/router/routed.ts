@@ -7,6 +7,7 @@
 import type { Interceptor, Invocation } from "../../runtime/base/model/interceptor.ts";
 import type {
   BuiltInResource,
+  ChecksStart,
   Resource,
   ResourceContext,
   ResourceFact,
@@ -14,7 +15,7 @@ import type {
 import type { Weight } from "../../runtime/base/model/selection.ts";
 import { deadlineIn, until } from "../../runtime/base/system/phases.ts";
 import { Mirror } from "../kv/mirror.ts";
-import { stores } from "../kv/stores.ts";
+import { namedStoreCheck, stores } from "../kv/stores.ts";
 import { LOAD_TTL, LOADS_BUCKET, ROUTES_BUCKET, RouteTable, WEIGHT_NAME_PREFIX, weightsOf } from "./table.ts";
 
 /** How long the first calls of a process wait for the routes, in ms. */
@@ -127,7 +128,10 @@ const routing: Resource<Routing> & BuiltInResource = {
  * const mesh = await connect({ callInterceptors: [routed] });
  * ```
  */
-export const routed: Interceptor = (next) => routedBy(routing)(next);
+export const routed: Interceptor = /* @__PURE__ */ Object.assign(
+  ((next) => routedBy(routing)(next)) satisfies Interceptor,
+  { startChecks: [/* @__PURE__ */ namedStoreCheck("routes", ROUTES_BUCKET)] } satisfies ChecksStart,
+);
 
 /** Returns an interceptor that applies the routes of a resource. */
 export function routedBy(routing: Resource<Pick<Routing, "loading" | "apply">>): Interceptor {

@@ -59,6 +59,8 @@ export interface Components {
   readonly unsharedFiles?: UnsharedFiles | undefined;
   /** Why the process must name its store and its broker. @default {it may use the default files} */
   readonly exposure?: Exposure;
+  /** Whether the mesh only serves to check a start, and must neither reach a server nor write. @default {false} */
+  readonly isOffline?: boolean | undefined;
   /** Finds the subscribers on other brokers, for an event that nobody has taken. @default {none are known} */
   readonly findElsewhere?: FindElsewhere | undefined;
   /** Encode and decode values. */

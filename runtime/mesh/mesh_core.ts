@@ -166,6 +166,7 @@ export class MeshCore implements Mesh, Outgoing {
         os: components.os,
         unsharedFiles: components.unsharedFiles,
         exposure: components.exposure,
+        isOffline: components.isOffline,
         outgoing: this,
         services,
         tls: options.tls,

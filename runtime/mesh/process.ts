@@ -5,6 +5,7 @@
  */
 
 import type { ServiceDefinition } from "../base/model/definition.ts";
+import { MuonError } from "../base/model/errors.ts";
 import type { Interceptor } from "../base/model/interceptor.ts";
 import type { AnyResource, Resource, ResourceContext } from "../base/model/resource.ts";
 import type { RouteProcess } from "../service/web.ts";
@@ -14,7 +15,10 @@ import type { Components } from "./components.ts";
 
 /** The components and functions of a mesh that only muon's built-in resources use. */
 export type Process =
-  & Pick<Components, "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles" | "exposure">
+  & Pick<
+    Components,
+    "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles" | "exposure" | "isOffline"
+  >
   & {
     readonly tls: DialTlsOptions | undefined;
     /** Makes the calls of handlers. */
@@ -40,6 +44,11 @@ export type Process =
  */
 export function processOf(context: Partial<ResourceContext>): Partial<Process> {
   return context.process ?? {};
+}
+
+/** Returns the error with which a part says that it needs a server, in a process that `isOffline`. */
+export function offlineError(): MuonError {
+  return new MuonError("unavailable", "A check reaches no server", { id: "muon.service" });
 }
 
 /**

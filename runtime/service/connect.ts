@@ -7,6 +7,8 @@
 
 import { providePackages } from "../base/system/packages.ts";
 import { atTopLevel } from "../base/system/async_context.ts";
+import { startChecksOf } from "../base/model/resource.ts";
+import { StartProblems } from "../base/system/start_problems.ts";
 import { withoutNull } from "../base/util/without_null.ts";
 import { checkOptions } from "../config/values.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
@@ -68,10 +70,12 @@ export async function openMesh(
 ): Promise<MeshCore> {
   const { system, openedRegistry, options, settings: { notes, origins, resources } } = setup;
   const readTls = tlsReader(setup.settings.readTls, options);
-  const warnings = checkTls(system, { tls: options.tls, origins });
-  setup.settings.variables.checkSpelling();
-  setup.settings.inCode.check();
-  await checkProjectNamespace(system.platform, setup);
+  const problems = new StartProblems();
+  const warnings = problems.check(() => checkTls(system, { tls: options.tls, origins })) ?? [];
+  problems.check(() => setup.settings.variables.checkSpelling());
+  problems.check(() => setup.settings.inCode.check());
+  await problems.passes(checkProjectNamespace(system.platform, setup));
+  problems.throwAny();
   const components = await assembler.assemble(options, {
     system,
     origins,
@@ -88,6 +92,7 @@ export async function openMesh(
     options,
   );
   try {
+    if (components.exposure !== undefined) { for (const check of startChecksOf(options)) mesh.use(check); }
     await waitForServices(options, { mesh, clock: system.clock, log: components.log });
     return mesh;
   } catch (error) {

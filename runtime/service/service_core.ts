@@ -23,12 +23,15 @@ import { MuonError } from "../base/model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../base/model/merge_definitions.ts";
 import { importApart } from "../base/system/async_context.ts";
 import { type Logger, loggerFor } from "../base/log/log.ts";
+import { redactCredentials } from "../base/log/redact.ts";
 import type { ModuleLoading, System } from "../base/system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Resource } from "../base/model/resource.ts";
 import type { StandardSchemaV1 } from "../base/schema/schema.ts";
 import { providePackages } from "../base/system/packages.ts";
 import { StartError } from "../base/system/start_error.ts";
+import { StartProblems } from "../base/system/start_problems.ts";
+import { CHECK_REQUEST } from "../base/system/under_dev.ts";
 import { withoutNull } from "../base/util/without_null.ts";
 import { checkOptions, UsageError } from "../config/values.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
@@ -71,6 +74,7 @@ export class ServiceCore implements Service {
   readonly #handled: Handled[] = [];
   readonly #subscribed: Subscribed[] = [];
   readonly #routes: Routes[] = [];
+  readonly #refusals: unknown[] = [];
   readonly #life: Lifecycle;
   #hasFetchHandler = false;
   #onlySite: OnlySite | undefined;
@@ -93,6 +97,7 @@ export class ServiceCore implements Service {
         handled: this.#handled,
         subscribed: this.#subscribed,
         routes: this.#routes,
+        refusals: this.#refusals,
         hasFetchHandler: () => this.#hasFetchHandler,
         onlySite: () => this.#onlySite,
       },
@@ -117,6 +122,17 @@ export class ServiceCore implements Service {
         );
     const idle = async (): Promise<void> => await life.parts?.mesh.waited(new AbortController().signal);
     return Object.assign(fetch, { idle });
+  }
+
+  /** Adds classes or instances, as `handle` does. What is wrong with them fails the start, with its other problems. */
+  static handleAll(service: ServiceCore, targets: readonly object[]): void {
+    for (const target of targets) {
+      try {
+        service.handle(target);
+      } catch (error) {
+        service.#refusals.push(error);
+      }
+    }
   }
 
   /** Makes the site the only listener of a service that has not started, on the runtime's own server. */
@@ -268,6 +284,16 @@ export class ServiceCore implements Service {
     const { platform } = system;
     const { flags: own = {} } = this.#options;
     const catalog = this.#life.catalog(platform);
+    const checkRequest = asksForDescription(platform.args) ? platform.env(CHECK_REQUEST) : undefined;
+    const problems = checkRequest ? await this.#life.checkForCommand(JSON.parse(checkRequest), system) : [];
+    if (problems.length > 0) {
+      platform.write(`${JSON.stringify({ problems: problems.map((text) => redactCredentials(text)) })}\n`);
+      return platform.exit(1);
+    }
+    // These use the classes without a start, or before it.
+    const usesClassesEarly = this.#options.action !== undefined ||
+      [asksForHelp, asksForDescription, asksForProto].some((asks) => asks(platform.args));
+    if (usesClassesEarly) new StartProblems(this.#refusals).throwAny();
     if (asksForHelp(platform.args)) {
       await catalog.load((kind) => findFlag(platform.args, kind)?.value);
       const { helpText } = await import("../config/help.ts");
@@ -305,7 +331,11 @@ export class ServiceCore implements Service {
       const isOurs = !Object.hasOwn(own, "log_file") && !catalog.flags.has("log_file") &&
         !String(overrideFlags).includes("log_file") && environment !== false;
       const file = (isOurs ? flagAsked(platform, "log_file") : undefined) ?? logFile;
-      return giveUp(error, { system, format: formatAsked(platform) ?? logFormat, file });
+      return giveUp(await this.#life.withProblemsOfCode(error, system), {
+        system,
+        format: formatAsked(platform) ?? logFormat,
+        file,
+      });
     }
     const format = settings.options.logFormat ?? logFormat;
     const file = settings.options.logFile ?? this.#options.logFile;
@@ -324,7 +354,9 @@ export class ServiceCore implements Service {
       stop: () => void this.stop().catch(() => {}), // `run` throws the error below.
       calls: () => this.#life.parts?.server.inflight ?? 0,
     });
+    // A run that cannot start must not replace one that works.
     if ((platform as ModuleLoading).reloadsInPlace) {
+      new StartProblems(this.#refusals).throwAny();
       const { log, logLevel: level } = withSettings(this.#options, settings);
       await this.#replaceEarlierRuns(system, { signals, log: loggerFor(system, { log, level, format }) });
       if (this.#life.state === "stopped") return;

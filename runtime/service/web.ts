@@ -80,6 +80,8 @@ export interface SiteEntryPointOptions extends LocalDoorOptions {
   readonly server?: "native";
   /** Whether all requests come through `fetchHandler`, whose caller supplies the client's address. @default {false} */
   readonly hasOnlyFetchHandler?: boolean;
+  /** Whether the site may have services besides the given ones, which `expose` may name. @default {false} */
+  readonly mayLackServices?: boolean | undefined;
   /** Counts the responses. @default {they are not counted} */
   readonly stats?: SiteStats | undefined;
   /** Returns whether the process is ready, for `/readyz` at its port. @default {`/readyz` is not served} */

@@ -128,7 +128,7 @@ function openEntryPoint(
     trustedProxies,
   });
   const unmatchedPatterns = patternsIn(expose).filter((pattern) =>
-    !patternMatchesAnyRecord(pattern, backend.catalog.records)
+    !options.mayLackServices && !patternMatchesAnyRecord(pattern, backend.catalog.records)
   );
   const problems = new Set([
     ...site.checkRoutes().map(({ message }) => message),

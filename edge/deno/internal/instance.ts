@@ -63,7 +63,7 @@ export async function runInstance(
     afterStart: [options.afterStart ?? [], () => onStart(dueWork)].flat(),
   });
   ServiceCore.serveOnlySite(service, { routesByHost: isHosted });
-  for (const target of targets) service.handle(target);
+  ServiceCore.handleAll(service, targets);
   await service.run();
   platform.exit();
 }

@@ -7,6 +7,7 @@
 import { type ConfigFile, configFiles, parseConfig } from "../../../runtime/config/config_formats.ts";
 import { FLAGS } from "../../../runtime/config/settings.ts";
 import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
+import { offlineError, processOf } from "../../../runtime/mesh/process.ts";
 import { sleep } from "../../../runtime/base/system/clock.ts";
 import { hasAt, utf8 } from "../../../runtime/base/util/bytes.ts";
 import { fetcher, secureUrl, urlWithoutQuery } from "../../shared/fetch.ts";
@@ -130,6 +131,7 @@ function createDownloader(url: URL, context: ResourceContext): () => Promise<Uin
   const cacheSlot = isolateCacheSlot<Uint8Array>(context, `config ${url}`, POLL_INTERVALS.url);
   return () =>
     cachedOrRead(cacheSlot, async () => {
+      if (processOf(context).isOffline) throw offlineError();
       const { status, body } = await fetch(url);
       if (status !== 200) throw new Error(`Cannot read ${urlWithoutQuery(url)}: HTTP ${status}`);
       return utf8(body);
@@ -147,7 +149,7 @@ function storeSources(
 ): Source[] {
   const changeCallbacks: (() => unknown)[] = [];
   const mirror = new Mirror(context, {
-    store: context.use(stores).of(CONFIG_BUCKET),
+    store: context.use(stores).toRead(CONFIG_BUCKET),
     prefix: `${CONFIG_BUCKET}/${name}`,
     parse: parseStoredConfig,
     changed: () => changeCallbacks.forEach((check) => check()),

@@ -80,3 +80,21 @@ export function usesProblem(holder: object): string | undefined {
   const invalidIndex = problems.findIndex((problem) => problem !== undefined);
   return invalidIndex < 0 ? undefined : `uses[${invalidIndex}]: ${problems[invalidIndex]}`;
 }
+
+/** A call policy or a call interceptor of muon that opens its resources only at the first call. */
+export interface ChecksStart {
+  /** Resources that fail to open if that first call would be refused. A start opens them. */
+  readonly startChecks: readonly AnyResource[];
+}
+
+/** Returns the resources with which the policy and the call interceptors of a process check its start. */
+export function startChecksOf(
+  { policy, callInterceptors = [] }: {
+    readonly policy?: unknown;
+    readonly callInterceptors?: readonly unknown[];
+  },
+): readonly AnyResource[] {
+  return [policy, ...callInterceptors].flatMap((part) =>
+    (part as Partial<ChecksStart> | undefined)?.startChecks ?? []
+  );
+}

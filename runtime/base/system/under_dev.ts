@@ -1,5 +1,5 @@
 /**
- * The environment variables that tell a process that `muon dev` has started it.
+ * The environment variables that tell a process that `muon dev` or `muon check` has started it.
  *
  * @module
  */
@@ -15,3 +15,9 @@ export const UNDER_DEV = "MUON_UNDER_DEV";
  * lines, which `muon dev` reads.
  */
 export const API_HANDOVER_VARIABLE = "MUON_API_HANDOVER";
+
+/**
+ * The environment variable with which `muon check` asks a program for the problems of its start, beside `--describe`.
+ * Its value is a `CheckRequest` as JSON. A program that has problems prints `{ "problems": [TEXT] }`.
+ */
+export const CHECK_REQUEST = "MUON_CHECK_REQUEST";

@@ -9,6 +9,7 @@
  */
 
 import type { Platform } from "../../base/system/platform.ts";
+import { StartProblems } from "../../base/system/start_problems.ts";
 import type { CallPolicy } from "../../base/model/policy.ts";
 import { fixedPolicy, type PolicyProvider } from "../../base/model/policy_provider.ts";
 import { chooseParts, ignoredInSandbox, type Lookup } from "../choices.ts";
@@ -151,6 +152,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const found: Partial<Record<Setting, unknown>> = {};
   const from = new Map<Setting, string>(choices.from);
   const notes = [...choices.notes, ...plugins.notes];
+  const problems = new StartProblems();
   for (const [name, flag] of Object.entries(FLAGS)) {
     if (!isRead(name) || flag.chosen === true && !overridden.has(name)) continue;
     const given = findSetting(name, flag, sources);
@@ -173,7 +175,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
       }
       continue;
     }
-    const value = parseValue(flag.kind, given.values, given.from);
+    const value = problems.check(() => parseValue(flag.kind, given.values, given.from));
     if (flag.unused !== undefined) notes.push(`${given.from} has no effect: ${flag.unused}`);
     else if (flag.sets !== undefined && (value !== 0 || flag.zeroIsDefault !== true)) {
       found[flag.sets] = value;
@@ -183,7 +185,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const origins = new Origins(from);
   const { tlsEnabled, tlsCertFile, tlsKeyFile, tlsCaFile, tlsClientCaFile, tlsServerName, ...rest } = found;
   const { timeout, retries, settings: _, ...plain } = rest;
-  if (timeout === 0) throw new UsageError(`${origins.nameOf("timeout")} must be more than 0`);
+  if (timeout === 0) problems.add(new UsageError(`${origins.nameOf("timeout")} must be more than 0`));
   const pem = (path: unknown, setting: Setting) => {
     if (path === undefined) return undefined;
     const said = origins.nameOf(setting);
@@ -203,12 +205,14 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     unlessOverridden,
   );
   if (codeOnly) notes.push(...ignoredInSandbox(STORES, outside));
+  const tls = await readTls().catch((error) => void problems.add(error));
+  problems.throwAny();
   return {
     options: { ...plain as ServiceOptions, ...plugins.options },
     origins,
     policy: defined({ timeout, retries }),
     tls: {
-      ...await readTls(),
+      ...tls,
       ...defined({ enabled: tlsEnabled }),
       ...tlsServerName ? { [NODE_NAME]: tlsServerName } : {},
     },

@@ -10,7 +10,7 @@ import { TRACE_PAYLOADS } from "../../base/model/span.ts";
 import { PARENT_TERMINAL } from "../../base/log/log.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import { STOP_FILE } from "../../base/system/stop_file.ts";
-import { API_HANDOVER_VARIABLE, UNDER_DEV } from "../../base/system/under_dev.ts";
+import { API_HANDOVER_VARIABLE, CHECK_REQUEST, UNDER_DEV } from "../../base/system/under_dev.ts";
 import { FLAGS } from "./flag_table.ts";
 import { isSetByKubernetes } from "./kubernetes_variables.ts";
 import { refuseMisspelt, VARIABLE_PREFIX } from "./misspelt_variables.ts";
@@ -25,6 +25,7 @@ export const COMMAND_VARIABLES: RegExp =
 /** The variables that the `muon` command sets for its child processes, apart from the variables that stand for flags. */
 const SET_BY_MUON_COMMAND: readonly string[] = [
   API_HANDOVER_VARIABLE,
+  CHECK_REQUEST,
   PARENT_TERMINAL,
   STOP_FILE,
   TRACE_PAYLOADS,

@@ -22,6 +22,7 @@ import { neverConnected } from "../../base/http/fetch.ts";
 import { hideQueryValues } from "../../base/log/error_texts.ts";
 import { isServerDown } from "../../base/system/server_errors.ts";
 import { StartError } from "../../base/system/start_error.ts";
+import { problemsOf, StartProblems } from "../../base/system/start_problems.ts";
 import { isPromise } from "../../base/util/async.ts";
 import { instantiatePlugin, type PartContext } from "../create_plugin.ts";
 import type { Process } from "../process.ts";
@@ -134,14 +135,14 @@ export class Resources implements AsyncDisposable {
    * Opens resources before a service listens. A resource that is unreachable does not fail the start: it is logged, and
    * `/readyz` reports it.
    *
-   * @throws {StartError} If a resource cannot be opened, or has a wrong setting.
+   * @throws {StartError} If resources cannot be opened, or have wrong settings. It names them all.
    * @throws The signal's reason, if it is aborted.
    */
   async start(resources: readonly AnyResource[], signal: AbortSignal): Promise<void> {
     const { system: { clock }, log } = this.#options.plugins;
     this.#isStarting = true;
     const unready: { resource: string; error: unknown }[] = [];
-    await Promise.all(resources.map(async (resource) => {
+    const failuresByResource = await Promise.all(resources.map(async (resource) => {
       using deadline = deadlineAfterLoads(clock, READY_TIMEOUT);
       try {
         await until(AbortSignal.any([signal, deadline.signal]), this.check(resource));
@@ -150,18 +151,16 @@ export class Resources implements AsyncDisposable {
         const hasTimedOut = deadline.signal.aborted;
         if (!hasTimedOut && isConfigOrProgramError(error)) {
           log.debug("resource failed to open", { resource: resource.name, error });
-          // Hide the values of URL queries, except in muon's own errors, whose advice may show an example of a query.
-          const reason = error instanceof StartError ? reasonOf(error) : hideQueryValues(reasonOf(error));
-          throw new StartError(`The resource "${resource.name}" cannot be used: ${reason}`, {
-            cause: error,
-          });
+          return problemsOf(error).map((cause) => ({ name: resource.name, cause }));
         }
         unready.push({
           resource: resource.name,
           error: hasTimedOut ? `no response within ${READY_TIMEOUT / 1_000} seconds` : error,
         });
       }
+      return [];
     })).finally(() => this.#isStarting = false);
+    new StartProblems(errorsOf(failuresByResource.flat())).throwAny();
     // Warn only now: a start that fails closes the other resources, and their errors would hide its reason.
     for (const fields of unready) log.warn("a resource is not ready; the service starts without it", fields);
   }
@@ -338,6 +337,20 @@ class OpenError extends MuonError {
       { id: "muon.resource", cause },
     );
   }
+}
+
+/** Returns one error for each reason, which names all resources that have failed for it. */
+function errorsOf(failures: readonly { readonly name: string; readonly cause: unknown }[]): StartError[] {
+  // Hide the values of URL queries, except in muon's own errors, whose advice may show an example of a query.
+  const failuresByReason = Map.groupBy(
+    failures,
+    ({ cause }) => cause instanceof StartError ? reasonOf(cause) : hideQueryValues(reasonOf(cause)),
+  );
+  return [...failuresByReason].map(([reason, alike]) => {
+    const names = [...new Set(alike.map(({ name }) => `"${name}"`))];
+    const subject = `The resource${names.length === 1 ? "" : "s"} ${names.join(", ")}`;
+    return new StartError(`${subject} cannot be used: ${reason}`, { cause: alike[0]!.cause });
+  });
 }
 
 async function close(resource: AnyResource, value: unknown): Promise<void> {

@@ -5,6 +5,7 @@
  */
 
 import type { EndpointDefinition, ServiceDefinition } from "../../base/model/definition.ts";
+import { StartProblems } from "../../base/system/start_problems.ts";
 import type { Web } from "../../service/web.ts";
 import { type AnyInterceptor, checksCredential } from "./guards.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
@@ -24,6 +25,7 @@ export interface GuardedProcess extends Intercepted {
  */
 export function checkGuards(services: readonly ServiceDefinition[], process: GuardedProcess): void {
   const { web } = process;
+  const problems = new StartProblems();
   const methodsWhere = (
     isWrong: (service: ServiceDefinition, endpoint: EndpointDefinition) => boolean,
   ): string =>
@@ -36,9 +38,11 @@ export function checkGuards(services: readonly ServiceDefinition[], process: Gua
     hasGuardBeforePublic([process, service, endpoint].flatMap(interceptorsOf))
   );
   if (closedMethods !== "") {
-    throw new TypeError(
-      `allowPublic has no effect on ${closedMethods}, because a guard of the process, the class or the method runs ` +
-        "first: move that guard to the methods that need it",
+    problems.add(
+      new TypeError(
+        `allowPublic has no effect on ${closedMethods}, because a guard of the process, the class or the method runs ` +
+          "first: move that guard to the methods that need it",
+      ),
     );
   }
 
@@ -51,12 +55,15 @@ export function checkGuards(services: readonly ServiceDefinition[], process: Gua
     ![process, service, endpoint].some(hasGuard)
   );
   if (openMethods !== "") {
-    throw new TypeError(
-      `Anyone could call ${openMethods} from outside, although other methods have guards: add allow(…) to the ` +
-        "interceptors of the method or its class, or allowPublic if everybody may call. " +
-        "A guard of your own counts if it comes from describeGuard",
+    problems.add(
+      new TypeError(
+        `Anyone could call ${openMethods} from outside, although other methods have guards: add allow(…) to the ` +
+          "interceptors of the method or its class, or allowPublic if everybody may call. " +
+          "A guard of your own counts if it comes from describeGuard",
+      ),
     );
   }
+  problems.throwAny();
 }
 
 /** Whether a list of interceptors has one of muon's guards, including `allowPublic`, or a guard with a description. */

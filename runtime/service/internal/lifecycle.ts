@@ -5,15 +5,15 @@
  */
 
 import { MuonError } from "../../base/model/errors.ts";
-import { rethrowWithPermissionAdvice } from "../../base/system/deno_permissions.ts";
+import { isForLackOfPermission, rethrowWithPermissionAdvice } from "../../base/system/deno_permissions.ts";
 import { formatFor } from "../../base/log/log.ts";
-import { atTopLevel } from "../../base/system/async_context.ts";
+import { atTopLevel, importApart } from "../../base/system/async_context.ts";
 import type { Platform, System } from "../../base/system/platform.ts";
 import { bannerOf } from "./banner.ts";
-import { type Assembler, inSandbox } from "../../mesh/components.ts";
+import { type Assembler, type Components, inSandbox } from "../../mesh/components.ts";
 import { runStartHooks, runStopHooks } from "../hooks.ts";
 import { warnAboutInputs } from "./input_warnings.ts";
-import { type ServiceDeclarations, startOptions } from "./start_options.ts";
+import { type ServiceDeclarations, type StartOptions, startOptions } from "./start_options.ts";
 import { readSettings, type Settings } from "../../config/settings.ts";
 import { NOTHING_SERVED, servesNothing } from "../../server/served.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../../config/options.ts";
@@ -24,6 +24,10 @@ import { waitForServices } from "./wait_for.ts";
 import type { Service } from "../service.ts";
 import { checkProjectNamespace } from "../project_namespace.ts";
 import { listUnreadLater } from "./variable_reports.ts";
+import { problemsOf, problemText, StartProblems } from "../../base/system/start_problems.ts";
+import type { CheckRequest } from "../check_request.ts";
+
+const loadOfflineCheck = () => import("./offline_check.ts");
 
 /** State of a service. It only moves forward. */
 export type State = "idle" | "starting" | "running" | "stopping" | "stopped";
@@ -94,6 +98,29 @@ export class Lifecycle {
     return new PluginCatalog({ platform, builtIn, options, own: options.flags ?? {} });
   }
 
+  /** Returns the error for a start whose settings cannot be read. It also names the problems that need no settings. */
+  async withProblemsOfCode(error: unknown, system: System): Promise<unknown> {
+    if (isForLackOfPermission(error)) return error;
+    const { declared } = this.#options;
+    const problems = new StartProblems([...declared.refusals ?? [], error]);
+    (await importApart(loadOfflineCheck, system.clock)).checkCode(declared, { system, problems });
+    return problems.toError();
+  }
+
+  /** Returns the texts of the problems that `muon check` reports. */
+  async checkForCommand(request: CheckRequest, system: System): Promise<readonly string[]> {
+    const { assembler, declared } = this.#options;
+    const problems = new StartProblems(declared.refusals);
+    const catalog = this.catalog(system.platform);
+    await (await loadOfflineCheck()).checkForCommand(declared, request, {
+      assembler,
+      catalog,
+      system,
+      problems,
+    });
+    return problems.isEmpty ? [] : problemsOf(problems.toError()).map(problemText);
+  }
+
   /**
    * Starts the service.
    *
@@ -132,47 +159,20 @@ export class Lifecycle {
   }
 
   async #startOn(system: System, commandLineSettings: Settings | undefined): Promise<void> {
-    const { assembler, declared, service } = this.#options;
+    const { declared, service } = this.#options;
     const settings = commandLineSettings ?? this.#options.settings ?? await readSettings(system.platform, {
       args: false,
       scope: "service",
       catalog: this.catalog(system.platform),
       code: declared.options,
+    }).catch(async (error) => {
+      throw await this.withProblemsOfCode(error, system);
     });
-    const { runtimeOptions: partsOptions, warnings, exposure } = startOptions(declared, { system, settings });
-    const { options, origins, tls, handled } = partsOptions;
-    await checkProjectNamespace(system.platform, { options, settings });
-
+    const problems = new StartProblems(declared.refusals);
+    const start = startOptions(declared, { system, settings, problems });
+    const { runtimeOptions: { options, handled }, warnings } = start;
     const cancelSignal = this.#startAbortController.signal;
-    const components = await assembler.assemble(options, {
-      system,
-      service: handled[0]?.definition.name,
-      advertised: {
-        address: () => this.#runtime?.address,
-        secure: tls !== undefined,
-        cors: options.cors ?? [],
-      },
-      exposure,
-      storesEvents: partsOptions.onlySite !== undefined,
-      origins,
-      signal: cancelSignal,
-      withScope: options.withScope,
-    });
-    let runtime: ServiceRuntime;
-    try {
-      runtime = new ServiceRuntime({
-        ...partsOptions,
-        system,
-        optional: assembler.optional,
-        components: { ...components, resources: settings.resources },
-        health: () => this.#state === "running" ? "ok" : this.#state,
-      });
-    } catch (error) {
-      for (const cleanupError of await closeAll(components.owned.toReversed())) {
-        components.log.warn("failed while closing", { error: cleanupError });
-      }
-      throw error;
-    }
+    const runtime = await this.#createRuntime(start, { system, settings, problems });
     this.#runtime = runtime;
     this.#effectiveOptions = options;
     const { log } = runtime.components;
@@ -189,13 +189,12 @@ export class Lifecycle {
     const phases = new Phases({ clock: system.clock, log });
     try {
       const { mesh, components: { log } } = runtime;
-      await waitForServices(options, { mesh, clock: system.clock, log, signal: cancelSignal });
-      // Check the variables only now, because the resources in `uses` have read their settings by this point. A misspelt
-      // variable is also the likely cause if a resource has failed to open.
-      await runtime.open(cancelSignal).finally(() => {
-        settings.variables.checkSpelling();
-        settings.inCode.check();
-      });
+      if (problems.isEmpty) {
+        await waitForServices(options, { mesh, clock: system.clock, log, signal: cancelSignal });
+      }
+      await runtime.open(cancelSignal, { settings, problems });
+      cancelSignal.throwIfAborted();
+      problems.throwAny();
       await phases.do(
         "beforeStart",
         () => until(cancelSignal, runStartHooks("beforeStart", { service, options, signal: cancelSignal })),
@@ -240,6 +239,57 @@ export class Lifecycle {
     // The banner is only for people. With JSON logs it is left out, because the log line above has the same
     // information.
     if (hasBanner) system.platform.writeError(bannerOf(runtime, options));
+  }
+
+  /** Creates the parts of the service. If that is not possible, throws all problems that can be found without them. */
+  async #createRuntime(
+    start: StartOptions,
+    context: { readonly system: System; readonly settings: Settings; readonly problems: StartProblems },
+  ): Promise<ServiceRuntime> {
+    const { assembler } = this.#options;
+    const { system, settings, problems } = context;
+    const { runtimeOptions, exposure } = start;
+    const { options, origins, tls, handled, onlySite } = runtimeOptions;
+    const { signal } = this.#startAbortController;
+    let components: Components;
+    try {
+      // Without its namespace, the process must not reach the servers.
+      await checkProjectNamespace(system.platform, { options, settings });
+      components = await assembler.assemble(options, {
+        system,
+        service: handled[0]?.definition.name,
+        advertised: {
+          address: () => this.#runtime?.address,
+          secure: tls !== undefined,
+          cors: options.cors ?? [],
+        },
+        exposure,
+        storesEvents: onlySite !== undefined,
+        origins,
+        signal,
+        withScope: options.withScope,
+      });
+    } catch (error) {
+      if (signal.aborted || isForLackOfPermission(error)) throw error;
+      problems.add(error);
+      const { checkOffline } = await importApart(loadOfflineCheck, system.clock);
+      await problems.passes(checkOffline(start, { ...context, assembler }));
+      throw problems.toError();
+    }
+    const runtime = problems.check(() =>
+      new ServiceRuntime({
+        ...runtimeOptions,
+        system,
+        optional: assembler.optional,
+        components: { ...components, resources: settings.resources },
+        health: () => this.#state === "running" ? "ok" : this.#state,
+      }, problems)
+    );
+    if (runtime !== undefined) return runtime;
+    for (const cleanupError of await closeAll(components.owned.toReversed())) {
+      components.log.warn("failed while closing", { error: cleanupError });
+    }
+    throw problems.toError();
   }
 
   async #stop(): Promise<void> {

@@ -26,6 +26,9 @@ import type { ServiceDefinition } from "../../base/model/definition.ts";
 import type { SiteEntryPoint, SiteEntryPointOptions } from "../web.ts";
 import { withSharedTimers } from "../../base/util/timer_wheel.ts";
 import { StartError } from "../../base/system/start_error.ts";
+import { StartProblems } from "../../base/system/start_problems.ts";
+import { UNDER_DEV } from "../../base/system/under_dev.ts";
+import { type HostPort, isLoopback } from "../../base/system/host_port.ts";
 import { scoped } from "../../base/system/scopes.ts";
 
 import { RequestRecorder } from "../../tracing/requests.ts";
@@ -69,6 +72,8 @@ export class Ports {
 
   constructor(options: PortsOptions) {
     this.#options = options;
+    const { system: { clock }, options: { web }, routes } = options.how;
+    if (web !== undefined || routes.length > 0) this.siteStats = new SiteStats(clock);
   }
 
   /** Address that other processes call, `host:port`; `undefined` until the service listens. */
@@ -122,6 +127,43 @@ export class Ports {
   }
 
   /**
+   * Creates the site, if this process serves one. Call this method before {@link Ports.listen}.
+   *
+   * @throws {TypeError | StartError} If the site cannot be served, or its server does not support a setting.
+   */
+  async prepareSite(): Promise<void> {
+    const { isReady, how: { open, hasFetchHandler, onlySite, options, system: { platform } } } =
+      this.#options;
+    if (options.web === undefined || open === undefined && !hasFetchHandler) return;
+    // Leave `/readyz` to the other server, and to the platform if the site is the only listener.
+    const servesReadiness = open !== undefined && onlySite === undefined && options.ops !== false;
+    const { native } = this.#openSite(servesReadiness ? isReady : undefined);
+    if (native === undefined || open === undefined) return;
+    (await import("./native_port.ts")).checkNativePort(native, { platform, options, tls: open.tls });
+  }
+
+  /**
+   * Finds the addresses that cannot be listened on, for a start that fails before it listens. Each port is closed at
+   * once, and serves nothing.
+   */
+  async probe(problems: StartProblems): Promise<void> {
+    const { listen, open, tls, onlySite, options, system: { platform }, components: { log } } =
+      this.#options.how;
+    // `muon dev` stops the running process if a new one reports that its port is in use.
+    if (onlySite !== undefined || platform.env(UNDER_DEV)) return;
+    // Leave out a port that is refused for having no TLS.
+    const isWanted = ({ hostname, port }: HostPort): boolean =>
+      port !== 0 && (isLoopback(hostname) || tls !== undefined || options.insecure === true);
+    if (open !== undefined && isWanted(open)) {
+      const site = { name: "web", matches: () => false };
+      await problems.passes(
+        servePublic({ ...open, tls: undefined }, { platform, log, site, options }).then(dispose),
+      );
+    }
+    if (isWanted(listen)) await problems.passes(platform.serve(listen).then(dispose));
+  }
+
+  /**
    * Starts listening: on one port that all protocols share, and at the addresses of the transports that listen by
    * themselves.
    *
@@ -132,7 +174,6 @@ export class Ports {
     const { system, components, options, listen, open, tls, routes, onlySite } = this.#options.how;
     const { platform } = system;
     const { transports, broker: { protocol: brokerProtocol }, log } = components;
-    if (options.web !== undefined || routes.length > 0) this.siteStats = new SiteStats(system.clock);
     const disabledProtocols: Protocol[] = [];
     for (const transport of transports) {
       const protocol = transport.protocol?.(accept);
@@ -173,7 +214,8 @@ export class Ports {
       });
       this.appRoutes = appProtocol?.paths ?? [];
       if (appProtocol !== undefined) mountedProtocols.push(appProtocol);
-      if (open !== undefined) await this.listenPublic(signal);
+      const problems = new StartProblems();
+      if (open !== undefined) await problems.passes(this.listenPublic(signal));
       const serve = platform.serve({
         ...listen,
         started: this.#whenStarted.promise,
@@ -188,8 +230,12 @@ export class Ports {
         onUnserved: notFoundLogger(log),
         ...(tls === undefined ? {} : { tls }),
       });
-      this.#host = await until(signal, serve, dispose);
+      this.#host = await until(signal, serve, dispose).catch((error) => {
+        problems.add(error);
+        throw problems.toError();
+      });
       closeLater(this.#host);
+      problems.throwAny();
       const protocols = mountedProtocols.flatMap((candidate) => routesFirst(candidate, appProtocol));
       for (
         const protocol of forPrivatePeers(protocols, { hostname: listen.hostname, tls, options, system, log })
@@ -210,10 +256,9 @@ export class Ports {
 
   /** Opens the public port. {@link Ports.listen} does that, unless the site is the only listener. */
   async listenPublic(signal: AbortSignal): Promise<void> {
-    const { own: closeLater, isReady, how } = this.#options;
-    const { open, onlySite, options, system: { platform }, components: { log, inScope } } = how;
-    // Leave `/readyz` to the platform if the site is the only listener.
-    const site = this.#openSite(onlySite === undefined && options.ops !== false ? isReady : undefined);
+    const { own: closeLater, how } = this.#options;
+    const { open, options, system: { platform }, components: { log, inScope } } = how;
+    const site = this.#site!;
     // Derive the scope from the current async context, because the server's tracer has started the request's span
     // there.
     const protocol: SiteEntryPoint = {
@@ -241,9 +286,7 @@ export class Ports {
       import("./fetch_entry_point.ts"),
       optional.refusal(),
     ]);
-    // Serve no `/readyz`, because the other server has its own.
-    const site = this.#site ?? this.#openSite(undefined);
-    return new FetchDoor({ site, unavailable, log, platform, stopping, inScope: inScope?.here });
+    return new FetchDoor({ site: this.#site!, unavailable, log, platform, stopping, inScope: inScope?.here });
   }
 
   #openSite(isReady: SiteEntryPointOptions["isReady"]): SiteEntryPoint {
@@ -263,6 +306,7 @@ export class Ports {
       ...onlySite && { ...onlySite, server: "native" },
       stopping,
       hasOnlyFetchHandler: open === undefined,
+      mayLackServices: this.#options.how.lacksServices,
       stats: this.siteStats,
       isReady,
       waitUntil: (work) => mesh.waitUntil(work),

@@ -13,6 +13,7 @@ import type { SiteHostOptions } from "../../base/http/native_server.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import type { SiteProtocol } from "../../base/http/protocol_router.ts";
 import { StartError } from "../../base/system/start_error.ts";
+import type { StartProblems } from "../../base/system/start_problems.ts";
 import { type HostPort, isLoopback, parseAddress } from "../../base/system/host_port.ts";
 import type { ServiceOptions } from "../../config/options.ts";
 import type { Origins } from "../../config/settings.ts";
@@ -33,18 +34,20 @@ export interface PublicPort extends HostPort {
  * With `insecure` it uses plain HTTP, for a load balancer that terminates TLS. It never asks for client certificates,
  * which are only for callers of the service's own port.
  *
- * @throws {TypeError | UsageError} If there is no site, or other machines can reach a site that lists no host names.
- * @throws {MuonError | UsageError} If other machines can reach the port, and it has no TLS.
+ * `problems` gets an error if there is no site, and if other machines can reach a port without TLS or host names.
+ *
+ * @throws {TypeError} If the address is invalid.
  */
 export function publicPort(
   options: ServiceOptions,
-  { tls, hasAppRoutes, routesByHost, origins }: {
+  { tls, hasAppRoutes, routesByHost, origins, problems }: {
     readonly tls: TlsOptions | undefined;
     /** Whether the service has routes of `service.app`. */
     readonly hasAppRoutes: boolean;
     /** Whether the platform lets only the site's own host names reach the port. */
     readonly routesByHost: boolean;
     readonly origins: Origins;
+    readonly problems: StartProblems;
   },
 ): PublicPort | undefined {
   const { publicAddress, insecure, web } = options;
@@ -53,21 +56,23 @@ export function publicPort(
   const address = parseAddress(publicAddress, name);
   if (web === undefined) {
     const hint = hasAppRoutes ? ". Move the public routes of service.app to the option app of defineWeb" : "";
-    throw origins.wrong(["publicAddress"], missingWebMessage(name) + hint);
+    problems.add(origins.wrong(["publicAddress"], missingWebMessage(name) + hint));
   }
   const publicTls = tls === undefined || insecure === true ? undefined : withoutClientCa(tls);
-  checkExposure(address.hostname, { tls: publicTls, options, origins, setting: "publicAddress" });
-  const hostsProblem = isLoopback(address.hostname) || routesByHost
+  problems.check(() =>
+    checkExposure(address.hostname, { tls: publicTls, options, origins, setting: "publicAddress" })
+  );
+  const hostsProblem = web === undefined || isLoopback(address.hostname) || routesByHost
     ? undefined
     : hostsProblemOf(web, `${name} ${publicAddress}`);
-  if (hostsProblem !== undefined) throw origins.wrong(["publicAddress"], hostsProblem);
+  if (hostsProblem !== undefined) problems.add(origins.wrong(["publicAddress"], hostsProblem));
   return { ...address, tls: publicTls, ...options.publicReusePort && { reusePort: true } };
 }
 
 /**
  * Listens on the public port.
  *
- * @throws {StartError} If listening fails, or the site's server does not support a setting.
+ * @throws {StartError} If listening fails.
  */
 export async function servePublic(
   { tls, ...address }: PublicPort,
@@ -80,9 +85,6 @@ export async function servePublic(
 ): Promise<Host> {
   const limits = limitsOf(options.limits);
   const nativeSite = site.native;
-  if (nativeSite !== undefined) {
-    (await import("./native_port.ts")).checkNativePort(nativeSite, { platform, options, tls });
-  }
   try {
     const hostOptions: SiteHostOptions = {
       ...address,

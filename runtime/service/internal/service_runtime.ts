@@ -9,7 +9,7 @@ import { namedNamespace, realmsOf } from "../../base/model/peer_namespace.ts";
 import { uuid } from "../../base/system/entropy.ts";
 import type { ModuleLoading } from "../../base/system/platform.ts";
 import { MuonError } from "../../base/model/errors.ts";
-import type { AnyResource } from "../../base/model/resource.ts";
+import { type AnyResource, startChecksOf } from "../../base/model/resource.ts";
 import { CallQueue } from "../../server/overload/call_queue.ts";
 import { RunningStreams } from "../../server/running_streams.ts";
 import { createServer, type Server } from "../../server/server.ts";
@@ -40,6 +40,8 @@ import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
 import { StoredQueues } from "./stored_queues.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import { finishWork } from "./stop_order.ts";
+import type { StartProblems } from "../../base/system/start_problems.ts";
+import type { Settings } from "../../config/settings.ts";
 import { limitsOf } from "../../base/model/policy.ts";
 
 /** After a failed start, handlers have this long to finish events that have already arrived, in ms. */
@@ -74,19 +76,18 @@ export class ServiceRuntime implements ServiceParts {
   /**
    * Creates the parts. Opens nothing yet.
    *
-   * @throws {TypeError} If the broker cannot do what a subscription needs, or an implementation lacks a member.
+   * @param problems Gets the mistakes in the services, and what they need that the broker cannot do.
    */
-  constructor(how: ServiceRuntimeOptions) {
+  constructor(how: ServiceRuntimeOptions, problems: StartProblems) {
     this.how = how;
     const { system, components, options, handled } = how;
     const { clock } = system;
     this.components = components;
     const { broker, codecs, log, recorder } = this.components;
     const { origins, options: { plugins = [] } } = how;
-    for (const { definition } of handled) {
-      checkAbilities(definition, { broker, plugins, origins, process: options });
-    }
-    checkGuards(handled.map(({ definition }) => definition), options);
+    const definitions = handled.map(({ definition }) => definition);
+    checkAbilities(definitions, { broker, plugins, origins, process: options, problems });
+    problems.check(() => checkGuards(definitions, options));
     this.uses = [
       ...new Set([
         ...handled.flatMap((
@@ -94,7 +95,7 @@ export class ServiceRuntime implements ServiceParts {
         ) => [
           ...definition.uses ?? [],
           ...guardResourcesOf(definition, options),
-          ...prepareInterceptors(definition, { ...options, log }),
+          ...problems.check(() => prepareInterceptors(definition, { ...options, log })) ?? [],
         ]),
         ...options.uses ?? [],
       ]),
@@ -104,7 +105,7 @@ export class ServiceRuntime implements ServiceParts {
     this.mesh = new MeshCore(this.components, options, {
       accept: (call) => this.server.accept(call),
       address: () => this.own.records[0]?.nodes[0]?.address,
-      services: handled.map(({ definition }) => definition),
+      services: definitions,
     });
     this.#closing.push(this.mesh);
     this.#storedQueues = new StoredQueues((work) => this.#leftToOthers(work), log);
@@ -148,7 +149,9 @@ export class ServiceRuntime implements ServiceParts {
       debug: debugInfoOf(this),
       loadProtobuf: how.optional.protobuf,
     });
-    for (const { definition, implementation } of handled) this.server.handle(definition, implementation);
+    for (const { definition, implementation } of handled) {
+      problems.check(() => this.server.handle(definition, implementation));
+    }
     const shared = {
       how,
       stopping: this.#stopping.signal,
@@ -218,20 +221,50 @@ export class ServiceRuntime implements ServiceParts {
   }
 
   /**
-   * Opens the broker, and the resources that the services list in `uses`.
-   *
-   * @throws {StartError} If one cannot be opened, or if the namespace has nodes of another environment.
+   * Opens the broker and the resources that the services list in `uses`, creates the site, and runs all other checks
+   * that need no port. `problems` gets what they find.
    */
-  async open(signal: AbortSignal): Promise<void> {
-    await this.#checkEnvironment(signal);
-    await Promise.all([this.#brokerStart.open(signal), this.#openResources(signal)]);
+  async open(
+    signal: AbortSignal,
+    { settings, problems }: { readonly settings: Settings; readonly problems: StartProblems },
+  ): Promise<void> {
+    const { handled, options, optional } = this.how;
+    const definitions = handled.map(({ definition }) => definition);
+    // Leave the data alone if it belongs to another environment.
+    if (await problems.passes(this.#checkEnvironment(signal))) {
+      const brokerOpening = this.components.isOffline ? undefined : this.#brokerStart.open(signal);
+      await Promise.all([problems.passes(brokerOpening), problems.passes(this.#openResources(signal))]);
+    }
+    // Check the variables only now, because the resources have read their settings by this point.
+    problems.check(() => settings.variables.checkSpelling());
+    problems.check(() => settings.inCode.check());
+    await problems.passes(this.ports.prepareSite());
+    if (options.grpc === true) {
+      await problems.passes(
+        optional.fieldNumbers().then(({ checkFieldNumbers }) => checkFieldNumbers(definitions)),
+      );
+    }
+    // The broker of an external topic connects only after the port has opened. A missing package must fail before.
+    const topics = definitions.flatMap(({ subscriptions }) => subscriptions.map(({ topic }) => topic));
+    const loading = this.components.broker.externalRoutes?.loadClientsOf(topics);
+    if (loading !== undefined) await problems.passes(until(signal, loading));
+    signal.throwIfAborted();
+    if (problems.isEmpty && !this.components.isOffline) return;
+    // The start will not get to its queues and its ports, so look at them now.
+    await problems.passes(checkQueueOwners(definitions, this.components, signal));
+    if (!this.components.isOffline) await this.ports.probe(problems);
   }
 
   async #openResources(signal: AbortSignal): Promise<void> {
-    if (this.uses.length === 0) return;
-    const names = this.uses.map(({ name }) => name).join(", ");
+    // A program's own resource may connect to anything.
+    const resources = [...this.uses, ...startChecksOf(this.how.options)]
+      .filter((resource) =>
+        !this.components.isOffline || "isBuiltIn" in this.mesh.resources.actual(resource)
+      );
+    if (resources.length === 0) return;
+    const names = resources.map(({ name }) => name).join(", ");
     const phases = new Phases({ clock: this.how.system.clock, log: this.components.log });
-    await phases.do("opened", () => this.mesh.resources.start(this.uses, signal), `resources: ${names}`);
+    await phases.do("opened", () => this.mesh.resources.start(resources, signal), `resources: ${names}`);
     await checkLocalStore({ how: this.how, opened: this.mesh.resources.opened });
   }
 
@@ -246,17 +279,6 @@ export class ServiceRuntime implements ServiceParts {
    */
   async start(signal: AbortSignal): Promise<void> {
     const phases = new Phases({ clock: this.how.system.clock, log: this.components.log });
-    if (this.how.options.grpc === true) {
-      (await this.how.optional.fieldNumbers()).checkFieldNumbers(
-        this.how.handled.map(({ definition }) => definition),
-      );
-    }
-    const routes = this.components.broker.externalRoutes;
-    // The broker of an external topic connects only after the port has opened. A missing package must fail before.
-    const topics = this.how.handled.flatMap(({ definition }) =>
-      definition.subscriptions.map(({ topic }) => topic)
-    );
-    if (routes !== undefined) await until(signal, routes.loadClientsOf(topics));
     // The first request may call another service of this process, which the registry does not know yet.
     this.components.within?.neighbours.started.add(this.#asNeighbour(this.components.within));
     await phases.do("listening", () => this.ports.listen(signal));
@@ -295,7 +317,7 @@ export class ServiceRuntime implements ServiceParts {
       },
     });
     const { system, options: { tls }, origins, readTls } = this.how;
-    void routes?.warnOfLeftEvents({ log: this.components.log, files: system.platform.files });
+    void broker.externalRoutes?.warnOfLeftEvents({ log: this.components.log, files: system.platform.files });
     if (tls === undefined || readTls === undefined) return;
     const hosts = () => this.ports.hosts;
     this.#closing.push(renewTls({ system, log: this.components.log, origins, tls, read: readTls, hosts }));

@@ -13,6 +13,7 @@ import { hostsProblemOf } from "../web.ts";
 import type { TlsOptions } from "../../base/http/host.ts";
 import type { System } from "../../base/system/platform.ts";
 import { type Exposure, exposureOfPorts } from "../../base/system/unshared_files.ts";
+import type { StartProblems } from "../../base/system/start_problems.ts";
 import type { Components } from "../../mesh/components.ts";
 import { type PublicPort, publicPort } from "./public_port.ts";
 import { checkTimes } from "../registration.ts";
@@ -58,6 +59,8 @@ export interface ServiceRuntimeOptions extends Pick<ServiceDeclarations, "handle
   readonly hasFetchHandler?: boolean;
   /** Set if the site is the only listener. @default {the service has its own port} */
   readonly onlySite?: OnlySite | undefined;
+  /** Whether a class was refused, so that `handled` lacks it. The start then fails. @default {false} */
+  readonly lacksServices?: boolean;
   /** Returns the state of the service, for `Debug.Health`, `/healthz` and `/readyz`. */
   readonly health: () => string;
 }
@@ -72,6 +75,8 @@ export interface ServiceDeclarations {
   readonly subscribed: readonly Subscribed[];
   /** The program's own routes. */
   readonly routes: readonly Routes[];
+  /** The errors of the classes that `run` could not add to `handled`. @default {[]} */
+  readonly refusals?: readonly unknown[];
   /** Returns whether the program has called `fetchHandler`. @default {it has not} */
   readonly hasFetchHandler?: () => boolean;
   /** Returns the site's options if the site is the only listener. @default {the service has its own port} */
@@ -89,42 +94,61 @@ export interface StartOptions {
 }
 
 /**
- * Computes and validates the options that a service starts with.
- *
- * @throws {TypeError | RangeError | UsageError} If two options contradict each other, or an option contradicts a
- *   setting.
+ * Computes and validates the options that a service starts with. If `problems` gets an error, the result is only good
+ * for further checks: nothing may listen with it.
  */
 export function startOptions(
   declared: ServiceDeclarations,
-  { system, settings }: { readonly system: System; readonly settings: Settings },
+  { system, settings, problems }: {
+    readonly system: System;
+    readonly settings: Settings;
+    readonly problems: StartProblems;
+  },
 ): StartOptions {
   const { origins } = settings;
   const options = withSettings(declared.options, settings);
-  const listenAddress = parseAddress(options.address ?? "");
+  const listenAddress = problems.check(() => parseAddress(options.address ?? "")) ?? parseAddress("");
   const readTls = tlsReader(settings.readTls, options);
-  const listenerTls = listenTls(options.tls, { enabled: settings.tls.enabled, origins });
+  let listenerTls: TlsOptions | undefined;
+  try {
+    listenerTls = listenTls(options.tls, { enabled: settings.tls.enabled, origins });
+  } catch (error) {
+    problems.add(error);
+    // The program asks for TLS, so its ports must not be refused for having none.
+    listenerTls = { cert: "", key: "" };
+  }
   const tls = listenerTls === undefined || readTls === undefined
     ? listenerTls
     : { ...listenerTls, renewable: true };
-  checkExposure(listenAddress.hostname, { tls, options, origins });
+  problems.check(() => checkExposure(listenAddress.hostname, { tls, options, origins }));
   const onlySite = declared.onlySite?.();
-  const publicPortOptions = publicPort(options, {
-    tls,
-    hasAppRoutes: declared.routes.length > 0,
-    routesByHost: onlySite?.routesByHost === true,
-    origins,
-  });
+  const publicPortOptions = problems.check(() =>
+    publicPort(options, {
+      tls,
+      hasAppRoutes: declared.routes.length > 0,
+      routesByHost: onlySite?.routesByHost === true,
+      origins,
+      problems,
+    })
+  );
   const hasFetchHandler = declared.hasFetchHandler?.() === true;
   // A test's site needs no host names, because nobody else sends it requests.
   const isSiteOfTest = options.web !== undefined && options.sandbox !== undefined;
   const hostsProblem = hasFetchHandler && !isSiteOfTest
     ? hostsProblemOf(options.web, "fetchHandler")
     : undefined;
-  if (hostsProblem !== undefined) throw new TypeError(hostsProblem);
-  checkTimes(options, origins);
-  const warnings = checkTls(system, { tls: options.tls, origins });
-  const handled = servedBy(declared, { ...options, named: settings.options.name, origins });
-  checkNotWaitingForSelf(options, { services: handled.map(({ definition }) => definition.name), origins });
+  if (hostsProblem !== undefined) problems.add(new TypeError(hostsProblem));
+  problems.check(() => checkTimes(options, origins));
+  const warnings = problems.check(() => checkTls(system, { tls: options.tls, origins })) ?? [];
+  const lacksServices = (declared.refusals ?? []).length > 0;
+  // If all classes were refused, it is no further problem that there is nothing to serve.
+  const handled = lacksServices && declared.handled.length === 0
+    ? []
+    : problems.check(() => servedBy(declared, { ...options, named: settings.options.name, origins })) ??
+      declared.handled;
+  problems.check(() =>
+    checkNotWaitingForSelf(options, { services: handled.map(({ definition }) => definition.name), origins })
+  );
   return {
     runtimeOptions: {
       options,
@@ -137,6 +161,7 @@ export function startOptions(
       routes: declared.routes,
       hasFetchHandler,
       onlySite,
+      lacksServices,
     },
     warnings,
     exposure: hasFetchHandler ? "has a fetchHandler" : exposureOfPorts([

@@ -9,6 +9,7 @@ import { formatFor, LOG_FORMATS, type LogFormat, machineLogger, noteInLogFile } 
 import { redactCredentials } from "../../base/log/redact.ts";
 import type { Platform, System } from "../../base/system/platform.ts";
 import { StartError } from "../../base/system/start_error.ts";
+import { SeveralProblems } from "../../base/system/start_problems.ts";
 import { UsageError } from "../../config/values.ts";
 
 /** Statuses that indicate a bug in the program. These errors are thrown, so that the stack trace is shown. */
@@ -19,6 +20,7 @@ const BUGS = new Set(["internal", "unknown", "unimplemented"]);
  * the machine or the network; `undefined` for a bug in the program, which is to be thrown.
  */
 function exitCodeOf(error: unknown): 1 | 2 | undefined {
+  if (error instanceof SeveralProblems) return error.errors.every((one) => one instanceof UsageError) ? 2 : 1;
   if (error instanceof UsageError) return 2;
   if (error instanceof StartError) return 1;
   if (!(error instanceof MuonError)) return undefined;

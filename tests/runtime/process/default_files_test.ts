@@ -1,43 +1,30 @@
 /** The default files are for a process that listens only on loopback. */
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { after, test } from "node:test";
+import { test } from "node:test";
 import { z } from "zod";
-import { connect, createService, fetchHandler, Method, Service, system } from "../../../mod.ts";
-import { allow, config, Every, kv, lock, once, table, Workflow } from "../../../os/mod.ts";
+import { connect, createService, fetchHandler, Method, Service } from "../../../mod.ts";
+import {
+  allow,
+  config,
+  Every,
+  kv,
+  livePolicy,
+  lock,
+  once,
+  routed,
+  table,
+  Workflow,
+} from "../../../os/mod.ts";
 import { inMemory } from "../../../testing.ts";
 import { readCommandLine } from "../../../toolkit/process/command_line.ts";
 import { defineWeb } from "../../../web/site/mod.ts";
-
-const root = mkdtempSync(join(tmpdir(), "muon-default-files-"));
-after(() => rmSync(root, { recursive: true, force: true }));
+import { newMachine } from "../../support/empty_machine.ts";
 
 const NAME_THE_STORE =
   /must name its store\. Set MUON_KV .*postgres:.* MUON_KV=sqlite: keeps the default file/;
 const NAME_THE_BROKER = /needs a broker.* MUON_BROKER .*postgres:.* sqlite: for the default file/;
 const sold = kv("sold", z.number());
 const books = table("books", z.object({ title: z.string() }));
-
-/** Returns a machine with empty directories. `with` returns the options of one of its processes. */
-async function newMachine() {
-  const real = await system();
-  const folder = mkdtempSync(join(root, "machine-"));
-  return {
-    stateFiles: () => readdirSync(folder, { recursive: true }).filter((name) => name.endsWith(".db")),
-    with(variables = {}) {
-      const platform = {
-        ...real.platform,
-        env: (name) => variables[name],
-        envNames: () => Object.keys(variables),
-        stateDirectory: folder,
-        runtimeDirectory: join(folder, "run"),
-      };
-      return { system: { ...real, platform }, logLevel: "error", transport: "memory" };
-    },
-  };
-}
 
 const web = defineWeb({ hosts: ["shop.example"] });
 /** The ways in which other machines may reach a service. */
@@ -140,6 +127,15 @@ test("all that a class may declare about the store fails the start", async () =>
   }
   for (const resource of [books, lock("stock"), config("prices", z.object({}))]) {
     await assert.rejects(EXPOSED.fetchHandler({ ...options, uses: [resource] }).start(), NAME_THE_STORE);
+  }
+});
+
+test("a call policy and routes that are kept in the store fail the start, and not the first call", async () => {
+  const machine = await newMachine();
+  for (const declared of [{ policy: livePolicy() }, { callInterceptors: [routed] }]) {
+    await assert.rejects(EXPOSED.fetchHandler({ ...machine.with(), ...declared }).start(), NAME_THE_STORE);
+    await using named = EXPOSED.fetchHandler({ ...machine.with({ MUON_KV: "sqlite:" }), ...declared });
+    await named.start();
   }
 });
 

@@ -5,7 +5,7 @@ import type { Description } from "../../../runtime/server/debug.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { CommandError, type COMMON_FLAGS, type Io, wrongUse } from "../command.ts";
-import { describeFile, type DescribeOptions } from "../internal/describe_file.ts";
+import { CannotStart, describeFile, type DescribeOptions } from "../internal/describe_file.ts";
 import { namesFile } from "../internal/described_services.ts";
 import { requireEntries } from "../dev/entries.ts";
 import { projectFiles } from "../internal/project_defaults.ts";
@@ -77,10 +77,11 @@ export async function pairsWithSaved(
     ? undefined
     : await readServices(baselinePath, shell`muon check --save ${baselinePath}`);
   const entryPaths = commandLine.words.length > 0 ? commandLine.words : await projectFiles("dev");
-  const checkedServices: ServiceDescription[] = [];
-  for (const file of await requireEntries(entryPaths, ({ message }) => writeNote(io, message))) {
-    checkedServices.push(...await servicesOfEntry(file, describeOptionsOf(io, commandLine)));
-  }
+  // Check only the code. This form runs in CI, which lacks the settings of the deployment.
+  const checkedServices = await servicesOfFiles(
+    await requireEntries(entryPaths, ({ message }) => writeNote(io, message)),
+    (file) => servicesOfEntry(file, { ...describeOptionsOf(io, commandLine), check: {} }),
+  );
   if (savedServices === undefined) {
     return { versionPairs: [], unpairedServices: [], checkedServices };
   }
@@ -128,6 +129,7 @@ async function servicesOfEntry(
   try {
     return await describeFile<ServiceDescription>(file, options);
   } catch (processLoadError) {
+    if (processLoadError instanceof CannotStart) throw processLoadError;
     return await describeFile<ServiceDescription>(file, { ...options, isWorker: true }).catch(
       (workerLoadError) => {
         const hasCrashed = (error: unknown): boolean => Object(error).status === "failed_precondition";
@@ -139,6 +141,26 @@ async function servicesOfEntry(
   }
 }
 
+/** @throws {CommandError} If files cannot start. It names the problems of all of them. */
+async function servicesOfFiles(
+  files: readonly string[],
+  describe: (file: string) => Promise<readonly ServiceDescription[]>,
+): Promise<ServiceDescription[]> {
+  const services: ServiceDescription[] = [];
+  const failures: CannotStart[] = [];
+  for (const file of files) {
+    try {
+      services.push(...await describe(file));
+    } catch (error) {
+      if (!(error instanceof CannotStart)) throw error;
+      failures.push(error);
+    }
+  }
+  if (failures.length === 0) return services;
+  const { next, status } = failures[0]!;
+  throw new CommandError(failures.map(({ message }) => message).join("\n"), { next, status });
+}
+
 function describeOptionsOf({ signal }: Io, { flags, system }: CheckCommandLine): DescribeOptions {
   return { flag: "--describe", signal, timeout: flags.timeout, clock: system.clock };
 }
@@ -148,10 +170,8 @@ async function pairWithRunningVersions(
   commandLine: CheckCommandLine,
   files: readonly string[],
 ): Promise<Comparison> {
-  const services: ServiceDescription[] = [];
-  for (const file of files) {
-    services.push(...await describeFile<ServiceDescription>(file, describeOptionsOf(io, commandLine)));
-  }
+  const options = { ...describeOptionsOf(io, commandLine), check: { variables: commandLine.variables } };
+  const services = await servicesOfFiles(files, (file) => describeFile<ServiceDescription>(file, options));
   const registry = await commandLine.registry();
   const otherServices = (await allServices(registry, io.signal)).filter(({ name }) =>
     !services.some((service) => service.name === name)

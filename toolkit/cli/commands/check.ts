@@ -21,6 +21,8 @@ export default defineCommand({
   details:
     "A file is compared with the versions of its services that are running: it is started with --describe, which\n" +
     "prints its schemas. Of a service, the running versions are compared with each other.\n" +
+    "It also fails for what would fail the file's start, as far as that needs no server. With --save or --against,\n" +
+    "it checks only the code, and not the settings.\n" +
     "Without a word, it checks the files that muon.json lists for muon dev.",
   needs: "mesh",
   async run(io, commandLine) {

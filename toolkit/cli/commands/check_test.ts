@@ -123,7 +123,7 @@ test("events of subscribe() and buckets outside of uses are compared, and --acce
 const QUESTIONS = [
   ['@Method({ colour: "red" })', /member "rate": @Method has no option "colour"/],
   ['@Subscribe("changed")', /member "rate": .* either queue: "NAME" or everyNode: true/],
-  ['@Subscribe("changed", { group: "a" })', /has no option "group".* either queue: "NAME"/],
+  ['@Subscribe("changed", { group: "a" })', /has no option "group".*\n.* either queue: "NAME"/],
   ["@Method({ interceptors: [cached({ ttl: 1_000 })] })", /cached.*\bby\b/],
   ["@Method({ interceptors: [once()] })", /once.*\bcompare\b/],
   ['@Workflow({ http: "POST /rates/:id" })', /perAccount/],
@@ -190,4 +190,29 @@ test("a changed bucket is reported once, under the service that uses it", async 
   const { text, code } = await check("z.int()", "--against");
   assert.equal(code, 1, text);
   assert.deepEqual(text.match(/[✓✗] \w+|bucket \w+/g), ["✗ a", "bucket unlisted", "✗ b", "bucket plans"]);
+});
+
+test("the problems of a start fail the check, and those of the code also fail it in CI", async () => {
+  const folder = await mkdtemp(join(ROOT, "toolkit", ".scratch-check-"));
+  try {
+    const file = join(folder, "main.ts");
+    await writeFile(
+      file,
+      `import { Method, run, Service, Subscribe } from "../../mod.ts";
+@Service("shop") class Shop { @Subscribe("sold", { queue: "shop" }) sold() {} }
+@Service("stock") class Stock { @Method({ timout: 1 }) get() {} }
+await run([Shop, Stock], { address: "0.0.0.0:0" });`,
+    );
+    const check = (...flags) => runMuon(["check", file, `--timeout=${realLimit(120_000)}ms`, ...flags]);
+    const { text, code } = await check();
+    assert.equal(code, 1, text);
+    assert.match(
+      text,
+      /main\.ts cannot start:\n +- Class Stock .*\n +- Will not listen .*\n +- .* needs a broker/,
+    );
+    assert.doesNotMatch((await check("--broker=sqlite:")).text, /needs a broker/);
+    assert.match((await check("--save", join(folder, "a.json"))).text, /cannot start: Class Stock .*\n +→/);
+  } finally {
+    await rm(folder, { recursive: true });
+  }
 });

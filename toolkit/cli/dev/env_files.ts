@@ -73,7 +73,8 @@ export function adoptRegistryVariables(runtimeArgs: readonly string[]): void {
   }
 }
 
-function valuesIn(files: readonly string[]): NodeJS.ProcessEnv {
+/** Returns the variables of some files. A later file wins. */
+export function valuesIn(files: readonly string[]): NodeJS.ProcessEnv {
   return Object.assign({}, ...files.map(variablesOf));
 }
 

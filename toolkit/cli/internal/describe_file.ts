@@ -8,6 +8,9 @@ import { execFile } from "node:child_process";
 import { resolve } from "node:path";
 import process from "node:process";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
+import { CHECK_REQUEST } from "../../../runtime/base/system/under_dev.ts";
+import type { CheckRequest } from "../../../runtime/service/check_request.ts";
+import { ENV_FILES, valuesIn } from "../dev/env_files.ts";
 import { CommandError } from "../command.ts";
 import { WORKER_PRELUDE, workerScript } from "./describe_worker.ts";
 import { fallbackRuntimeFor, initialRuntimeFor, nodeCanLoad } from "../dev/file_runtime.ts";
@@ -40,6 +43,22 @@ export interface DescribeOptions {
   readonly clock: Clock;
   /** Whether the file is the entry of a Worker, which is imported and gets no flag. @default {false} */
   readonly isWorker?: boolean;
+  /**
+   * Asks the file for the problems of its start. `variables` are those that the start would get from the command line;
+   * without them, only the code is checked. @default {the file only describes its services}
+   */
+  readonly check?: { readonly variables?: Readonly<Record<string, string>> };
+}
+
+/** Thrown if a file reports the problems of its start. */
+export class CannotStart extends CommandError {
+  constructor(file: string, problems: readonly string[]) {
+    const lines = problems.map((text) => text.replaceAll(/\n {0,2}/g, "\n    "));
+    super(`${file} cannot start:${lines.length === 1 ? ` ${problems[0]}` : ["", ...lines].join("\n  - ")}`, {
+      next: "correct that, and run the command again",
+      status: "invalid_argument",
+    });
+  }
 }
 
 /**
@@ -77,10 +96,23 @@ await import(Bun.main);`;
   return evalArguments(script, { file: path, runtime });
 }
 
+/** Returns the request for a check. It restores the registry and the broker, which the file's process gets in memory. */
+function checkRequestOf(
+  { variables }: NonNullable<DescribeOptions["check"]>,
+  runtime: Runtime,
+): CheckRequest {
+  if (variables === undefined) return {};
+  const { MUON_REGISTRY = null, MUON_BROKER = null } = {
+    ...runtime.name === "bun" && valuesIn(ENV_FILES),
+    ...process.env,
+  };
+  return { variables: { MUON_REGISTRY, MUON_BROKER, ...variables } };
+}
+
 async function describeOnRuntime<T>(
   runtime: Runtime,
   file: string,
-  { flag, signal, timeout = 0, clock, isWorker }: DescribeOptions,
+  { flag, signal, timeout = 0, clock, isWorker, check }: DescribeOptions,
 ): Promise<readonly T[]> {
   const path = resolve(file);
   const env = {
@@ -89,6 +121,7 @@ async function describeOnRuntime<T>(
     MUON_REGISTRY: "memory",
     MUON_BROKER: "memory",
     NO_COLOR: "1",
+    ...check && { [CHECK_REQUEST]: JSON.stringify(checkRequestOf(check, runtime)) },
   };
   const effectiveTimeout = Math.max(MIN_DESCRIBE_TIMEOUT, Math.ceil(timeout));
   const { stdout, stderr, hasFailed, hasTimedOut } = await new Promise<Output>((resolveOutput) => {
@@ -116,6 +149,7 @@ async function describeOnRuntime<T>(
   });
   signal.throwIfAborted();
   const lastLine = stdout.trim().split("\n").at(-1) ?? "";
+  if (lastLine.startsWith('{"problems":[')) throw new CannotStart(file, JSON.parse(lastLine).problems);
   try {
     const describedServices: unknown = JSON.parse(lastLine);
     if (
@@ -132,7 +166,7 @@ async function describeOnRuntime<T>(
   // Find the error message in stderr. Each runtime has its own prefix: "Error:", "error:", "error: Uncaught (in
   // promise) Error:". A message with several mistakes continues with one line for each.
   const errorMessage =
-    /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+(?:\n {2}- .+)*)/im.exec(
+    /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+(?:\n +- .+)*)/im.exec(
       stderr,
     )
       ?.[1] ?? (hasFailed ? stderr.trim().split("\n").slice(-SHOWN_STDERR_LINES).join("\n") : "");
