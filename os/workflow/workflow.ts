@@ -26,7 +26,7 @@ import type { Context, Resource, ResourceContext } from "../../runtime/base/mode
 import type { ErrorDeclarations } from "../../runtime/base/model/declared_errors.ts";
 import { messageOf } from "../../runtime/base/model/errors.ts";
 import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/base/model/job.ts";
-import type { WorkflowInspector } from "../../runtime/base/model/workflow.ts";
+import { WORKFLOW_BUCKET, type WorkflowInspector } from "../../runtime/base/model/workflow.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { workflowMethodsOf } from "./endpoints.ts";
@@ -34,7 +34,6 @@ import type { Engine } from "./internal/engine.ts";
 import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
 import { runOwnersProblem, type WorkflowOptions, workflowSettingsOf } from "./options.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
-import { WORKFLOW_BUCKET } from "./store/keys.ts";
 
 /** The name and settings of a workflow, as its decorator has declared them. */
 type WorkflowDeclaration = Omit<NamedWorkflow, "service">;

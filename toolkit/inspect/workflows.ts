@@ -20,9 +20,8 @@ import {
   type WorkflowSummary,
 } from "../../os/workflow/inspect/messages.ts";
 import { changePause, type PauseResult } from "../../os/workflow/inspect/pause_call.ts";
-import { WORKFLOW_BUCKET } from "../../os/workflow/store/keys.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { WORKFLOW } from "../../runtime/base/model/workflow.ts";
+import { WORKFLOW, WORKFLOW_BUCKET } from "../../runtime/base/model/workflow.ts";
 import { CommandError } from "../../runtime/config/settings.ts";
 import { type CommandLineWithTimeout, describeRecord } from "./describe_record.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";

@@ -9,13 +9,13 @@ import type { CallOptions } from "../../../runtime/base/model/call.ts";
 import type { Caller, Resource, ResourceContext } from "../../../runtime/base/model/context.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
+import { WORKFLOW_BUCKET } from "../../../runtime/base/model/workflow.ts";
 import { type Store, stores } from "../../kv/stores.ts";
 import { callAsOwner } from "../../shared/owner_call.ts";
 import { recordsOf, registeredNodesOf } from "../../shared/registered_nodes.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../internal/schemas.ts";
-import { WORKFLOW_BUCKET } from "../store/keys.ts";
 import type { OperatorRequest, PauseAction } from "./messages.ts";
 import { changePause } from "./pause_call.ts";
 

@@ -225,12 +225,6 @@ describe("a start under the id of a run that is done", () => {
   test("is a repeat if it has no cause, or the run has none", async () => {
     await using world = await doneShop(because("a"));
     assert.equal(await world.start(done), "ok");
-    // A client of 0.1.0 generates a plain UUID, and does not mark it.
-    const asOldClient = (next) => (call) => {
-      call.metadata = call.metadata.without("muon-key-chosen").with({ "idempotency-key": UUID });
-      return next(call);
-    };
-    await workflows(await world.mesh({ attemptInterceptors: [asOldClient] }), "shop").order("1").start(done);
     world.changeHead({ causes: undefined });
     assert.equal(await world.start(done, because("b")), "ok");
     await using other = await doneShop();

@@ -4,9 +4,6 @@
  * @module
  */
 
-/** The bucket of all workflows. */
-export const WORKFLOW_BUCKET = "muon.flow";
-
 /** The kinds of store entries that a workflow has. Each kind has its own key prefix. */
 export type WorkflowKeyArea =
   | "run"

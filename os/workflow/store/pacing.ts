@@ -22,8 +22,6 @@ export interface RunRateState extends TimeSlotUsage {
    * @default {the last slot was not in the future}
    */
   booked?: { readonly id: string; readonly at: number; readonly before: TimeSlotUsage } | undefined;
-  /** A copy of `restedAt`. If the two differ, a node of 0.1.0 forgets `booked`. */
-  counted?: number;
 }
 
 /**
@@ -44,14 +42,13 @@ export function bookTimeSlot(limiter: RunRateState, id: string, { pace, now }: R
   const { at, restedAt } = nextTimeSlot(burstRefilledAt(limiter, { pace, now }), pace, now);
   if (at > now) limiter.booked = { id, at, before: { restedAt: limiter.restedAt, raised: limiter.raised } };
   takeTimeSlot(limiter, restedAt, { pace, now });
-  limiter.counted = limiter.restedAt;
   return at;
 }
 
 /** Revokes the time slot in {@link RunRateState.booked}. */
 export function cancelBookedTimeSlot(limiter: RunRateState): void {
   const { restedAt, raised } = limiter.booked!.before;
-  Object.assign(limiter, { restedAt, raised, counted: restedAt, booked: undefined });
+  Object.assign(limiter, { restedAt, raised, booked: undefined });
 }
 
 /** Whether a run waits for a distant time slot, and would get an earlier slot at the current rate. */

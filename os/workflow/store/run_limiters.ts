@@ -340,7 +340,7 @@ export class RunLimiters {
     if (this.#pause.isPaused) await this.#pause.check();
     const entry = await this.#runs.get(this.#runs.keys.of("gate", name));
     if (entry === undefined) {
-      return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0, counted: 0 }, revision: 0 };
+      return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision: 0 };
     }
     return { gate: decode<RunLimiterState>(entry.value), revision: entry.revision };
   }

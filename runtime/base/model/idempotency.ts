@@ -39,10 +39,7 @@ export function isIdempotencyKey(key: unknown): key is string {
 
 /** The first digits of each key that muon's client generates. They spell "muon", and the key remains a UUID. */
 const GENERATED_KEY_PREFIX = "6d756f6e";
-/**
- * The metadata key that marks a UUID as a key that the caller has chosen. Without it, the UUID may be one that a client of
- * 0.1.0 has generated.
- */
+/** The metadata key without which a node of 0.2.0 takes a UUID for a generated key. Later nodes do not read it. */
 const KEY_IS_CHOSEN = "muon-key-chosen";
 const RANDOM_UUID = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 
@@ -54,11 +51,10 @@ export function generatedKeyOf(uuid: string): string {
 /** Whether a call has an idempotency key that its caller has chosen. */
 export function hasChosenKey(metadata: Metadata): boolean {
   const key = metadata.get(IDEMPOTENCY_KEY);
-  return !!key &&
-    (!RANDOM_UUID.test(key) || (metadata.has(KEY_IS_CHOSEN) && !key.startsWith(GENERATED_KEY_PREFIX)));
+  return !!key && !(RANDOM_UUID.test(key) && key.startsWith(GENERATED_KEY_PREFIX));
 }
 
-/** Prepares the metadata of a call that enters the mesh for {@link hasChosenKey}. */
+/** Adds {@link KEY_IS_CHOSEN} to the metadata of a call that enters the mesh, if its key needs that. */
 export function withKeyMarked(metadata: Metadata): Metadata {
   const key = metadata.get(IDEMPOTENCY_KEY);
   const needsMark = key !== undefined && RANDOM_UUID.test(key) && !key.startsWith(GENERATED_KEY_PREFIX);

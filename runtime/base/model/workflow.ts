@@ -12,6 +12,8 @@ import type { AnySchema } from "../schema/schema.ts";
 export const WORKFLOW = "muon_workflow";
 /** The key in the metadata of a workflow's endpoint that holds its operation, such as `start`. */
 export const WORKFLOW_OPERATION = "muon_operation";
+/** The bucket of all workflows. */
+export const WORKFLOW_BUCKET = "muon.flow";
 /** The key in an endpoint's metadata whose value is `true` if no gateway may expose the endpoint. */
 export const MESH_ONLY = "muon_mesh_only";
 
