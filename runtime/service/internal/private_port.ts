@@ -8,11 +8,10 @@
 import type { ServiceOptions } from "../../config/options.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import type { BareAnswer, HttpStream, Peer, Protocol, TlsOptions } from "../../base/http/host.ts";
-import { isLoopback } from "../../base/system/host_port.ts";
 import type { Logger } from "../../base/log/logger.ts";
 import { ipOf } from "../../base/http/peer_address.ts";
 import type { System } from "../../base/system/platform.ts";
-import { networkOf, PRIVATE_ADDRESS } from "../../base/system/private_network.ts";
+import { isUnrouted, networkOf } from "../../base/system/private_network.ts";
 import type { AdvisingProtocol } from "../../base/http/protocol_router.ts";
 import { pathOfUrl, withoutQuery } from "../../base/http/request_path.ts";
 import { responseOf } from "../../base/http/response.ts";
@@ -73,14 +72,14 @@ function createPeerCheck({ system: { clock, platform }, log }: OwnPort): (peer: 
       try {
         ownNetworks = platform.interfaceAddresses!().map(networkOf);
       } catch {
-        // Keep the networks that were known. Without any, only the private ranges are served.
+        // Keep the networks that were known. Without any, only the addresses that the internet does not route are served.
       }
     }
     return ownNetworks?.includes(networkOf(ip)) === true;
   };
   return (peer) => {
     const ip = ipOf(peer).replace(/^::ffff:/, "");
-    if (isLoopback(ip) || PRIVATE_ADDRESS.test(ip) || isInOwnNetwork(ip)) return true;
+    if (isUnrouted(ip) || isInOwnNetwork(ip)) return true;
     if (!hasWarned) log.warn(REFUSAL_WARNING, { peer: ip });
     hasWarned = true;
     return false;

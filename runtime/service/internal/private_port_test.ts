@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { forPrivatePeers } from "./private_port.ts";
 
-const STRANGER = { address: "203.0.113.9:4000" };
+const STRANGER = { address: "8.8.4.4:4000" };
 const NEIGHBOUR = { address: "10.0.0.9:4000" };
 
 /** Returns a protocol that serves everything, as a port would mount it, and the port's surroundings. */
 function mounted({ name = "calls", ...port } = {}) {
-  const world = { now: 0, addresses: ["198.51.100.5", "2001:db8:0:1::5"], warnings: [] };
+  const world = { now: 0, addresses: ["198.52.100.5", "2001:db9:0:1::5"], warnings: [] };
   const serve = () => "served";
   const [protocol] = forPrivatePeers([{
     name,
@@ -28,16 +28,20 @@ function mounted({ name = "calls", ...port } = {}) {
   return { protocol, world, serves };
 }
 
-test("a wildcard port serves loopback, the private and shared ranges, and its own IPv6 network", () => {
+test("a wildcard port serves each address that the internet does not route, and its own IPv6 network", () => {
   const { serves, world } = mounted();
   const inside =
     "127.0.0.1 [::1] 10.1.2.3 172.16.0.1 172.20.0.1 172.31.0.1 192.168.1.1 100.64.0.1 100.99.0.1 " +
-    "100.110.0.1 100.127.0.1 [fd12::1] [fc00::1] [::ffff:10.0.0.1] [2001:db8:0:1:a:b:c:d] 198.51.100.5";
+    "100.110.0.1 100.127.0.1 [fd12::1] [fc00::1] [::ffff:10.0.0.1] [2001:db9:0:1:a:b:c:d] 198.52.100.5 " +
+    "240.10.0.2 255.1.1.1 198.18.0.1 198.19.255.1 169.254.1.1 192.0.0.8 192.0.2.1 198.51.100.1 203.0.113.1 " +
+    "[fe80::1%eth0] [fec0::1] [2001:db8::1] [2001:2::1] [3fff::1] [::ffff:240.0.0.1]";
   for (const ip of inside.split(" ")) assert.ok(serves(`${ip}:1`), ip);
   assert.deepEqual(world.warnings, []);
   const outside =
-    "110.0.0.1 8.10.0.1 172.15.0.1 172.32.0.1 192.169.0.1 100.63.0.1 100.128.0.1 198.51.100.6 " +
-    "[::ffff:8.8.8.8] [2001:db8:0:2::5] [fd::1] [2001:fd12::1] [1::ffff:0.0.0.1] [f::ffff:d12:1]";
+    "110.0.0.1 8.10.0.1 172.15.0.1 172.32.0.1 192.169.0.1 100.63.0.1 100.128.0.1 198.52.100.6 " +
+    "[::ffff:8.8.8.8] [2001:db9:0:2::5] [fd::1] [2001:fd12::1] [1::ffff:0.0.0.1] [f::ffff:d12:1] " +
+    "24.0.0.1 223.255.0.1 198.17.0.1 198.20.0.1 169.25.4.1 192.0.0.9 192.0.1.1 192.0.20.1 203.0.114.1 " +
+    "[64:ff9b::808:808] [64:ff9b:1::808:808] [::ffff:808:808] [2001:db80::1] [2001:2:1::1] [3fff:1000::1] [2a00::1]";
   for (const ip of outside.split(" ")) assert.ok(!serves(`${ip}:1`), ip);
   assert.ok(!serves(""));
   assert.equal(world.warnings.length, 1);
@@ -63,9 +67,9 @@ test("a named address, client certificates or the option serve everybody", () =>
 
 test("the machine's networks are read again, and a lookup that fails opens nothing", () => {
   const { serves, world } = mounted();
-  const peer = "[2001:db8:0:2::9]:1";
+  const peer = "[2001:db9:0:2::9]:1";
   assert.ok(!serves(peer));
-  world.addresses = ["2001:db8:0:2::5"];
+  world.addresses = ["2001:db9:0:2::5"];
   world.now = 4_999;
   assert.ok(!serves(peer));
   world.now = 5_000;

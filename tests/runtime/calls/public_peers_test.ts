@@ -18,7 +18,7 @@ function fromInternet({ platform }) {
   platform.serve = async (options) => {
     const host = await serve(options);
     const mount = host.mount.bind(host);
-    const stranger = { address: "203.0.113.9:4000" };
+    const stranger = { address: "8.8.4.4:4000" };
     host.mount = (protocol) => {
       const entries = ["fetch", "answer", "socket"].filter((entry) => protocol[entry] !== undefined)
         .map((entry) => [entry, (request) => protocol[entry](request, stranger)]);
