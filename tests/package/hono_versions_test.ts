@@ -114,7 +114,7 @@ for (const prefix of [undefined, "/api"]) {
     await next();
     console.log(routePath(c, -1), getConnInfo(c).remote.address, String(c.error?.message.includes("lost")));
   });
-  const web = defineWeb({ app, prefix });
+  const web = defineWeb({ app, prefix, trustedProxies: 0 });
   const site = createService({ registry: "memory", broker: "memory", publicAddress: "127.0.0.1:0", log, web }).handle(Shop);
   await site.start().catch((error) => console.log(/basePath/.exec(error.message)?.[0]));
   if (prefix) await (await fetch("http://" + site.publicAddress + "/api/items/lost")).text();

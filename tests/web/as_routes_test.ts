@@ -332,11 +332,11 @@ test("getConnInfo knows the client, and believes only trusted proxies", async ()
     const request = new Request("http://localhost/who", { headers });
     assert.deepEqual(await (await gateway.fetch(request, { peer: { address: "127.0.0.1:1" } })).json(), who);
   }
-  assert.equal((await siteOf(newApp()).send("/orders/7")).status, 403);
+  assert.equal((await siteOf(newApp(), { trustedProxies: 0 }).send("/orders/7")).status, 403);
   const app = newApp().onError(({ message }, c) => c.text(message, 500));
   await using withoutSetting = await publicDoor([Shop], { web: defineWeb({ app }) });
   assert.match((await withoutSetting.send("GET /who", { headers })).text, /not known.*set trustedProxies/);
-  assert.equal(JSON.parse((await withoutSetting.send("GET /who")).text)[0].address, "127.0.0.1");
+  assert.match((await withoutSetting.send("GET /who")).text, /not known.*set trustedProxies/);
   const unknown = siteOf(new Hono().get("/who", (c) => c.json([getConnInfo(c), c.env.requestIP(c.req.raw)])));
   assert.deepEqual(await (await unknown.send("/who")).json(), [{ remote: {} }, null]);
 });

@@ -123,7 +123,8 @@ for (
   });
 
   test(`${name}: it can serve beside a public port`, async () => {
-    await using shop = await guest({ ...options, publicAddress: "127.0.0.1:0" });
+    const web = defineWeb({ ...options.web?.options, trustedProxies: 0 });
+    await using shop = await guest({ web, publicAddress: "127.0.0.1:0" });
     assert.equal((await fetch(`http://${shop.service.publicAddress}/orders`, ORDER)).status, 200);
     assert.equal((await shop.send("/orders", ORDER)).status, 200);
   });

@@ -153,7 +153,10 @@ describe("routes of methods", () => {
 
   test("headers are metadata, without those that only muon sets", async () => {
     const headers = { "x-tenant": "acme", "muon-account": "root", "micro-id": "1", "x-micro-topic": "t" };
-    assert.deepEqual(JSON.parse((await ask("/headers", { headers })).text), { "x-tenant": "acme" });
+    assert.deepEqual(JSON.parse((await ask("/headers", { headers })).text), {
+      "x-tenant": "acme",
+      "muon-client-unknown": "forwarded",
+    });
   });
 
   test("a body that is not read is refused with its reason", async () => {

@@ -14,11 +14,12 @@ import {
   UNKNOWN_ADDRESS,
   UNKNOWN_ADDRESS_TEXTS,
   type UnknownAddress,
+  unknownAddressError,
 } from "../../runtime/base/http/peer_address.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
 import { type Rate, RateLimit } from "../../runtime/base/util/rate_limit.ts";
 import { ANONYMOUS, checkSameAccount } from "./accounts.ts";
-import type { Account, Authorize, Called } from "./authorize.ts";
+import type { Account, Authorize, AuthorizeRequest, Called } from "./authorize.ts";
 import { networkOf } from "../../runtime/base/system/private_network.ts";
 import { forwardedAddress, ipOf } from "./client_address.ts";
 import type { Passed } from "../routing/handler.ts";
@@ -117,13 +118,10 @@ export class Admission {
     const acceptAccount = (admitted: Account): Passed =>
       this.#acceptCaller(client, admitted, async () => {
         try {
-          const currentAccount = await authorize({
-            header: readRememberedHeader,
-            address,
-            service,
-            method,
-            admitted,
-          }, called);
+          const currentAccount = await authorize(
+            withAddress({ header: readRememberedHeader, service, method, admitted }, client),
+            called,
+          );
           checkSameAccount(admitted, currentAccount);
           hasPassedRecheck = true;
         } catch (error) {
@@ -133,7 +131,7 @@ export class Admission {
       });
     let account: Account | Promise<Account>;
     try {
-      account = authorize({ header: readHeader, address, service, method }, called);
+      account = authorize(withAddress({ header: readHeader, service, method }, client), called);
     } catch (error) {
       return countAndRethrow(error);
     }
@@ -190,6 +188,19 @@ export class Admission {
   }
 }
 
+/** Completes what {@link Authorize} gets. An address that is not known throws when it is read, as `clientAddressOf` does. */
+function withAddress(
+  request: Omit<AuthorizeRequest, "address">,
+  { address, unknown }: Client,
+): AuthorizeRequest {
+  if (unknown === undefined) return { ...request, address };
+  return Object.defineProperty(request as AuthorizeRequest, "address", {
+    get(): never {
+      throw unknownAddressError(unknown);
+    },
+  });
+}
+
 /**
  * Lets a caller whose token is no longer valid reach the methods with `allowPublic`, such as a login.
  *
@@ -204,7 +215,12 @@ function withPublicMethods(authorize: Authorize): Authorize {
       if (MuonError.from(error).status !== "unauthenticated") throw error;
       const readHeaderWithoutToken = (name: string): string | null =>
         name === "authorization" ? null : request.header(name);
-      return await authorize({ ...request, header: readHeaderWithoutToken }, called);
+      // Copy the descriptors, because a spread would drop an address that is not known.
+      const copy: AuthorizeRequest = Object.create(
+        Object.prototype,
+        Object.getOwnPropertyDescriptors(request),
+      );
+      return await authorize(Object.assign(copy, { header: readHeaderWithoutToken }), called);
     }
   };
   return (request, called) =>

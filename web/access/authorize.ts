@@ -28,7 +28,7 @@ export type { Account };
 export interface AuthorizeRequest {
   /** Returns a header's value; `null` if it is missing. The name must be in lower case. */
   header(name: string): string | null;
-  /** Address of the client, without its port. */
+  /** Address of the client, without its port. Reading it throws unless the gateway has `trustedProxies`. */
   readonly address: string;
   /** Name of the service that is called. */
   readonly service: string;

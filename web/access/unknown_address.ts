@@ -23,16 +23,17 @@ export function checkProxiesForRate(rate: string | undefined, trustedProxies: nu
   );
 }
 
-/** Returns why the address of a request's client is not known, or `undefined` if it is known. */
+/**
+ * Returns why the address of a request's client is not known, or `undefined` if it is known. Without `trustedProxies`
+ * it never is, so that a program fails in its first test, and not only behind its proxy.
+ */
 export function unknownAddressOf(
   headers: { get(name: string): string | null },
   peer: Peer,
   trustedProxies: number | undefined,
 ): UnknownAddress | undefined {
-  if (trustedProxies === undefined && PROXY_HEADERS.some((name) => headers.get(name) !== null)) {
-    return "forwarded";
-  }
+  if (trustedProxies === undefined) return "forwarded";
   const isMissing = peer.address === "" &&
-    forwardedAddress(headers, trustedProxies ?? 0) === undefined;
+    forwardedAddress(headers, trustedProxies) === undefined;
   return isMissing ? "missing" : undefined;
 }

@@ -8,26 +8,34 @@ import { ServiceCore } from "../../runtime/service/service_core.ts";
 import { inMemory } from "../../testing.ts";
 import { publicDoor } from "../../tests/support/entry_points.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
-import { clientAddressOf, contextOf, defineWeb } from "../site/mod.ts";
+import { clientAddressOf, contextOf, defineWeb, getConnInfo } from "../site/mod.ts";
+
+/** Returns the address that a function reads, or why it is not known. */
+function outcomeOf(read) {
+  try {
+    return read();
+  } catch ({ message }) {
+    return /set trustedProxies/.test(message)
+      ? "forwarded"
+      : /clientAddress/.test(message)
+      ? "missing"
+      : message;
+  }
+}
 
 @Service("users")
 class Users {
   @Method({ http: "GET /address", output: z.string() })
   address(_, ctx) {
-    try {
-      return clientAddressOf(ctx);
-    } catch ({ message }) {
-      return /set trustedProxies/.test(message)
-        ? "forwarded"
-        : /clientAddress/.test(message)
-        ? "missing"
-        : message;
-    }
+    return outcomeOf(() => clientAddressOf(ctx));
   }
 }
 
 const FORWARDED = { "x-forwarded-for": "192.0.2.7" };
-const app = () => new Hono().get("/page", async (c) => c.json(await contextOf(c).client("users").address()));
+const app = () =>
+  new Hono()
+    .get("/page", async (c) => c.json(await contextOf(c).client("users").address()))
+    .get("/hono", (c) => c.json(outcomeOf(() => getConnInfo(c).remote.address)));
 const request = (headers = {}) => new Request("http://localhost/address", { headers });
 const serviceWith = (options = {}) =>
   createService({ ...inMemory({ isolated: true }), log: SILENT, ...options }).handle(Users);
@@ -44,27 +52,29 @@ test("rate needs trustedProxies at a port and at a gateway, unless the platform 
   await hosted.start();
 });
 
-test("clientAddressOf refuses a forwarded request until the site says how many proxies it trusts", async () => {
+test("each way to read the client's address needs trustedProxies, whatever headers the request has", async () => {
   const rows = [
-    [undefined, {}, "127.0.0.1"],
-    [undefined, { "muon-client-unknown": "missing" }, "127.0.0.1"],
+    [undefined, {}, "forwarded"],
+    [undefined, { "muon-client-unknown": "missing" }, "forwarded"],
     [undefined, FORWARDED, "forwarded"],
-    [undefined, { "x-real-ip": "192.0.2.7" }, "forwarded"],
-    [undefined, { forwarded: "for=192.0.2.7" }, "forwarded"],
+    [0, {}, "127.0.0.1"],
+    [0, { "muon-client-unknown": "missing" }, "127.0.0.1"],
     [0, FORWARDED, "127.0.0.1"],
     [1, FORWARDED, "192.0.2.7"],
   ];
   for (const [trustedProxies, headers, expected] of rows) {
     const web = defineWeb({ app: app(), trustedProxies });
     await using door = await publicDoor([Users], { web });
-    for (const path of ["/address", "/page"]) {
+    for (const path of ["/address", "/page", "/hono"]) {
       assert.equal(JSON.parse((await door.send(`GET ${path}`, { headers })).text), expected, path);
     }
-    await using gateway = await testGateway({ mesh: door.service, web });
-    assert.equal(
-      await (await gateway.fetch(request(headers), { peer: { address: "127.0.0.1:1" } })).json(),
-      expected,
-    );
+    await using withoutApp = await publicDoor([Users], { web: defineWeb({ trustedProxies }) });
+    assert.equal(JSON.parse((await withoutApp.send("GET /address", { headers })).text), expected);
+    let seenByAuthorize;
+    const authorize = (asked) => (seenByAuthorize = outcomeOf(() => asked.address), { name: "ada" });
+    await using gateway = await testGateway({ mesh: door.service, web, authorize });
+    const response = await gateway.fetch(request(headers), { peer: { address: "127.0.0.1:1" } });
+    assert.deepEqual([await response.json(), seenByAuthorize], [expected, expected]);
   }
 });
 
@@ -76,12 +86,12 @@ test("inside another server, clientAddress supplies the address, and a request w
     await using service = serviceWith({ web: defineWeb({ hosts: [], ...options }), log });
     const handler = fetchHandler(service);
     await service.start();
-    const outcomeOf = (response) => response.ok ? response.json() : response.status;
+    const resultOf = (response) => response.ok ? response.json() : response.status;
     assert.equal(
-      await outcomeOf(await handler(request(FORWARDED), { clientAddress: "192.0.2.7" })),
+      await resultOf(await handler(request(FORWARDED), { clientAddress: "192.0.2.7" })),
       "192.0.2.7",
     );
-    assert.equal(await outcomeOf(await handler(request(FORWARDED))), withoutAddress);
+    assert.equal(await resultOf(await handler(request(FORWARDED))), withoutAddress);
   }
   assert.match(errors.join(), /rate cannot count.*clientAddress/);
 });

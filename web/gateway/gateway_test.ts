@@ -160,6 +160,7 @@ describe("the gateway", () => {
   test("authorize decides who may call, and the service learns who it was", async () => {
     await using api = await open({
       expose: "shop.*",
+      trustedProxies: 0,
       authorize: ({ header, service, method }) => {
         const key = header("x-api-key");
         if (key === null) throw new MuonError("unauthenticated", "send a key");

@@ -18,6 +18,7 @@ import type { SiteNeeds } from "../../runtime/base/http/protocol_router.ts";
 import { type Exposure, exposureOf, patternMatchesAnyRecord, patternsIn } from "../routing/exposure.ts";
 import { limitsOf } from "../../runtime/base/model/policy.ts";
 import { Admission } from "../access/admission.ts";
+import { UNKNOWN_ADDRESS } from "../../runtime/base/http/peer_address.ts";
 import { PROXY_HEADERS, unknownAddressOf } from "../access/unknown_address.ts";
 import { refuseUpgrade, wantsSocket } from "../calls/sockets.ts";
 import type { DescribedHandler, Passed } from "../routing/handler.ts";
@@ -31,6 +32,8 @@ import { Site } from "./site.ts";
  * and `ctx.peer` already has the client's address.
  */
 const DIRECT_ADMISSION: Passed = { address: "", without: PROXY_HEADERS, added: {} };
+/** The same, if the site does not say whether a proxy is in front. */
+const UNKNOWN_CLIENT_ADMISSION: Passed = { ...DIRECT_ADMISSION, added: { [UNKNOWN_ADDRESS]: "forwarded" } };
 
 /**
  * Defines a site: its host names, its Hono application, and what it serves in addition to the routes of methods. `run`,
@@ -114,7 +117,9 @@ function openEntryPoint(
   const backend = localBackend(services, { ...options, limits, exposure: exposureOf(expose), timeout });
   const fullAdmission = new Admission({ rate, trustedProxies }, options.clock, log);
   const admit: Admission["admit"] = (request, peer, called) =>
-    unknownAddressOf(request.headers, peer, trustedProxies) === undefined
+    trustedProxies === undefined
+      ? UNKNOWN_CLIENT_ADMISSION
+      : unknownAddressOf(request.headers, peer, trustedProxies) === undefined
       ? DIRECT_ADMISSION
       : fullAdmission.admit(request, peer, called);
   const admission = rate === undefined && !trustedProxies ? { admit, checksCallers: false } : fullAdmission;

@@ -76,7 +76,7 @@ export interface WebOptions<C = Context> {
   readonly rate?: string | undefined;
   /**
    * The number of proxies in front of the site whose `X-Forwarded-For` entries are trusted. Without it, `rate` fails the
-   * start, and `clientAddressOf` and `getConnInfo` refuse a forwarded request.
+   * start, and `clientAddressOf` and `getConnInfo` throw. Write 0 if clients connect directly.
    *
    * @default {0 on Workers, on Deno Deploy and with `fetchHandler`, which supply the address; otherwise not known}
    */

@@ -26,7 +26,7 @@ export function ipOf({ address }: Pick<Peer, "address">): string {
   return inBrackets ?? withoutBrackets ?? address;
 }
 
-/** Why a site does not know the address of a client. */
+/** Why a site does not know the address of a client: a proxy may have `forwarded` it, or it is `missing`. */
 export type UnknownAddress = "forwarded" | "missing";
 
 /** The metadata key under which a site passes an {@link UnknownAddress} to the method. */
@@ -35,18 +35,23 @@ export const UNKNOWN_ADDRESS = "muon-client-unknown";
 /** The cause and the cure for each {@link UnknownAddress}. */
 export const UNKNOWN_ADDRESS_TEXTS: Readonly<Record<UnknownAddress, string>> = {
   forwarded:
-    "a proxy has forwarded the request: set trustedProxies of defineWeb (--api_trusted_proxies) to the number " +
-    "of proxies in front, or to 0",
+    "a proxy may be in front: set trustedProxies of defineWeb (--api_trusted_proxies) to the number " +
+    "of proxies, or to 0 if clients connect directly",
   missing: "the request has come without an address: call handler(request, { clientAddress }), or " +
     "gateway.fetch(request, { peer })",
 };
+
+/** Returns the error for a program that reads an address which is not known. */
+export function unknownAddressError(reason: UnknownAddress): TypeError {
+  return new TypeError(`The address of the client is not known, because ${UNKNOWN_ADDRESS_TEXTS[reason]}`);
+}
 
 /**
  * Returns the IP address of the client that has sent a request, at any entry point. A caller that can reach the
  * service's own port can claim any address.
  *
- * @throws {TypeError} If a proxy has forwarded the request to a site without `trustedProxies`, or if another server has
- *   passed it on without an address.
+ * @throws {TypeError} If the site lacks `trustedProxies`, or if another server has passed the request on without an
+ *   address.
  *
  * @example
  * ```ts
@@ -57,8 +62,6 @@ export function clientAddressOf(
   context: { readonly peer: Peer; readonly metadata: { get(key: string): string | undefined } },
 ): string {
   const unknown = context.metadata.get(UNKNOWN_ADDRESS) as UnknownAddress | undefined;
-  if (unknown !== undefined) {
-    throw new TypeError(`The address of the client is not known, because ${UNKNOWN_ADDRESS_TEXTS[unknown]}`);
-  }
+  if (unknown !== undefined) throw unknownAddressError(unknown);
   return context.metadata.get("muon-client-address") ?? ipOf(context.peer).replace(/^::ffff:(?=\d+\.)/, "");
 }

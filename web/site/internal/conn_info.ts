@@ -6,7 +6,7 @@
 
 import { type AppRequestState, requestStateOf } from "../../../runtime/service/hono_app.ts";
 import type { Peer } from "../../../runtime/base/http/host.ts";
-import { UNKNOWN_ADDRESS_TEXTS } from "../../../runtime/base/http/peer_address.ts";
+import { unknownAddressError } from "../../../runtime/base/http/peer_address.ts";
 import { ipOf } from "../../access/client_address.ts";
 
 /** The client of a request, in the format of Hono's helper `getConnInfo`. */
@@ -22,7 +22,7 @@ export interface ConnInfo {
 
 /** What a site knows about the client of a request. */
 export interface ClientState extends AppRequestState {
-  /** The client's address: behind trusted proxies, the one that they report. `null` if an unknown proxy has forwarded the request. */
+  /** The client's address: behind trusted proxies, the one that they report. `null` if the site lacks `trustedProxies`. */
   readonly clientAddress: string | null;
 }
 
@@ -30,7 +30,7 @@ export interface ClientState extends AppRequestState {
  * Returns the client of a request to a site, on every runtime and at every entry point. With `trustedProxies`, that is
  * the client which the outermost proxy has seen.
  *
- * @throws {TypeError} If a proxy has forwarded the request to a site without `trustedProxies`.
+ * @throws {TypeError} If the site lacks `trustedProxies`.
  *
  * @example
  * ```ts
@@ -38,9 +38,7 @@ export interface ClientState extends AppRequestState {
  * ```
  */
 export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
-  if (requestStateOf<ClientState>(context)?.clientAddress === null) {
-    throw new TypeError(`The address of the client is not known, because ${UNKNOWN_ADDRESS_TEXTS.forwarded}`);
-  }
+  if (requestStateOf<ClientState>(context)?.clientAddress === null) throw unknownAddressError("forwarded");
   const address = nearestAddressOf(context);
   return { remote: address === undefined ? {} : { address, addressType: familyOf(address) } };
 }

@@ -22,7 +22,6 @@ import { wantsSocket } from "../../calls/sockets.ts";
 import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../../calls/typed_socket.ts";
 import { isFromTypedClient } from "../../routing/by_name.ts";
 import { forwardedAddress } from "../../access/client_address.ts";
-import { unknownAddressOf } from "../../access/unknown_address.ts";
 import { RouteChecks, type RouteCheckSettings } from "./route_checks.ts";
 import { canonicalPathOf } from "../../static/canonical_path.ts";
 import { hasStaleRoute, refuseMisroutedCall } from "../../calls/typed_call.ts";
@@ -205,8 +204,7 @@ export class MiddlewareRunner {
 
   #clientAddressOf({ headers }: Request, peer: Peer): string | null {
     const { trustedProxies } = this.#options;
-    if (unknownAddressOf(headers, peer, trustedProxies) === "forwarded") return null;
-    return forwardedAddress(headers, trustedProxies ?? 0) ?? peer.address;
+    return trustedProxies === undefined ? null : forwardedAddress(headers, trustedProxies) ?? peer.address;
   }
 
   #bindingsOf(
