@@ -19,12 +19,13 @@ const workers = await startWorkers([
     name: "shop",
     main: "tests/fixtures/cloudflare/shop.ts",
     ...OBJECTS,
-    ...queues("shop-events", { MUON_QUEUE_MAILER: "mailer-events" }),
-    serviceBindings: {
-      MUON_SERVICE_MAILER: { name: "mailer", entrypoint: "internal" },
-      MUON_SERVICE_OUTSIDE: "mailer",
+    ...queues("shop-events"),
+    env: {
+      MUON_QUEUE_MAILER: { type: "queue", name: "mailer-events" },
+      MUON_SERVICE_MAILER: { type: "worker", worker: "mailer", exportName: "internal" },
+      MUON_SERVICE_OUTSIDE: { type: "worker", worker: "mailer" },
     },
-    bindings: { MUON_OPERATOR_TOKEN: TOKEN, MUON_KV: "cloudflare:,orders=cloudflare:MUON/orders" },
+    variables: { MUON_OPERATOR_TOKEN: TOKEN, MUON_KV: "cloudflare:,orders=cloudflare:MUON/orders" },
   },
   { name: "mailer", main: "tests/fixtures/cloudflare/mailer.ts", ...OBJECTS, ...queues("mailer-events") },
 ]);
@@ -168,10 +169,12 @@ test("staticFiles serves the assets of a Worker with their redirects, and says w
   const directory = await mkdtemp(join(tmpdir(), "muon-assets-"));
   stack.defer(() => rm(directory, { recursive: true }));
   await writeStaticSite(directory);
-  const start = async (assetConfig: object) => {
-    const routerConfig = { has_user_worker: true, invoke_user_worker_ahead_of_assets: true };
-    const assets = { directory, binding: "ASSETS", routerConfig, assetConfig };
-    return stack.use(await startWorkers([{ name: "site", main: "tests/fixtures/static_site.ts", assets }]));
+  const start = async (settings: object) => {
+    const assets = { directory, hasUserWorker: true, runWorkerFirst: true, ...settings };
+    const env = { ASSETS: { type: "assets" } };
+    return stack.use(
+      await startWorkers([{ name: "site", main: "tests/fixtures/static_site.ts", assets, env }]),
+    );
   };
   const rules = {
     "/old /about": [["/old?a=1", 302, "/about?a=1"]],
@@ -183,7 +186,7 @@ test("staticFiles serves the assets of a Worker with their redirects, and says w
     "/blog/* /:splat 301": [["/blog/", 301, "/"], ["/blog/a/", 301, "/a/"], ["/blog//a.b/", 301, "/a.b/"]],
   };
   await writeFile(join(directory, "_redirects"), Object.keys(rules).join("\n"));
-  const { url } = await start({ html_handling: "none" });
+  const { url } = await start({ htmlHandling: "none" });
   await assertStaticSite(url);
   for (const [path, ...expected] of Object.values(rules).flat()) {
     for (const method of ["GET", "HEAD"]) {

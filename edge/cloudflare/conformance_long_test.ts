@@ -45,7 +45,7 @@ const workers = await startWorkers([{
   main: "tests/fixtures/cloudflare/bridge.ts",
   ...OBJECTS,
   ...queues("events"),
-  bindings: { SINK: `http://127.0.0.1:${(sink.address() as AddressInfo).port}` },
+  variables: { SINK: `http://127.0.0.1:${(sink.address() as AddressInfo).port}` },
 }]);
 after(async () => {
   await workers[Symbol.asyncDispose]();

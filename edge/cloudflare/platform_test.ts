@@ -9,12 +9,12 @@ const workers = await startWorkers([
   {
     name: "front",
     main: "tests/fixtures/cloudflare/front.ts",
-    serviceBindings: { API: { name: "chat", props: { tenant: "acme" } } },
+    env: { API: { type: "worker", worker: "chat", props: { tenant: "acme" } } },
   },
   {
     name: "chat",
     main: "tests/fixtures/cloudflare/platform.ts",
-    d1Databases: ["DB"],
+    env: { DB: { type: "d1", id: "DB" } },
     ...OBJECTS,
     ...queues("events"),
   },

@@ -32,7 +32,7 @@ test("runs survive a restart of workerd: in a step, in a sleep and in a wait", a
   await using _removal = { [Symbol.asyncDispose]: () => rm(state, { recursive: true, force: true }) };
   let interrupted;
   {
-    await using first = await startWorkers([{ ...TRIALS, bindings: { HANG: "1" } }], state);
+    await using first = await startWorkers([{ ...TRIALS, variables: { HANG: "1" } }], state);
     for (const [id, ms] of [["waiting", 0], ["sleeping", 2_500], ["working", 0]]) {
       assert.equal(await call(first, `PUT /trials/${id}`, ms), "204");
       await first.printed(new RegExp(`STEP ${id} welcome`));
@@ -74,7 +74,7 @@ test("runs restart, wake their children, are woken by them, and cancel them", as
 
 test("an operator with the token sees, exports, cancels and deletes the runs of a Worker", async () => {
   const token = "the token of the operator";
-  await using worker = await startWorkers([{ ...TRIALS, bindings: { MUON_OPERATOR_TOKEN: token } }]);
+  await using worker = await startWorkers([{ ...TRIALS, variables: { MUON_OPERATOR_TOKEN: token } }]);
   const ask = async (query, method = "GET") => {
     const headers = { authorization: `Bearer ${token}` };
     return await (await fetch(`${worker.url}/.muon/workflows${query}`, { method, headers })).json();
@@ -99,7 +99,7 @@ test("an operator with the token sees, exports, cancels and deletes the runs of 
 
 test("an operator pauses a Worker's workflow, and a page watches a run through the pause", async () => {
   const token = "the token of the operator";
-  await using worker = await startWorkers([{ ...TRIALS, bindings: { MUON_OPERATOR_TOKEN: token } }]);
+  await using worker = await startWorkers([{ ...TRIALS, variables: { MUON_OPERATOR_TOKEN: token } }]);
   const ask = async (action, method = "POST") => {
     const url = `${worker.url}/.muon/workflows?service=trials&workflow=trial&action=${action}`;
     return await (await fetch(url, { method, headers: { authorization: `Bearer ${token}` } })).json();
@@ -120,7 +120,7 @@ test("an operator pauses a Worker's workflow, and a page watches a run through t
 test("an operator counts the failed runs of a Worker, reads their values, and retries them", async () => {
   const token = "the token of the operator";
   const main = "tests/fixtures/cloudflare/failing_orders.ts";
-  await using worker = await startWorkers([{ ...TRIALS, main, bindings: { MUON_OPERATOR_TOKEN: token } }]);
+  await using worker = await startWorkers([{ ...TRIALS, main, variables: { MUON_OPERATOR_TOKEN: token } }]);
   const ask = async (query, body) => {
     const how = {
       headers: { authorization: `Bearer ${token}` },

@@ -6,7 +6,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
+import { OBJECTS, objectsOf, queues, startWorkers } from "../support/miniflare.ts";
 import { Project } from "../support/project.ts";
 import { bookAt } from "../support/tickets.ts";
 import { offline } from "../support/wrangler.ts";
@@ -49,23 +49,19 @@ const SHOP = { name: "shop", main: "tests/fixtures/cloudflare/shop.ts", ...OBJEC
 
 test("a cron trigger starts the jobs of a Worker that gets no request", async () => {
   await using workers = await startWorkers([SHOP]);
-  assert.equal((await fetch(`${workers.url}/cdn-cgi/handler/scheduled`)).status, 200);
+  assert.equal((await fetch(`${workers.url}/cdn-cgi/local/scheduled`)).status, 200);
   await workers.printed(/tick[^]*tick/);
 });
 
 test("Workers that share a store run a job once for each time", async () => {
-  const SHARED = { ...OBJECTS.durableObjects.MUON, scriptName: "shop" };
   const twin = {
     ...SHOP,
     name: "twin",
     ...queues("twin-events"),
-    durableObjects: { ...OBJECTS.durableObjects, SHARED },
-    bindings: { MUON_KV: "cloudflare:SHARED" },
+    env: { SHARED: objectsOf("shop"), MUON_SERVICE_MAILER: { type: "worker", worker: "shop" } },
+    variables: { MUON_KV: "cloudflare:SHARED" },
   };
-  await using workers = await startWorkers([
-    { ...twin, serviceBindings: { MUON_SERVICE_MAILER: "shop" } },
-    SHOP,
-  ]);
+  await using workers = await startWorkers([twin, SHOP]);
   // This fails, but it reaches both.
   await fetch(`${workers.url}/shop.Shop/Call`, { method: "POST", headers: JSON_TYPE, body: '"mailer"' });
   await workers.printed(/(tick[^]*){6}/);
@@ -76,12 +72,12 @@ test("Workers that share a store run a job once for each time", async () => {
 test("a binding to the wrong class fails the first request", async () => {
   const mailer = { ...SHOP, name: "mailer", main: "tests/fixtures/cloudflare/mailer.ts", ...queues("mail") };
   for (
-    const [MUON, message] of [
-      [{ className: "MuonObject" }, /new_sqlite_classes/],
-      [{ className: "MuonObject", useSQLite: true, scriptName: "mailer" }, /without script_name/],
+    const [options, message] of [
+      [{ exports: { MuonObject: { type: "durable-object", storage: "legacy-kv" } } }, /new_sqlite_classes/],
+      [{ exports: {}, env: { MUON: objectsOf("mailer") } }, /without script_name/],
     ] as const
   ) {
-    await using workers = await startWorkers([{ ...SHOP, durableObjects: { MUON } }, mailer]);
+    await using workers = await startWorkers([{ ...SHOP, ...options }, mailer]);
     assert.match(await (await fetch(`${workers.url}/healthz`)).text(), message);
   }
 });

@@ -18,7 +18,7 @@ const workers = await startWorkers([{
   name: "shop",
   main: "tests/fixtures/cloudflare/recovery.ts",
   compatibilityFlags: ["nodejs_compat"],
-  bindings: { MUON_ADMIN_SECRET: SECRET },
+  variables: { MUON_ADMIN_SECRET: SECRET },
   ...OBJECTS,
 }]);
 after(() => workers[Symbol.asyncDispose]());

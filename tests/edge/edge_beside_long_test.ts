@@ -134,8 +134,8 @@ for (const broker of ["nats", "jetstream"]) {
       durable: false,
     });
     await bell.start();
-    const bindings = { MICRO_BROKER: `${broker}:${server.url}` };
-    await using door = await startWorkers([{ name: "door", main: "tests/fixtures/edge/nats.ts", bindings }]);
+    const variables = { MICRO_BROKER: `${broker}:${server.url}` };
+    await using door = await startWorkers([{ name: "door", main: "tests/fixtures/edge/nats.ts", variables }]);
     const ring = async () => await (await fetch(`${door.url}/ring`)).text();
     assert.deepEqual(
       [await ring(), ...await Promise.all([ring(), ring(), ring()])],
@@ -147,8 +147,8 @@ for (const broker of ["nats", "jetstream"]) {
 }
 
 test("a process proves itself to workerd when it opens a WebSocket", async () => {
-  const bindings = { MUON_EDGE_SECRET: SECRET };
-  await using door = await startWorkers([{ name: "door", main: "tests/fixtures/edge/nats.ts", bindings }]);
+  const variables = { MUON_EDGE_SECRET: SECRET };
+  await using door = await startWorkers([{ name: "door", main: "tests/fixtures/edge/nats.ts", variables }]);
   const health = async (settings) => {
     await using mesh = await connect({ registry: "memory", broker: "memory", settings, log: SILENT });
     return await mesh.call("door", "Debug.Health", undefined, {

@@ -11,7 +11,7 @@ import { writeBackup } from "../../toolkit/store/backup_file.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { LAST_RELEASE } from "../../tools/releases.ts";
 import { releasesSince } from "./stored/fixture.ts";
-import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
+import { OBJECTS, objectsOf, queues, startWorkers } from "../support/miniflare.ts";
 import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";
 import { SECRET as ADMIN_SECRET } from "../support/worlds/admin_world.ts";
@@ -44,9 +44,9 @@ function workerOf(age: "old" | "new", { contents, variables, main = WORKER }) {
   return {
     name: "shop",
     main,
-    ...(age === "old" && { modules: [{ type: "ESModule", path: "worker.js", contents }] }),
+    ...(age === "old" && { contents }),
     compatibilityFlags: ["nodejs_compat"],
-    bindings: { RELEASE: age, MUON_OPERATOR_TOKEN: TOKEN, ...variables },
+    variables: { RELEASE: age, MUON_OPERATOR_TOKEN: TOKEN, ...variables },
     ...OBJECTS,
     ...queues("events"),
   };
@@ -167,12 +167,10 @@ for (const { old, contents } of bundled) {
       `${old.commit}: the ${from} Worker sends to the queue of the ${to} one, and uses its Durable Objects`,
       { skip },
       async () => {
-        const SHARED = { ...OBJECTS.durableObjects.MUON, scriptName: "other" };
         await using workers = await startWorkers([
           {
             ...worker(from, { MUON_KV: "cloudflare:SHARED" }),
-            ...queues("events", { MUON_QUEUE_OTHER: "other" }),
-            durableObjects: { ...OBJECTS.durableObjects, SHARED },
+            env: { MUON_QUEUE_OTHER: { type: "queue", name: "other" }, SHARED: objectsOf("other") },
           },
           { ...worker(to), name: "other", ...queues("other") },
         ]);

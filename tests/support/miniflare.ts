@@ -9,18 +9,32 @@ import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { spawnProgram } from "./processes.ts";
 
 /** The options of a Worker that exports muon's class. */
-export const OBJECTS = { durableObjects: { MUON: { className: "MuonObject", useSQLite: true } } };
+export const OBJECTS = { exports: { MuonObject: { type: "durable-object", storage: "sqlite" } } };
 
-/** Returns the options of a Worker that consumes a queue. `others`: the queues of other Workers, by binding. */
-export function queues(own: string, others: Record<string, string> = {}) {
-  return {
-    queueProducers: { MUON_QUEUE: own, ...others },
-    queueConsumers: { [own]: { maxBatchTimeout: 0, maxBatchSize: 100, maxRetries: 100 } },
-  };
+/** Returns the binding to the Durable Objects of a Worker that exports muon's class. */
+export function objectsOf(worker: string) {
+  return { type: "durable-object", worker, exportName: "MuonObject" };
 }
 
-/** Options of miniflare for a Worker. `main`: its entry file, from the project's root. */
-export type WorkerOptions = { readonly name: string; readonly main: string } & Record<string, unknown>;
+/** Returns the options of a Worker that consumes a queue. */
+export function queues(name: string) {
+  return { triggers: [{ type: "queue", name, maxBatchTimeout: 0, maxBatchSize: 100, maxRetries: 100 }] };
+}
+
+/** The `config` of a Worker in miniflare. Its own objects and its own queue are bound as `MUON` and `MUON_QUEUE`. */
+export interface WorkerOptions {
+  readonly name: string;
+  /** The entry file, from the project's root. */
+  readonly main: string;
+  /** A bundle that runs instead of `main`. */
+  readonly contents?: string;
+  /** Bindings of the type `text`. */
+  readonly variables?: Readonly<Record<string, string>>;
+  readonly env?: object;
+  readonly exports?: object;
+  readonly triggers?: readonly { readonly name: string }[];
+  readonly [option: string]: unknown;
+}
 
 const bundles = new Map<string, Promise<string>>();
 
@@ -40,18 +54,29 @@ async function bundle(main: string): Promise<string> {
   return outputFiles[0]!.text;
 }
 
+async function configOf({ main, contents, variables, ...config }: WorkerOptions) {
+  contents ??= await bundles.getOrInsertComputed(main, bundle);
+  const texts = Object.entries({ MICRO_LOG_FORMAT: "text", ...variables });
+  return {
+    compatibilityDate: "2026-07-01",
+    manifest: { mainModule: "worker.js", modules: { "worker.js": { type: "esm", contents } } },
+    ...config,
+    env: {
+      ...Object.fromEntries(texts.map(([name, value]) => [name, { type: "text", value }])),
+      ...config.exports && { MUON: objectsOf(config.name) },
+      ...config.triggers && { MUON_QUEUE: { type: "queue", name: config.triggers[0]!.name } },
+      ...config.env,
+    },
+  };
+}
+
 /** Starts Workers. Requests to `url` reach the first. `state`: a folder in which Durable Objects outlive them. */
 export async function startWorkers(workers: readonly WorkerOptions[], state?: string) {
   const folder = await mkdtemp(join(tmpdir(), "muon-miniflare-"));
   const options = {
     resourcePersistencePath: state,
     unsafeTriggerHandlers: true,
-    workers: await Promise.all(workers.map(async ({ main, ...rest }) => {
-      if (!bundles.has(main)) bundles.set(main, bundle(main));
-      const modules = [{ type: "ESModule", path: "worker.js", contents: await bundles.get(main) }];
-      const bindings = { MICRO_LOG_FORMAT: "text", ...rest.bindings as object };
-      return { compatibilityDate: "2026-07-01", modules, ...rest, bindings };
-    })),
+    workers: await Promise.all(workers.map(async (worker) => ({ config: await configOf(worker) }))),
   };
   await writeFile(join(folder, "options.json"), JSON.stringify(options));
   const program = spawnProgram(binaryOf("node"), {
