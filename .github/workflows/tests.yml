@@ -17,7 +17,7 @@ env:
 jobs:
   ci:
     if: github.event_name == 'push' || github.event_name == 'pull_request'
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 45
     # The tests use the servers of Debian 12. They create network namespaces, which needs --privileged, and
     # they wait for killed processes to disappear, which needs --init.
@@ -25,15 +25,15 @@ jobs:
       image: node:26-bookworm
       options: --privileged --init --shm-size=1g
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The tests unpack earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - run: .ci/run
@@ -43,14 +43,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        system: [windows-2025, macos-15]
+        system: [windows-2025, macos-26]
     runs-on: ${{ matrix.system }}
     timeout-minutes: 25
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: npx -y deno@2.9.9 task demo
@@ -58,7 +58,7 @@ jobs:
 
   long:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 180
     container:
       image: node:26-bookworm
@@ -91,18 +91,18 @@ jobs:
           - releases
           - others
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       # With Go, Maven and micromamba, the tests install the servers that Debian lacks.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends maven procps python3-venv

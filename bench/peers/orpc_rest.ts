@@ -10,7 +10,7 @@ import { peer } from "./peer.ts";
 
 /** oRPC's builder of procedures, as far as it is used here. */
 interface Builder<I = unknown> {
-  route(route: { readonly method: string; readonly path: string }): Builder<I>;
+  meta(meta: object): Builder<I>;
   input<T>(schema: z.ZodType<T>): Builder<T>;
   output(schema: z.ZodType): Builder<I>;
   handler(handle: (call: { readonly input: I }) => unknown): object;
@@ -20,14 +20,17 @@ type Handler = new (
 ) => { handle(request: Request): Promise<{ readonly response?: Response }> };
 
 const { os } = await peer<{ os: Builder }>("@orpc/server");
+const { openapi } = await peer<
+  { openapi(route: { readonly method: string; readonly path: string }): object }
+>("@orpc/openapi");
 const { OpenAPIHandler } = await peer<{ OpenAPIHandler: Handler }>("@orpc/openapi/fetch");
 
 const handler = new OpenAPIHandler({
-  find: os.route({ method: "GET", path: "/orders/{id}" }).input(OrderId).output(Order)
+  find: os.meta(openapi({ method: "GET", path: "/orders/{id}" })).input(OrderId).output(Order)
     .handler(({ input }) => findOrder(input)),
-  search: os.route({ method: "GET", path: "/search" }).input(Search).output(Order)
+  search: os.meta(openapi({ method: "GET", path: "/search" })).input(Search).output(Order)
     .handler(({ input }) => findOrder(input)),
-  place: os.route({ method: "POST", path: "/orders" }).input(Order).output(OrderId)
+  place: os.meta(openapi({ method: "POST", path: "/orders" })).input(Order).output(OrderId)
     .handler(({ input }) => placeOrder(input)),
 });
 

@@ -40,12 +40,12 @@ services:
       # The guards of the methods decide who may call.
       MUON_API_AUTH: none
   postgres:
-    image: postgres:17
+    image: postgres:19
     restart: always
     environment:
       POSTGRES_USER: shop
       POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?}
-    volumes: [data:/var/lib/postgresql/data]
+    volumes: [data:/var/lib/postgresql]
     healthcheck: { test: [CMD, pg_isready, -h, 127.0.0.1, -U, shop], interval: 2s, retries: 60 }
 
 volumes:

@@ -15,7 +15,7 @@ interface Message {
 
 /** Returns the folder of the package `ai`. */
 export function aiSdkFolder(): string {
-  return join(npmProject({ ai: "7.1.24", zod: "4.6.7" }), "node_modules", "ai");
+  return join(npmProject({ ai: "7.1.27", zod: "4.7.4" }), "node_modules", "ai");
 }
 
 /** Creates the chat that `useChat` wraps. Its transport has the defaults, but a page's origin is not known here. */

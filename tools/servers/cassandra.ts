@@ -4,7 +4,7 @@
  * @module
  */
 
-import { writeFileSync } from "node:fs";
+import { globSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ServerKind, Setup } from "./kind.ts";
 
@@ -19,6 +19,11 @@ const OPENED = Object.entries({
   "java.management": "sun.management",
   "jdk.management": "com.sun.management.internal",
 }).flatMap(([module, names]) => names.split(" ").map((name) => `--add-opens=${module}/${name}=ALL-UNNAMED`));
+
+/** Returns Debian's Java 17, if it is installed. Cassandra 5.0 needs the security manager, which Java 24 has removed. */
+function java(): string {
+  return globSync("/usr/lib/jvm/java-17-*/bin/java")[0] ?? "java";
+}
 
 const LOGGING = `<configuration><appender name="out" class="ch.qos.logback.core.ConsoleAppender">
 <encoder><pattern>%level %msg%n</pattern></encoder></appender>
@@ -54,7 +59,7 @@ export function cassandra(settings?: (setup: Setup) => object): ServerKind {
       writeFileSync(join(folder, "logback.xml"), LOGGING);
     },
     command: ({ program, folder, ports: [, , jmx] }) => [
-      ...["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"],
+      ...[java(), "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"],
       ...[`-javaagent:${join(program, "jamm-0.4.0.jar")}`, ...OPENED],
       ...["-Dcassandra-foreground=yes", "-Dlogback.configurationFile=logback.xml"],
       ...Object.entries({

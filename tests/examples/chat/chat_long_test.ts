@@ -35,8 +35,8 @@ describe("examples/chat", { skip: without("chromium") }, () => {
   before(async () => {
     project = stack.use(await Project.of("chat"));
     await project.write("package.json", await readFile(join(ROOT, "examples/chat/package.json"), "utf8"));
-    // The guide's first page needs `useChat`. This version depends on the example's version of `ai`.
-    await project.sh("npm install --ignore-scripts @ai-sdk/react@4.0.192");
+    // The guide's first page needs `useChat`.
+    await project.sh("npm install --ignore-scripts @ai-sdk/react@4.0.219");
     await project.link([]);
     await project.sh("npm run build");
     for (const path of ["src/assistant.ts", "src/ask.tsx"]) {
