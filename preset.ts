@@ -65,7 +65,7 @@ export const BUILT_IN: BuiltIn = {
     auth: ["store", "oidc"],
   },
   clientLoaders: {
-    kafka: async () => (await import("./engines/kafka/broker/connections.ts")).loadKafka(),
+    kafka: async () => (await import("./engines/kafka/broker/package.ts")).loadKafka(),
     rabbitmq: async () => (await import("./engines/rabbitmq/client/rabbitmq.ts")).loadAmqp(),
     nats: async (options) => (await import("./engines/nats/client/nats.ts")).loadNats(options),
     async jetstream(options) {

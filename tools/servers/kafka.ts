@@ -152,7 +152,8 @@ export function hostedKafka(users: readonly string[]): ServerKind {
 
 /** Whether a node knows of three nodes, and every partition has all its replicas in sync. */
 export async function isInSync(port: number): Promise<boolean> {
-  const { Connection, metadataV12 } = await import("@platformatic/kafka");
+  const { Connection } = await import("@platformatic/kafka");
+  const { metadataV12 } = await import("@platformatic/kafka/apis");
   const connection = new Connection("health");
   try {
     await connection.on("error", () => {}).connect("127.0.0.1", port);

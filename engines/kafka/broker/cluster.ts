@@ -16,8 +16,8 @@ import {
   type KafkaConnectionsOptions,
   kafkaErrorNameOf,
   type KafkaNode,
-  type KafkaPackage,
 } from "./connections.ts";
+import type { KafkaPackage } from "./package.ts";
 import { planTopic, type TopicPlan, type TopicSpec } from "./topic_plan.ts";
 
 /** How long a failing operation is retried, in ms. A cluster takes about 10 s to replace a leader. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { offsetFetchV8 } from "@platformatic/kafka";
+import type { offsetFetchV8 } from "@platformatic/kafka/apis";
 import type { KafkaCluster } from "./cluster.ts";
 import { ignoreAccessDenied, type KafkaConnections, type KafkaNode } from "./connections.ts";
 import { isProgressMetadata } from "./progress.ts";

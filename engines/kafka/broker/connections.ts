@@ -13,44 +13,10 @@ import { EngineError, type EngineFailure } from "../../../runtime/base/system/se
 import { withCertificates } from "../../shared/rotation.ts";
 import { messageOf } from "../../../runtime/base/model/errors.ts";
 import { type Clock, rejectAfter } from "../../../runtime/base/system/clock.ts";
-import { loadPackage, PackageError, rethrow } from "../../../runtime/base/system/packages.ts";
 import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
 import type { KafkaAddress } from "./address.ts";
+import type { KafkaPackage } from "./package.ts";
 import { SilenceMonitor } from "./silence.ts";
-
-/**
- * The error message for a bundle that lacks `native.wasm`. A dependency of the Kafka package reads that file from
- * beside its code, unless the bundler is configured to use the variant that embeds the file.
- */
-const MISSING_WASM_MESSAGE =
-  "Kafka's client lacks the file native.wasm in this binary or bundle. For Bun, add " +
-  '"paths": { "@platformatic/wasm-utils": ["./node_modules/@platformatic/wasm-utils/dist/bundled.js"] } to the ' +
-  "compilerOptions of tsconfig.json, and build it again. For other bundlers, see docs/guides/single_file.md";
-
-/** The package `@platformatic/kafka`. */
-export type KafkaPackage = typeof Package;
-
-/**
- * Loads the package `@platformatic/kafka`.
- *
- * @throws {PackageError} If the package is not installed, or was bundled without its WebAssembly file.
- */
-export function loadKafka(): Promise<KafkaPackage> {
-  return loadPackage<KafkaPackage>("@platformatic/kafka", {
-    neededBy: "Kafka",
-    load: async () => {
-      try {
-        return await import("@platformatic/kafka");
-      } catch (error) {
-        rethrow(error);
-      }
-    },
-  }).catch(({ message, cause }: PackageError) => {
-    throw new PackageError(messageOf(cause).includes("native.wasm") ? MISSING_WASM_MESSAGE : message, {
-      cause,
-    });
-  });
-}
 
 /** How long a node may send nothing before a request fails, in ms. */
 export const KAFKA_REQUEST_TIMEOUT = 10_000;

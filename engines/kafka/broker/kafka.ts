@@ -33,7 +33,8 @@ import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts"
 import { DEFAULT_ADDRESS, type KafkaAddress, parseKafkaAddress } from "./address.ts";
 import { QueueOrigins } from "./queue_origins.ts";
 import { KafkaCluster, type KafkaTopic } from "./cluster.ts";
-import { ignoreAccessDenied, loadKafka } from "./connections.ts";
+import { ignoreAccessDenied } from "./connections.ts";
+import { loadKafka } from "./package.ts";
 import { GroupMember } from "./group.ts";
 import { KafkaDeadLetters } from "./dead_letters.ts";
 import { KafkaConsumer } from "./member.ts";

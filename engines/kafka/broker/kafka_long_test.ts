@@ -6,10 +6,10 @@ import {
   compatibilityPartitioner,
   Consumer,
   Producer,
-  produceV9,
   stringDeserializers,
   stringSerializers,
 } from "@platformatic/kafka";
+import { produceV9 } from "@platformatic/kafka/apis";
 import { connect, SILENT } from "../../../mod.ts";
 import { BrokerHistory } from "../../../os/event/broker_history.ts";
 import { text } from "../../../runtime/base/util/bytes.ts";

@@ -6,8 +6,9 @@
  * @module
  */
 
-import type { Connection, fetchV13, Reader, RecordsBatch } from "@platformatic/kafka";
-import type { KafkaPackage } from "./connections.ts";
+import type { Connection, Reader, RecordsBatch } from "@platformatic/kafka";
+import type { fetchV13 } from "@platformatic/kafka/apis";
+import type { KafkaPackage } from "./package.ts";
 
 /**
  * The size of the prefix of a batch that its length field does not count, and the position of that length field, in

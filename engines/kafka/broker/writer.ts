@@ -4,7 +4,8 @@
  * @module
  */
 
-import type { MessageRecord, produceV9 } from "@platformatic/kafka";
+import type { MessageRecord } from "@platformatic/kafka";
+import type { produceV9 } from "@platformatic/kafka/apis";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import type { Platform } from "../../../runtime/base/system/platform.ts";
 import { bytesOfText } from "../../../runtime/base/util/binary_text.ts";

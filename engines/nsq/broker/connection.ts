@@ -109,8 +109,10 @@ export async function loadNsq(): Promise<NsqLibrary> {
   const loadedPackage = await loadPackage<NsqLibrary & { readonly default?: NsqLibrary }>("nsqjs", {
     neededBy: "NSQ",
     load: async () => {
+      // The main entry also loads `node-fetch`, which prints a deprecation warning in a binary.
       try {
-        return await import("nsqjs");
+        // @ts-ignore -- only the main entry has types
+        return await import("nsqjs/lib/nsqdconnection.js");
       } catch (error) {
         rethrow(error);
       }
