@@ -24,6 +24,7 @@ import type {
 } from "../../runtime/base/system/platform.ts";
 import { type Random, seededBy } from "../../runtime/base/system/random.ts";
 import { useInstaller } from "../../runtime/base/system/installer.ts";
+import { checkVersionsWith } from "../../runtime/base/system/packages.ts";
 import { machineInstallCommand } from "./installer.ts";
 import { machineEntropy } from "./random.ts";
 import { machineClock } from "./clock.ts";
@@ -102,6 +103,10 @@ export function machineSystem(own: Own, options: SystemOptions = {}): System {
     ignoreRejection,
   });
   useInstaller(machineInstallCommand);
+  // Without a manifest, the import decides: the package is missing, or is part of a bundle.
+  checkVersionsWith((name) =>
+    import("./package_versions.ts").then((module) => module.packageVersionOf(name)).catch(() => undefined)
+  );
   return {
     clock: options.clock ?? machineClock,
     random: options.random ?? seededBy(machineEntropy),

@@ -410,10 +410,10 @@ async function parseSchedule(
   clock: Clock,
 ): Promise<NextTimeFunction> {
   if (typeof when === "number") return (after) => (Math.floor(after / when) + 1) * when;
-  const { Cron } = await loadPackage<typeof import("croner")>("croner", {
-    neededBy: "A cron expression",
-    load: () => outsideOfTime(clock, importCroner()),
-  });
+  const { Cron } = await outsideOfTime(
+    clock,
+    loadPackage<typeof import("croner")>("croner", { neededBy: "A cron expression", load: importCroner }),
+  );
   try {
     const cron = new Cron(when, { timezone });
     const nextTimeAfter: NextTimeFunction = (after) => {

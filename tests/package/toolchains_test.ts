@@ -30,6 +30,8 @@ const { metafile } = await build({
   supported: { "dynamic-import": false },
   external: [...PACKAGE_NAMES, "bufferutil"],
   metafile: true,
+  // For users, muon is in `node_modules`, where esbuild does not warn of this.
+  logOverride: { "empty-import-meta": "silent" },
 }).finally(stop);
 
 const sources = await Promise.all(
@@ -76,9 +78,13 @@ test("each optional package is imported in a try block, which Turbopack needs", 
   const guarded = new Set();
   for (const { path, code } of sources) {
     for (
-      const [, guard, name] of code.matchAll(/(try \{\s+return await )?(?<!typeof )import\([^";]*"([^"]+)"/g)
+      const [, guard, specifier] of code.matchAll(
+        /(try \{\s+return await )?(?<!typeof )import\([^";]*"([^"]+)"/g,
+      )
     ) {
-      if (!PACKAGE_NAMES.includes(name)) continue;
+      const name = PACKAGE_NAMES.find((name) => `${specifier}/`.startsWith(`${name}/`));
+      // Only Bun sees the names of the manifests.
+      if (name === undefined || specifier.endsWith("/package.json")) continue;
       assert.ok(guard, `${path} imports ${name} without try`);
       guarded.add(name);
     }

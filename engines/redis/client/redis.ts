@@ -4,13 +4,12 @@
  * @module
  */
 
-import { installCommand } from "../../../runtime/base/system/installer.ts";
 import type { Redis, RedisOptions } from "ioredis";
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/base/system/clock.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { DialTlsOptions } from "../../../runtime/base/system/platform.ts";
-import { loadPackage, PackageError, rethrow } from "../../../runtime/base/system/packages.ts";
+import { loadPackage, rethrow } from "../../../runtime/base/system/packages.ts";
 import { hostAndPort } from "../../../runtime/base/system/server_address.ts";
 import {
   certificateAdvice,
@@ -170,16 +169,6 @@ export class RedisConnection implements AsyncDisposable {
         }
       },
     });
-    // Check the version here, because muon's npm package accepts `ioredis` 5, so that a project that uses it for other
-    // things can still install muon.
-    if (new ioredisPackage.Redis({ lazyConnect: true }).options.protocol === undefined) {
-      throw new PackageError(
-        `Redis needs ioredis 6 or later, for RESP3. Run: ${
-          installCommand(["ioredis@6"])
-        }. To keep your version, install ioredis6@npm:ioredis@6 ` +
-          "and pass it in the option packages: { ioredis }",
-      );
-    }
     return new RedisConnection(ioredisPackage, options);
   }
 

@@ -11,34 +11,40 @@ import { installCommand } from "./installer.ts";
 import { trackPackageLoad } from "./package_loads.ts";
 import { StartError } from "./start_error.ts";
 
-/** The packages that {@link loadPackage} loads. Each is an optional peer dependency. */
-export const PACKAGE_NAMES = [
-  "@deno/kv",
-  "@google-cloud/pubsub",
-  "@modelcontextprotocol/server",
-  "@msgpack/msgpack",
-  "@nats-io/jetstream",
-  "@nats-io/kv",
-  "@nats-io/nats-core",
-  "@nats-io/transport-node",
-  "@opentelemetry/api",
-  "@platformatic/kafka",
-  "amqplib",
-  "bson",
-  "cassandra-driver",
-  "croner",
-  "ioredis",
-  "jose",
-  "mysql2",
-  "node-zookeeper-client",
-  "nsqjs",
-  "postgres",
-  "smol-toml",
-  "yaml",
-] as const;
+/**
+ * The packages that {@link loadPackage} loads, each with its range in the `peerDependencies` of package.json. A test
+ * keeps the two equal.
+ */
+export const PACKAGE_RANGES = {
+  "@deno/kv": "^0.14.0",
+  "@google-cloud/pubsub": "^5.0.0 || ^6.0.0",
+  "@modelcontextprotocol/server": "^2.6.0",
+  "@msgpack/msgpack": "^3.1.0",
+  "@nats-io/jetstream": "^3.2.0",
+  "@nats-io/kv": "^3.2.0",
+  "@nats-io/nats-core": "^3.2.0",
+  "@nats-io/transport-node": "^3.2.0",
+  "@opentelemetry/api": "^1.9.0",
+  "@platformatic/kafka": "^2.20.0",
+  "amqplib": "^2.3.0",
+  "bson": "^7.0.0 || ^8.0.0",
+  "cassandra-driver": "^4.8.0",
+  "croner": "^11.0.0",
+  "ioredis": "^6.0.0",
+  "jose": "^6.0.0",
+  "mysql2": "^3.11.0",
+  "node-zookeeper-client": "^1.1.3",
+  "nsqjs": "^0.13.0",
+  "postgres": "^3.4.0 || ^4.0.0",
+  "smol-toml": "^1.3.0",
+  "yaml": "^2.5.0",
+} as const;
 
 /** The name of an optional package. */
-export type PackageName = typeof PACKAGE_NAMES[number];
+export type PackageName = keyof typeof PACKAGE_RANGES;
+
+/** The names of the optional packages. */
+export const PACKAGE_NAMES = Object.keys(PACKAGE_RANGES) as readonly PackageName[];
 
 /** Modules by the name of their package: `{ ioredis }`, after `import * as ioredis from "ioredis"`. */
 export type Packages = { readonly [name in PackageName]?: object };
@@ -54,6 +60,16 @@ export class PackageError extends StartError {}
  * process.
  */
 const providedModules = new Map<string, object>();
+
+/** Returns the version of a package that muon would import, or `undefined` if that version is not known. */
+export type FindVersion = (name: PackageName) => Promise<string | undefined>;
+
+let findVersion: FindVersion | undefined;
+
+/** Makes {@link loadPackage} refuse a version below its range. An adapter that can read manifests calls this function. */
+export function checkVersionsWith(find: FindVersion): void {
+  findVersion = find;
+}
 
 /**
  * Makes {@link loadPackage} return these modules.
@@ -87,7 +103,7 @@ export function providePackages(packages: Packages = {}): void {
  * the package, so that other bundles never see it: a bundle for the edge would fail on `ioredis`.
  *
  * @param how `neededBy`: the feature that needs the package, with which the error message begins.
- * @throws {PackageError} If the package cannot be loaded. The error says how to install it.
+ * @throws {PackageError} If the package cannot be loaded, or is too old. The error says how to install it.
  *
  * @example
  * ```ts
@@ -110,15 +126,22 @@ export async function loadPackage<T>(
     readonly load: ImportPackage;
   },
 ): Promise<T> {
+  const importChecked = async (): Promise<unknown> => {
+    // Check before the import, which an older version may fail with an error that names no cure.
+    refuseOlder(name, { neededBy, version: await findVersion?.(name) });
+    return await load(name);
+  };
   try {
     const module = await trackPackageLoad(
-      Promise.resolve(providedModules.get(name) ?? importApart(() => load(name))),
+      Promise.resolve(providedModules.get(name) ?? importApart(importChecked)),
     );
     if (isPlaceholder(module)) throw new Error(`The bundler has not found the package "${name}"`);
     return module as T;
   } catch (cause) {
+    if (cause instanceof PackageError) throw cause;
     const [reason = ""] = messageOf(cause).split("\n", 1);
-    const isAbsent = /\b(?:package|module|import) ['"]([^'"]+)/i.exec(reason)?.[1] === name;
+    const missingName = /\b(?:package|module|import) ['"]([^'"]+)/i.exec(reason)?.[1];
+    const isAbsent = `${missingName}/`.startsWith(`${name}/`);
     throw new PackageError(
       `${neededBy} needs the package ${name}${isAbsent ? "" : `, which cannot be loaded (${reason})`}. ` +
         `Run: ${installCommand([name])} (for a binary or a bundle, then build it again)`,
@@ -127,10 +150,34 @@ export async function loadPackage<T>(
   }
 }
 
+/** Throws if a version is below the package's range. npm enforces peer ranges, but Bun, Deno and pnpm do not. */
+function refuseOlder(
+  name: PackageName,
+  { neededBy, version }: { readonly neededBy: string; readonly version: string | undefined },
+): void {
+  const floors = PACKAGE_RANGES[name].replaceAll("^", "").split(" || ");
+  if (version === undefined || !isOlder(version, floors[0]!)) return;
+  // Below 1.0, the minor version is the one that breaks programs.
+  const [newestMajor] = /^(?:0\.)?\d+/.exec(floors.at(-1)!)!;
+  throw new PackageError(
+    `${neededBy} needs ${name} ${floors[0]} or later, but ${version} is installed. ` +
+      `Run: ${installCommand([`${name}@${newestMajor}`])} (for a binary or a bundle, then build it again)`,
+  );
+}
+
+/** Whether a version comes before another. A prerelease counts as its release. */
+function isOlder(version: string, other: string): boolean {
+  const numbers = version.split(".");
+  const differences = other.split(".").map((number, at) => parseInt(numbers[at]!) - parseInt(number));
+  return (differences.find((difference) => difference !== 0) ?? 0) < 0;
+}
+
 /** Whether a module is the empty placeholder that Next.js with webpack substitutes for a missing optional package. */
 function isPlaceholder(module: unknown): boolean {
-  const { default: main, ...named } = Object(module);
-  return main?.constructor === Object && Object.keys({ ...main, ...named }).length === 0;
+  // Read only the names of the exports, because a getter may print a warning, as `Promise` of ioredis does.
+  const { default: main } = Object(module);
+  return main?.constructor === Object && Object.keys(main).length === 0 &&
+    Object.keys(Object(module)).every((name) => name === "default");
 }
 
 /**

@@ -21,7 +21,7 @@ export interface ProjectTemplate {
   manifests(serviceName: string, muonPackage: OwnPackage): ProjectFiles;
 }
 
-const ZOD_VERSION = "^4.0.0";
+const ZOD_VERSION = "^4.2.0";
 const NODE_TYPES_DEPENDENCY = { "@types/node": "^26.0.0" };
 
 const NODE_TEST_COMMAND = 'tsx --test "*[._]test.ts" "src/**/*[._]test.ts"';
