@@ -268,6 +268,16 @@ groups:
           summary: "A pause has held back runs of {{ $labels.service }} {{ $labels.workflow }} for an hour"
           command: muon workflows
 
+      # A failover leaves a database without a standby for a while, so this waits for the operator's first repair.
+      - alert: MuonDataIsAtRisk
+        expr: max by (job, part) (muon_data_at_risk) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A failure of a server can lose data of the {{ $labels.part }}"
+          command: muon doctor
+
       - alert: MuonSettingIsIgnored
         expr: max by (job, config) (muon_config_ignored_changes) > 0
         for: 5m

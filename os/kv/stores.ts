@@ -519,14 +519,23 @@ export class Stores implements AsyncDisposable {
   /** Returns the store of a bucket. Buckets with the same URL share a store. */
   of(bucket: string): Store {
     const url = this.urlOf(bucket);
-    if (!this.mustNameStoreFor(bucket)) {
-      return this.#stores.getOrInsertComputed(url, () => this.create(url, KV_STORE_KIND));
-    }
-    // Keep this store apart, because another bucket may name the same file.
-    return this.#stores.getOrInsertComputed("", () => {
-      const refusal = unnamedStoreError(processOf(this.#context).exposure!);
-      return this.#runInOwnContext(() => new Store(this.#context, url, { refusal }));
-    });
+    return this.#stores.getOrInsertComputed(url, () => this.create(url, KV_STORE_KIND));
+  }
+
+  /**
+   * Returns the store of a bucket whose entries may be lost. If the store holds nothing else, its server is not checked.
+   * A Redis is often set up as a cache, so there the bucket always gets a connection of its own, and the server is
+   * checked only if the process uses it for another bucket, too.
+   */
+  ofCache(bucket: string): Store {
+    const url = this.urlOf(bucket);
+    const isShared = url === this.urlOf("") ||
+      this.#urls.entries().some(([name, other]) => name !== bucket && other === url);
+    if (isShared && !/^redis\b/.test(url)) return this.of(bucket);
+    return this.#stores.getOrInsertComputed(
+      `cache ${url}`,
+      () => this.create(url, { ...KV_STORE_KIND, isCache: true }),
+    );
   }
 
   /** Like {@link Stores.of}, for a user that only reads. In a check of the start, that user sees the entries of a file. */

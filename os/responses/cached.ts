@@ -148,7 +148,10 @@ function partitionInStore(
     name: `cache of ${endpoint.name}`,
     isBuiltIn: true,
     open: ({ use, system }) =>
-      new StoreCachePartition(use(stores).of(CACHE_BUCKET), system, { ...limits, method: endpoint.name }),
+      new StoreCachePartition(use(stores).ofCache(CACHE_BUCKET), system, {
+        ...limits,
+        method: endpoint.name,
+      }),
     // A wrong store setting fails the startup, but an unreachable store does not: calls then run without the cache.
     ready: (partition) =>
       (partition as StoreCachePartition).store.ready(CACHE_BUCKET).catch((error) => {

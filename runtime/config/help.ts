@@ -105,6 +105,7 @@ const PLACEHOLDERS: Readonly<Record<Exclude<FlagKind, readonly string[]> | "stri
   address: "HOST:PORT",
   place: "HOST:PORT",
   boolean: "",
+  parts: "",
   number: "N",
   count: "N",
   positive: "N",

@@ -129,10 +129,11 @@ export interface MeshOptions {
   /** Number of nodes of each service to call as long as they are not busy; `false`: all. @default {SUBSET} */
   readonly subset?: number | false;
   /**
-   * Whether to use a store or a broker whose server's settings can lose confirmed data, such as a Redis without
-   * `appendonly`. The store `sqlite` then does not wait for the disk. @default {false}
+   * The stores and brokers to use although their servers can lose confirmed data, such as `["redis-store"]` for a Redis
+   * without `appendonly`. Each is a plugin's name with `-store` or `-broker`. `true` stands for all, including
+   * `sqlite-store`, which then does not wait for the disk. @default {false}
    */
-  readonly acceptDataLoss?: boolean;
+  readonly acceptDataLoss?: boolean | readonly string[];
   /** Timeouts and retries. @default {CALL_POLICY} */
   readonly policy?: Partial<CallPolicy> | PolicyProvider;
   /** Limits for calls and messages, such as the largest message. @default {LIMITS} */

@@ -150,6 +150,7 @@ export async function assembleComponents(
       transports,
       broker: routedBroker,
       brokerName,
+      dataRisks: factory.dataRisks,
       unsharedFiles,
       exposure,
       // Do not search a custom registry for subscribers on other brokers: publishing an event must not read a program's

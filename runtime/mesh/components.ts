@@ -18,6 +18,7 @@ import type { Credentials } from "../base/model/call.ts";
 import type { ServiceDefinition } from "../base/model/definition.ts";
 import type { Isolate } from "../base/model/resource.ts";
 import type { Logger } from "../base/log/log.ts";
+import type { DataRisks } from "../base/system/data_risks.ts";
 import type { System } from "../base/system/platform.ts";
 import type { InScope } from "../base/system/scopes.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -63,6 +64,8 @@ export interface Components {
   readonly isOffline?: boolean | undefined;
   /** Finds the subscribers on other brokers, for an event that nobody has taken. @default {none are known} */
   readonly findElsewhere?: FindElsewhere | undefined;
+  /** Risks of the stores and brokers. @default {they are not reported} */
+  readonly dataRisks?: DataRisks | undefined;
   /** Encode and decode values. */
   readonly codecs: Codecs;
   /** Finds the services of this process if the registry does not. @default {they are not found} */

@@ -8,6 +8,7 @@ import { messageOf, MuonError } from "../base/model/errors.ts";
 import type { Timer } from "../base/system/clock.ts";
 import type { Logger } from "../base/log/log.ts";
 import type { System } from "../base/system/platform.ts";
+import { acceptsDataLoss } from "../base/system/data_risks.ts";
 import { PackageError } from "../base/system/packages.ts";
 import { StartError } from "../base/system/start_error.ts";
 import { METHODS } from "../config/values.ts";
@@ -64,13 +65,15 @@ export type PartContext =
       | "resources"
       | "service"
       | "connectionTimes"
-      | "acceptDataLoss"
+      | "dataRisks"
       | "external"
       | "opensLater"
     >
   >
   & {
     readonly signal?: AbortSignal | undefined;
+    /** The option `acceptDataLoss` of the process. @default {false} */
+    readonly acceptDataLoss?: boolean | readonly string[] | undefined;
     /** The methods that the implementation must have. @default {the methods that its kind of plugin requires} */
     readonly methods?: readonly string[];
   };
@@ -116,6 +119,7 @@ export async function instantiatePlugin<K extends PluginKind>(
     codecs: [],
     chosen: true,
     ...dependencies,
+    acceptDataLoss: acceptsDataLoss(dependencies.acceptDataLoss, plugin),
     address,
     options,
   } as PluginContext;

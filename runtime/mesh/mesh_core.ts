@@ -184,6 +184,7 @@ export class MeshCore implements Mesh, Outgoing {
         registry: components.registry,
         tls: options.tls,
         acceptDataLoss: options.acceptDataLoss,
+        dataRisks: components.dataRisks,
         limits: limitsOf(options.limits),
       },
     });

@@ -19,6 +19,7 @@ import {
 import type { Registry } from "../registry/registry.ts";
 import { type Logger, loggerFor, type LogLine } from "../base/log/log.ts";
 import { redactAddress } from "../base/log/redact.ts";
+import { DataRisks } from "../base/system/data_risks.ts";
 import type { System } from "../base/system/platform.ts";
 import {
   checkNamespaceOf,
@@ -64,6 +65,8 @@ export interface PartOptions {
 export class ComponentFactory {
   readonly log: Logger;
   readonly limits: Limits;
+  /** Only a service has this, because only a service reports its health. */
+  readonly dataRisks: DataRisks | undefined;
   /**
    * The created implementations, newest first. They are closed in this order, because a newer implementation may use
    * older implementations.
@@ -81,6 +84,7 @@ export class ComponentFactory {
       this.log = this.addOwned(new ErrorReports({ onError, log: this.log }, context.system.clock)).log;
     }
     this.limits = limitsOf(options.limits);
+    this.dataRisks = context.advertised && this.addOwned(new DataRisks(context.system.clock, this.log));
     this.#options = options;
     this.#context = context;
   }
@@ -132,6 +136,7 @@ export class ComponentFactory {
       namespace: this.#options.namespace,
       tls: this.#options.tls,
       acceptDataLoss: this.#options.acceptDataLoss,
+      dataRisks: this.dataRisks,
       limits: this.limits,
       connectionTimes: connectionTimesOf(this.#options),
       registry: this.#registry,

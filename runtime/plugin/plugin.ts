@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { DataRisks } from "../base/system/data_risks.ts";
 import { withoutSlashBeforeDrive } from "../base/system/file_path.ts";
 import type { ConnectionTimes } from "../base/http/connection_times.ts";
 import type { Broker, BrokerAbilities, ExternalState } from "../broker/broker.ts";
@@ -81,8 +82,10 @@ export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKi
   readonly tls: DialTlsOptions | undefined;
   /** The largest messages and metadata that this process accepts. */
   readonly limits: Limits;
-  /** Whether the user accepts a server whose settings can lose confirmed data. @default {false} */
+  /** Whether the user accepts that this plugin's server can lose confirmed data. @default {false} */
   readonly acceptDataLoss?: boolean | undefined;
+  /** @internal Gets the risks that a service does not refuse. @default {they are not reported} */
+  readonly dataRisks?: DataRisks | undefined;
   /** The settings for keepalive and for the age of connections. @default {none is set} */
   readonly connectionTimes?: ConnectionTimes | undefined;
   /** The registry that the process uses; `undefined` for a registry plugin. */

@@ -50,6 +50,8 @@ export interface DebugInfo {
   deaf?(): Readonly<Record<string, string>>;
   /** Returns {@link Health.warnings}. @default {none} */
   warnings?(): Readonly<Record<string, string>>;
+  /** Returns {@link Health.risks}. @default {none} */
+  risks?(): Readonly<Record<string, string>>;
   /** Returns {@link Health.stalled}. @default {none} */
   stalled?(): Readonly<Record<string, string>>;
   /** Resident memory of the process, in bytes. @default {it is unknown} */
@@ -154,14 +156,17 @@ export interface Health {
   readonly warnings?: Readonly<Record<string, string>>;
   /** Why outboxes have published nothing for a while, by their names. The node stays ready. @default {all publish} */
   readonly stalled?: Readonly<Record<string, string>>;
+  /** How a failure can lose data, by store or broker, such as `postgres-store`. The node stays ready. @default {none} */
+  readonly risks?: Readonly<Record<string, string>>;
 }
 
-/** Returns the parts of {@link Health} that are about events. */
-export function eventHealth(info: DebugInfo): Pick<Health, "deaf" | "warnings" | "stalled"> {
+/** Returns the parts of {@link Health} that are about events and servers, and leave the node ready. */
+export function eventHealth(info: DebugInfo): Pick<Health, "deaf" | "warnings" | "stalled" | "risks"> {
   const parts = Object.entries({
     deaf: info.deaf?.() ?? {},
     warnings: info.warnings?.() ?? {},
     stalled: info.stalled?.() ?? {},
+    risks: info.risks?.() ?? {},
   });
   return Object.fromEntries(parts.filter(([, byName]) => Object.keys(byName).length > 0));
 }

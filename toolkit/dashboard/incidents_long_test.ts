@@ -11,10 +11,11 @@ import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import * as z from "zod";
 import { connect, createService, Method, Service, SILENT, Subscribe, system } from "../../mod.ts";
-import { config, configStore, Every, Workflow, workflows } from "../../os/mod.ts";
+import { config, configStore, Every, kv, Workflow, workflows } from "../../os/mod.ts";
 import { serveOs } from "../../os/services.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { startMuon } from "../../tests/support/command.ts";
+import { fragileStore } from "../../tests/support/fakes/fragile_store.ts";
 import { startNginx } from "../../tests/support/nginx.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -237,6 +238,16 @@ describe("the first screen of the dashboard", { skip: without("chromium", "nginx
     );
     await shop.mesh.use(configStore).update("shipping", { zip: 20095 }, { author: "ada" });
     await shop.shows("setting", FIRST, ["ignored by acme.shop.shipping[^]*zip: Invalid input[^]*muon get"]);
+  });
+
+  test("names data that is at risk", async () => {
+    await using shop = await openShop();
+    const uses = [kv("parcels", z.string())];
+    await shop.start(service("shipping", { uses }), {
+      plugins: [fragileStore],
+      settings: { kv: "fragile:" },
+    });
+    await shop.shows("risk", FIRST, ["data of acme.shop.shipping is at risk: it has no standby"]);
   });
 
   test("names a service that has no node", async () => {

@@ -293,18 +293,12 @@ export class KafkaCluster {
       });
     try {
       const plan = await planTopic(shape, { replicas, nodes: nodeCount, validate: validatePlan });
-      const createResult = await this.#sendCreateRequest(name, plan, { validateOnly: false });
+      await this.#sendCreateRequest(name, plan, { validateOnly: false });
       if (plan.partitions !== shape.partitions[0]) {
         this.log.warn("the cluster allows a new topic fewer partitions than usual", {
           topic: name,
           partitions: plan.partitions,
         });
-      }
-      if (createResult.replicas === 1 && nodeCount > 1 && replicas === undefined) {
-        this.log.warn(
-          "a new topic is stored on one node only: set default.replication.factor, or ?replicas=3",
-          { topic: name },
-        );
       }
     } catch (error) {
       if (kafkaErrorNameOf(error) !== "TOPIC_ALREADY_EXISTS") throw error;

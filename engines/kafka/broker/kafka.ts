@@ -46,7 +46,7 @@ import { listQueues } from "./queue_states.ts";
 import { KafkaQueues } from "./queues.ts";
 import { readTopic, startOffsetsOf } from "./read.ts";
 import { CompactedTable } from "./table.ts";
-import { checkTopics } from "./topic_checks.ts";
+import { checkTopics, replicaRisksOf } from "./topic_checks.ts";
 import {
   DEAD_LETTER_TOPIC_SPEC,
   eventTopicSpecOf,
@@ -143,6 +143,7 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
       "maxMessage",
       "lease",
       "acceptDataLoss",
+      "dataRisks",
       "opensLater",
       "external",
     ],
@@ -197,6 +198,9 @@ function createKafkaDriver(
     ? undefined
     : Math.min(2 ** 53, Math.ceil(checkRetention(retention)));
   const eventTopicShape = names.isExternal ? undefined : eventTopicSpecOf(cluster.address, retentionMs);
+  const dataLoss = new DataLossCheck("kafka-broker", options);
+  const checkEventTopic = (topic: KafkaTopic): Promise<void> =>
+    dataLoss.check(replicaRisksOf(cluster, topic));
   const writers = new Map<string, TopicWriter>();
   const queueOrigins = new QueueOrigins(cluster, tableOf(names.queueOriginsTopic, QUEUE_ORIGINS_TOPIC_SPEC));
   const queues = new KafkaQueues(cluster, names, queueOrigins);
@@ -223,6 +227,7 @@ function createKafkaDriver(
       platform,
       roundRobinStart: firstPartition,
       hashesWithCrc,
+      checkTopic: shape === eventTopicShape ? checkEventTopic : undefined,
     });
     writers.set(name, writer);
     return writer;
@@ -246,8 +251,6 @@ function createKafkaDriver(
     return redriveTopic === undefined ? [eventTopic] : [eventTopic, redriveTopic];
   }
 
-  const dataLoss = new DataLossCheck(options);
-
   async function joinQueue(
     topic: string,
     { queue, from, asksForNew }: InternalJoinOptions,
@@ -257,7 +260,8 @@ function createKafkaDriver(
     const redrive = queue === undefined ? undefined : names.redrive({ topic, queue });
     const check = () => checkTopics(cluster, { events: eventTopic.name, letters: names.letters, redrive });
     // A server that does not respond is not refused here. The steps below report that.
-    dataLoss.check(await check().catch((): string[] => []));
+    await dataLoss.check({ settings: await check().catch((): string[] => []) });
+    await cluster.withRetries(() => checkEventTopic(eventTopic));
     const openedQueue = queue === undefined
       ? undefined
       : await queues.open({ topic, queue }, eventTopic, from === "new" && !asksForNew ? undefined : from);
@@ -368,7 +372,20 @@ export default definePlugin({
     broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace(/5s$/, "10s") },
   },
   create: (
-    { address, namespace, service, options, system, log, limits, tls, acceptDataLoss, external, opensLater },
+    {
+      address,
+      namespace,
+      service,
+      options,
+      system,
+      log,
+      limits,
+      tls,
+      acceptDataLoss,
+      dataRisks,
+      external,
+      opensLater,
+    },
   ) =>
     createKafkaBroker({
       address,
@@ -381,6 +398,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       acceptDataLoss,
+      dataRisks,
       opensLater,
       external,
     }),

@@ -1,10 +1,11 @@
 /**
- * Finds topic settings that would make Kafka delete dead letters, including dead letters that were sent again. An
- * operator or a policy may have chosen such settings, and muon never changes an existing topic.
+ * Finds topic settings that would make Kafka lose events or dead letters, including dead letters that were sent again.
+ * An operator or a policy may have chosen such settings, and muon never changes an existing topic.
  *
  * @module
  */
 
+import type { ServerRisks } from "../../shared/data_loss.ts";
 import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { ignoreAccessDenied } from "./connections.ts";
 import type { TopicConfigs } from "./topic_plan.ts";
@@ -81,6 +82,24 @@ export async function checkTopics(
   return events === undefined
     ? []
     : topicSettingWarningsOf({ events, letters: deadLetters, redrive: redriveTopic });
+}
+
+/**
+ * Returns the risk of a topic of events that has one replica on a cluster. The number of nodes changes with outages, so
+ * this is a risk of the present state.
+ */
+export function replicaRisksOf(cluster: KafkaCluster, topic: KafkaTopic): ServerRisks {
+  const { name } = topic;
+  if (topic.replicas > 1 || cluster.address.replicas === 1) return { place: name };
+  const read = async (): Promise<string[]> => {
+    if ((await cluster.nodes()).length <= 1) return [];
+    return (await cluster.find(name, { fresh: true }))?.replicas !== 1 ? [] : [
+      `Kafka loses events with a single node, because the topic "${name}" has one replica: raise its replication factor`,
+    ];
+  };
+  const hasData = async (): Promise<boolean> =>
+    (await cluster.offsets(topic, "end")).some((offset) => offset > 0);
+  return { place: name, state: { hasData, read: () => cluster.withRetries(read) } };
 }
 
 async function describeTopic(

@@ -19,8 +19,8 @@ export interface TopicSpec {
   /** Preferred settings, which are omitted if the cluster refuses them. */
   readonly preferredConfigs: TopicConfigs;
   /**
-   * Whether the topic holds copies of events, such as dead letters. muon then requests a higher message size limit and
-   * three replicas.
+   * Whether the topic holds copies of events, such as dead letters. muon then requests a higher message size limit, and
+   * three replicas even if the server's default is two.
    */
   readonly holdsCopies: boolean;
 }
@@ -145,7 +145,8 @@ function* improvements(
   }
   const minInSyncReplicas = Number(defaults.configs["min.insync.replicas"] ?? 1);
   const safeReplicas = Math.min(nodes, Math.max(PRODUCTION_REPLICAS, minInSyncReplicas));
-  const needsMoreReplicas = holdsCopies || (minInSyncReplicas > 1 && defaults.replicas < minInSyncReplicas);
+  const needsMoreReplicas = holdsCopies || defaults.replicas === 1 ||
+    (minInSyncReplicas > 1 && defaults.replicas < minInSyncReplicas);
   if (replicas === undefined && needsMoreReplicas && safeReplicas > Math.max(1, defaults.replicas)) {
     yield [{ replicas: safeReplicas }];
   }

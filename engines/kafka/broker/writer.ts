@@ -49,6 +49,8 @@ export interface TopicWriterOptions {
   readonly topicSpec: TopicSpec | undefined;
   /** Whether a key's partition follows librdkafka's `consistent_random`. @default {it follows Java's producer} */
   readonly hashesWithCrc?: boolean;
+  /** Throws if the topic must not be used. It runs before the first write. @default {any topic is used} */
+  readonly checkTopic?: ((topic: KafkaTopic) => Promise<void>) | undefined;
   /** Runs a callback at the end of the current tick of the event loop. */
   readonly platform: Pick<Platform, "endOfTurn">;
   /**
@@ -83,6 +85,7 @@ export class TopicWriter {
   readonly #cluster: KafkaCluster;
   readonly #options: TopicWriterOptions;
   readonly #queuedWrites: PendingWrite[] = [];
+  #isTopicChecked = false;
   #producer: Producer | undefined;
   #isSending = false;
   #roundRobinCursor: number;
@@ -202,6 +205,8 @@ export class TopicWriter {
     const cluster = this.#cluster;
     const { name, topicSpec } = this.#options;
     const topic = await cluster.ensure(name, topicSpec);
+    if (!this.#isTopicChecked) await this.#options.checkTopic?.(topic);
+    this.#isTopicChecked = true;
     const producer = this.#producer ??= await this.#initProducer();
     for (const { record } of unconfirmedWrites) record.partition ??= this.#partitionOf(record, topic);
     const byLeader = Map.groupBy(unconfirmedWrites, ({ record }) => topic.leaders[record.partition!]);

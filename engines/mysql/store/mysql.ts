@@ -121,7 +121,7 @@ export class MysqlKv extends SqlStore implements Db, WithOrigin {
     const { mysql, table, clock, address } = options;
     const maxConnections = address.max;
     this.#options = options;
-    this.#dataLoss = new DataLossCheck(options);
+    this.#dataLoss = new DataLossCheck("mysql-store", options);
     this.#pool = new MysqlPool(new Connector(mysql, address), clock);
     const reader = this.#reader = this.#createClient({ connections: maxConnections });
     const writer = this.#createClient(

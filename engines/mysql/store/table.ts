@@ -67,6 +67,9 @@ export function entryOf({ key, value, revision }: Row): KvEntry {
   return { key: text(key), value: plainBytes(value), revision };
 }
 
+/** The values of `innodb_flush_log_at_trx_commit` with which each commit waits for the disk. Only MariaDB has 3. */
+const DURABLE_FLUSH_MODES: readonly number[] = [1, 3];
+
 /** Returns the highest revision of each writer. The query reads only one index entry for each writer. */
 export async function readWriterRevisions(query: Query, table: string): Promise<Map<number, number>> {
   const rows = await query<Record<"writer" | "revision", number>[]>(
@@ -92,11 +95,11 @@ export async function prepareTable(
       FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${table}') AS comment`,
   );
   const { comment, packet, flush, statements: logsStatements } = settingsRow!;
-  dataLoss.check(
-    flush === 1 ? [] : [
+  await dataLoss.check({
+    settings: DURABLE_FLUSH_MODES.includes(flush) ? [] : [
       `MySQL has innodb_flush_log_at_trx_commit=${flush}, so a crash can lose confirmed writes and locks: set it to 1`,
     ],
-  );
+  });
   const warnings = logsStatements ? [BINLOG_ADVICE] : [];
   if (comment !== null) {
     checkFormat(`the table ${table}`, formatMarkerIn(comment), TABLE_FORMAT_VERSION);

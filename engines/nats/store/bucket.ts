@@ -97,7 +97,9 @@ export async function openBucket(
     config = (await fetchConfig([]))!;
   }
   checkReplicaCount(config.num_replicas);
-  dataLoss.check(UNSAFE_SETTINGS.filter(([applies]) => applies(config, serverInfo)).map(([, risk]) => risk));
+  await dataLoss.check({
+    settings: UNSAFE_SETTINGS.filter(([applies]) => applies(config, serverInfo)).map(([, risk]) => risk),
+  });
   return serverInfo.cluster && config.num_replicas === 1 ? [SINGLE_REPLICA_WARNING] : [];
 }
 

@@ -88,7 +88,7 @@ class NatsBackend implements Backend {
     this.#nats = nats;
     this.#api = new JetStreamApi(nats, options);
     this.#options = options;
-    this.#dataLoss = new DataLossCheck(options);
+    this.#dataLoss = new DataLossCheck("nats-store", options);
     // Open the bucket again after a reconnect, because the server may come back without the bucket, or with an older
     // copy.
     this.#removeReconnectListener = nats.onReconnect(() => this.#resetBucketState());

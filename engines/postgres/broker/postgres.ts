@@ -125,6 +125,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       "retry",
       "maxMessage",
       "acceptDataLoss",
+      "dataRisks",
       "opensLater",
     ],
     of: "createPostgresBroker",
@@ -136,12 +137,17 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   if (retention !== undefined) checkRetention(retention);
   const schema = schemaOf(namespace);
   const postgresPackage = await loadPostgres();
-  const address = await readPostgresAddress(options.address ?? "", { platform, tls, schema });
+  const address = await readPostgresAddress(options.address ?? "", {
+    platform,
+    tls,
+    schema,
+    acceptDataLoss: options.acceptDataLoss,
+  });
   const tables = new BrokerSchema({
     schema,
-    servers: address.servers.length,
+    servers: { postgres: postgresPackage, address, clock },
     log,
-    dataLoss: new DataLossCheck(options),
+    dataLoss: new DataLossCheck("postgres-broker", options),
   });
   const brokerDatabase = new BrokerDatabase({
     postgres: postgresPackage,
@@ -266,7 +272,9 @@ export default definePlugin({
   name: "postgres",
   namespaces: true,
   flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
-  create: ({ address, namespace, options, acceptDataLoss, opensLater, system, log, limits, tls }) =>
+  create: (
+    { address, namespace, options, acceptDataLoss, dataRisks, opensLater, system, log, limits, tls },
+  ) =>
     createPostgresBroker({
       address,
       namespace,
@@ -277,6 +285,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       acceptDataLoss,
+      dataRisks,
       opensLater,
     }),
 }) as Plugin<

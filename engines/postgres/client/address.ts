@@ -49,6 +49,8 @@ export interface PostgresAddress {
   readonly schema?: string | undefined;
   /** Where the tables are without a namespace. All sessions of the address share this. */
   readonly placement: TablesPlacement;
+  /** The values of `synchronous_commit` that can lose confirmed writes. muon's own writes use `on` instead. */
+  readonly unsafeCommitModes: readonly string[];
   /** Maximum number of connections for reads. */
   readonly max: number;
   /** Whether the address sets `max` explicitly. */
@@ -147,6 +149,8 @@ type ConnectionParameters = Readonly<Record<string, string | undefined>>;
 
 /** Options of {@link readPostgresAddress}. */
 export interface PostgresAddressOptions {
+  /** Whether commits follow the server's `synchronous_commit`, even if that can lose them. @default {false} */
+  readonly acceptDataLoss?: boolean | undefined;
   /**
    * The schema to use as the whole search path. The setting is not sent to a pooler, which would refuse it.
    * @default {as the address says}
@@ -248,6 +252,7 @@ export async function readPostgresAddress(
     pooled: isPooled,
     schema,
     placement: { schema: undefined, isFinal: false },
+    unsafeCommitModes: options.acceptDataLoss ? [] : serverCount > 1 ? ["off", "local"] : ["off"],
     max: Number(givenParameters.max ?? givenParameters.connection_limit ?? 3),
     hasMax: (givenParameters.max ?? givenParameters.connection_limit) !== undefined,
     timeout: timeout * 1_000,

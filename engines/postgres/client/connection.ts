@@ -54,6 +54,8 @@ export interface Statement {
   readonly prepare: boolean;
   /** How many index lookups the statement makes. With a stale plan, each of them would scan the table. @default {1} */
   readonly lookups?: number | undefined;
+  /** Whether to run the statement in a transaction that has `synchronous_commit` on. @default {false} */
+  readonly forcesSync?: boolean;
   /** If this signal aborts before the statement is sent, the statement is not sent. @default {none} */
   readonly signal?: AbortSignal | undefined;
 }
@@ -69,15 +71,18 @@ export interface SessionIdentity {
   readonly only: string;
   /** The search path. */
   readonly path: string;
+  /** The setting `synchronous_commit`. */
+  readonly commit: string;
 }
 
 /**
- * The first statement on each connection. It finds out the server's process id, whether the server is read-only, and
- * the search path.
+ * The first statement on each connection. It finds out the server's process id, whether the server is read-only, the
+ * search path, and how commits wait.
  */
 export const IDENTIFY_STATEMENT: Statement = {
   sql:
-    "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only, current_setting('search_path') AS path",
+    "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only, current_setting('search_path') AS path, " +
+    "current_setting('synchronous_commit') AS commit",
   parameters: [],
   prepare: false,
 };
@@ -132,7 +137,7 @@ export class PostgresConnection {
   }
 
   /** Sends a statement, pipelined behind the statements that are running. */
-  send({ sql, parameters, prepare, lookups = 1 }: Statement): Promise<QueryResult<unknown>> {
+  send({ sql, parameters, prepare, lookups = 1, forcesSync }: Statement): Promise<QueryResult<unknown>> {
     if (prepare && (this.#planUseCount += lookups) >= MAX_PLAN_USES) {
       this.#planUseCount = 0;
       this.#sql.unsafe("DISCARD PLANS").execute().catch(() => {});
@@ -141,9 +146,14 @@ export class PostgresConnection {
     const typedParameters = parameters.map((value) =>
       this.#sql.typed?.(value, value instanceof Uint8Array ? BYTEA_OID : UNKNOWN_OID) ?? value
     );
-    const query = this.#sql.unsafe(sql, typedParameters as never[], { prepare }).execute();
+    const query: Promise<unknown> = forcesSync
+      ? this.#sql.begin(async (transaction) => {
+        await transaction.unsafe("SET LOCAL synchronous_commit = on");
+        return await transaction.unsafe(sql, typedParameters as never[], { prepare });
+      })
+      : this.#sql.unsafe(sql, typedParameters as never[], { prepare }).execute();
     this.drained = query.then(this.#markCompleted, this.#markCompleted);
-    return query as Promise<unknown> as Promise<QueryResult<unknown>>;
+    return query as Promise<QueryResult<unknown>>;
   }
 
   /**

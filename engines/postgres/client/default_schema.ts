@@ -2,6 +2,9 @@
  * Decides whether muon's tables are in the schema `muon` or in `public`, if the user has named no schema. A new
  * installation gets `muon`, because schema tools such as `drizzle-kit push` drop the unknown tables of `public`.
  *
+ * muon never creates a schema that has the name of a role. The default search path begins with the role's own name, so
+ * that role's statements would go to the new schema.
+ *
  * The SQL has no `$` and no `?`, which the database layers of an outbox may take for parameters.
  *
  * @module
@@ -68,7 +71,7 @@ export function schemaChoiceSql(
   WHEN NOT ${
     hasTableSql(all, inPath)
   } AND coalesce(has_schema_privilege(to_regnamespace('${DEFAULT_SCHEMA}'), 'CREATE'),
-    has_database_privilege(current_database(), 'CREATE')) THEN 'new in muon'
+    has_database_privilege(current_database(), 'CREATE') AND to_regrole('${DEFAULT_SCHEMA}') IS NULL) THEN 'new in muon'
   ELSE 'new in public' END FROM pg_settings WHERE name = 'search_path')`;
 }
 
@@ -94,6 +97,20 @@ export function refuseSecondSetSql(component: TablesComponent, choice: SchemaCho
   return `IF ${hasTableSql(TABLES_BY_COMPONENT[component], `nspname = '${otherSchema}'`)} THEN
   RAISE EXCEPTION 'Another process has just created the ${component} in the schema ${otherSchema}: try again'
   USING ERRCODE = '${SECOND_SET_CODE}'; END IF`;
+}
+
+/** The SQLSTATE with which {@link refuseRoleSchemaSql} fails: `reserved_name`. */
+export const ROLE_SCHEMA_CODE = "42939";
+
+/**
+ * Returns PL/pgSQL that fails if a schema is missing, and a role has its name.
+ *
+ * @param schema The quoted name of the schema.
+ */
+export function refuseRoleSchemaSql(schema: string): string {
+  return `IF to_regnamespace('${schema}') IS NULL AND to_regrole('${schema}') IS NOT NULL THEN
+  RAISE EXCEPTION 'a new schema ${schema} would come first in the search path of the role ${schema}. Run: ALTER ROLE ${schema} SET search_path = public; CREATE SCHEMA ${schema} AUTHORIZATION %', quote_ident(current_user)
+  USING ERRCODE = '${ROLE_SCHEMA_CODE}'; END IF`;
 }
 
 /** Looks in the catalog, because that also shows the tables of a schema that the role may not use. */

@@ -137,3 +137,36 @@ test("tables are not created if the other schema has got them meanwhile", { skip
   await assert.rejects(create("new in muon"), /just created the outbox in the schema public/);
   await create("new in public");
 });
+
+test("muon creates no schema that would come first in the search path of a role", { skip }, async (t) => {
+  const [before, fresh, byScript] = [await newDatabase(), await newDatabase(), await newDatabase()];
+  await useAll(before.url);
+  await psql(server, "CREATE ROLE muon LOGIN SUPERUSER", "CREATE ROLE muon_staging LOGIN");
+  t.after(() => psql(server, "ALTER ROLE muon RENAME TO former_muon"));
+  const asMuon = ({ url }) => ({ url: url.replace("postgres@", "muon@") });
+  await useAll(asMuon(fresh).url);
+  await psqlScript(byScript, await runMuon("sql outbox broker store --dialect postgres"));
+  for (const database of [fresh, byScript]) {
+    assert.equal(await schemasIn(database), "public public public");
+    assert.equal(await psql(asMuon(database), "SELECT current_schema()"), "public");
+  }
+  assert.equal(await useAll(asMuon(before).url), "++");
+  assert.equal(await schemasIn(before), "muon muon muon");
+
+  const inStaging = async () => {
+    await using mesh = await connect({
+      registry: "memory",
+      namespace: "staging",
+      settings: { kv: fresh.url },
+    });
+    await mesh.use(notes).set("a", "b");
+  };
+  await assert.rejects(inStaging(), {
+    status: "failed_precondition",
+    message: /ALTER ROLE muon_staging SET/,
+  });
+  const script = await runMuon("sql store --dialect postgres --schema muon_staging");
+  await assert.rejects(psqlScript(fresh, script), /would come first in the search path/);
+  await psql(fresh, "CREATE SCHEMA muon_staging");
+  await inStaging();
+});

@@ -334,16 +334,20 @@ export class PostgresClient<State> implements AsyncDisposable {
   async #openSession(
     pool: ConnectionSet<State>,
     server: PostgresServer,
-    attemptIndex = 0,
+    { attemptIndex = 0, forcesSync = false } = {},
   ): Promise<OpenedSession> {
     const { address, clock } = this.#options;
     const attemptOptions = server.attempts[attemptIndex]!;
     const { search_path: _, ...withoutPath } = attemptOptions.connection as Record<string, unknown>;
     const shouldSendSearchPath = address.schema !== undefined && !address.pooled &&
       !server.refusesSearchPath;
-    const loginOptions = shouldSendSearchPath || address.schema === undefined
-      ? attemptOptions
-      : { ...attemptOptions, connection: withoutPath };
+    const settings = shouldSendSearchPath || address.schema === undefined
+      ? attemptOptions.connection
+      : withoutPath;
+    const loginOptions = {
+      ...attemptOptions,
+      connection: forcesSync ? { ...settings as object, synchronous_commit: "on" } : settings,
+    };
     const client = this.#createPoolShare(pool, { server, login: loginOptions });
     try {
       const connectedServer = {
@@ -358,23 +362,29 @@ export class PostgresClient<State> implements AsyncDisposable {
       if (wantedTarget === (session.readOnly ? "primary" : "standby")) {
         throw new Error(`${server.text} is not a ${wantedTarget}`);
       }
-      return { client, session, contact: connectedServer };
+      const isUnsafe = address.unsafeCommitModes.includes(connectedServer.identity[0]!.commit);
+      if (!isUnsafe || forcesSync || session.pooled) return { client, session, contact: connectedServer };
     } catch (error) {
       const isWanted = pool.opened.delete(client);
       void client.close();
       if (isWanted && shouldSendSearchPath && errorCodeOf(error) === POOLER_ERROR_CODE) {
         server.refusesSearchPath = true;
-        return await this.#openSession(pool, server, attemptIndex);
+        return await this.#openSession(pool, server, { attemptIndex });
       }
       // After a refused authorization, try the next TLS setting, because pg_hba.conf may allow a user only with TLS, or
       // only without.
       if (!isWanted || errorCodeOf(error) !== "28000" || attemptIndex + 1 === server.attempts.length) {
         throw error;
       }
-      return await this.#openSession(pool, server, attemptIndex + 1).catch((second) => {
+      return await this.#openSession(pool, server, { attemptIndex: attemptIndex + 1 }).catch((second) => {
         throw failureKindOf(second) === "unreachable" ? error : second;
       });
     }
+    // Log in again with `synchronous_commit` on, so that each later connection has that setting, too.
+    const isWanted = pool.opened.delete(client);
+    await client.close();
+    if (!isWanted || this.#pool !== pool) throw new Error("the connection was closed");
+    return await this.#openSession(pool, server, { attemptIndex, forcesSync: true });
   }
 
   /**

@@ -30,12 +30,13 @@ export interface PostgresSession {
    * Runs a statement. If there are no parameters, the text may contain several statements, which run as one
    * transaction.
    *
-   * @param options If `signal` aborts while the statement waits for a connection, the statement is not sent.
+   * @param options If `signal` aborts while the statement waits for a connection, the statement is not sent. Inside an
+   *   open transaction, pass `forcesSync: false`.
    */
   query<Row>(
     statement: string,
     parameters?: readonly unknown[],
-    options?: Pick<Statement, "signal">,
+    options?: Pick<Statement, "signal" | "forcesSync">,
   ): Promise<Row[]>;
   /**
    * Like `query`, but prepares the statement. Use it for a frequent statement whose best plan is the same for all
@@ -77,7 +78,7 @@ export interface ConnectedServer {
 /** Options of {@link createSession}. */
 export interface SessionOptions extends ConnectedServer {
   /** The address that names the server. */
-  readonly address: Pick<PostgresAddress, "pooled" | "schema" | "placement">;
+  readonly address: Pick<PostgresAddress, "pooled" | "schema" | "placement" | "unsafeCommitModes">;
   /** The clock that times the merging of polls. */
   readonly clock: Clock;
 }
@@ -88,12 +89,14 @@ export function createSession(
   { server: { text: server }, address, login: { user, database, connection }, identity, clock }:
     SessionOptions,
 ): PostgresSession {
-  const { pid, only: readOnlySetting, path } = identity[0]!;
+  const { pid, only: readOnlySetting, path, commit: commitMode } = identity[0]!;
   // Detect a pooler by its process id: the id that a pooler announces to a client is made up, and differs from the
   // backend's.
   const isPooled = address.pooled || pid !== identity.state.pid;
   // Do not pipeline through a pooler, because PgBouncer loses the response to a pipelined statement.
   client.pipelines = !isPooled;
+  // A pooler keeps no setting of a session, so each transaction sets this. Only statements with parameters write data.
+  const isUnsafe = address.unsafeCommitModes.includes(commitMode);
   const namespaceQualifier = isPooled || path !== address.schema ? address.schema : undefined;
   const qualifierOf = (): string | undefined => namespaceQualifier ?? address.placement.schema;
   // Qualify a prepared statement only once, because it is frequent. The qualifier is either absent or always the same.
@@ -109,10 +112,18 @@ export function createSession(
   <Row>(
     statement: string,
     parameters: readonly unknown[] = [],
-    options?: Pick<Statement, "signal" | "lookups">,
+    options?: Pick<Statement, "signal" | "lookups" | "forcesSync">,
   ): Promise<Row[]> => {
     const sql = qualify(statement, prepare);
-    return client.query({ sql, parameters, prepare, signal: options?.signal, lookups: options?.lookups });
+    const forcesSync = options?.forcesSync ?? (isUnsafe && parameters.length > 0);
+    return client.query({
+      sql,
+      parameters,
+      prepare,
+      forcesSync,
+      signal: options?.signal,
+      lookups: options?.lookups,
+    });
   };
   const query = run(false);
   // The store and the broker merge their polls if polls are frequent or billed. A client with a single connection does

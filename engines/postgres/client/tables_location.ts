@@ -14,12 +14,15 @@ import {
   choosesDefaultSchema,
   CREATE_DEFAULT_SCHEMA_SQL,
   DEFAULT_SCHEMA,
+  refuseRoleSchemaSql,
   refuseSecondSetSql,
+  ROLE_SCHEMA_CODE,
   type SchemaChoice,
   schemaChoiceSql,
   type TablesComponent,
   twoSetsReason,
 } from "./default_schema.ts";
+import { type PostgresServers, readFailoverRisks, WAITS_FOR_NO_STANDBY_SQL } from "./failover_risk.ts";
 import type { PostgresSession } from "./postgres.ts";
 
 /**
@@ -38,11 +41,11 @@ export interface TablesLocationOptions<ExtraColumns = unknown> {
   readonly schema?: string | undefined;
   /** Two tables that must both exist. Any role that uses them is allowed to read the first. */
   readonly tables: readonly [string, string];
-  /** The number of servers in the address. */
-  readonly servers: number;
+  /** The servers of the address. */
+  readonly servers: PostgresServers;
   /** The component that the tables belong to, by its name in `muon sql`, such as `store`. */
   readonly component: TablesComponent;
-  /** Refuses settings with which confirmed data can be lost. */
+  /** Refuses a new installation whose data a failover can lose. */
   readonly dataLoss: DataLossCheck;
   /** A description of the tables' data for errors, such as `writes and locks`. */
   readonly contentDescription: string;
@@ -83,15 +86,14 @@ SELECT quote_ident(name) AS first, name, current_setting('search_path') AS path,
   NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = $3::text) AS missing,
   (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = one AND other IS NOT NULL) AS found,
   has_table_privilege(one, 'SELECT') AS readable,
-  current_setting('fsync') = 'off' OR current_setting('synchronous_commit') = 'off' AS volatile,
-  current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local' AS alone, ${columns}
+  ${WAITS_FOR_NO_STANDBY_SQL} AS alone, ${columns}
 FROM (SELECT ${schemaNameSql} AS name) own, to_regclass(${schemaPrefixSql} || $1::text) one, to_regclass(${schemaPrefixSql} || $2::text) other`;
 }
 
 interface LocationRow
   extends
     Readonly<Record<"first" | "found" | "name", string | null>>,
-    Readonly<Record<"missing" | "readable" | "volatile" | "alone", boolean>> {
+    Readonly<Record<"missing" | "readable" | "alone", boolean>> {
   readonly path: string;
 }
 
@@ -122,13 +124,13 @@ export async function findTablesLocation<ExtraColumns>(
   };
   let location = await queryLocation();
   extra?.check(location);
-  options.dataLoss.check([
-    location.volatile &&
-    `PostgreSQL has fsync or synchronous_commit off, so a crash can lose confirmed ${contentDescription}: turn both on`,
-    servers > 1 && location.alone &&
-    `PostgreSQL waits for no standby, so a failover can lose confirmed ${contentDescription}: set ` +
-      "synchronous_standby_names, and synchronous_commit to on",
-  ].filter((risk) => typeof risk === "string"));
+  await options.dataLoss.check({
+    place: servers.address.servers.map(({ text }) => text).join(),
+    state: servers.address.servers.length === 1 || !location.alone ? undefined : {
+      hasData: () => location.found !== null,
+      read: () => readFailoverRisks(servers, contentDescription),
+    },
+  });
   const path = session.qualifier ?? location.path;
   const wantedSchema = firstSchemaOf(path);
   if (options.schema !== undefined && wantedSchema !== options.schema) {
@@ -217,7 +219,12 @@ export function explainDenial(
 }
 
 async function createSchema(session: PostgresSession, schema: string, part: string): Promise<void> {
-  await session.script(`${SCHEMA_LOCK_SQL}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
+  await session.script(
+    `${SCHEMA_LOCK_SQL}; DO $$ BEGIN ${
+      refuseRoleSchemaSql(schema)
+    }; END $$; CREATE SCHEMA IF NOT EXISTS ${schema}`,
+  ).catch((error) => {
+    if (error?.code === ROLE_SCHEMA_CODE) throw createRefusalError(session, error.message);
     if (error?.code !== "42501") throw error;
     throw new MissingTablesError(
       `${tableCreationAdvice(part, "postgres", schema)}, or: CREATE SCHEMA ${schema} AUTHORIZATION role`,

@@ -36,7 +36,9 @@ export async function* dumpEntries(
   await client.run((session) => session.query(BEGIN_SNAPSHOT_SQL), options);
   yield* readInPages({}, (after, size) =>
     client.run(async (session) => {
-      const rows = await session.query<Row & { ttl: number | null }>(PAGE_SQL, [after, size]);
+      const rows = await session.query<Row & { ttl: number | null }>(PAGE_SQL, [after, size], {
+        forcesSync: false,
+      });
       if ((await session.query(IS_SNAPSHOT_OPEN_SQL)).length === 0) {
         throw client.error("unreachable", "the connection of a dump was lost");
       }

@@ -156,7 +156,7 @@ export class PostgresKv extends SqlStore implements Db, WithOrigin {
     super();
     const { clock } = options.system;
     this.#options = options;
-    this.#dataLoss = new DataLossCheck(options);
+    this.#dataLoss = new DataLossCheck("postgres-store", options);
     const sharedPoolSize = poolSizeOf(options.address, 1);
     this.#reader = this.#clients.add({
       ...this.#clientOptions(options.address.max),
@@ -443,10 +443,10 @@ export class PostgresKv extends SqlStore implements Db, WithOrigin {
   }
 
   async #prepareTables(session: PostgresSession): Promise<StoreTables> {
-    const { address, schema, log } = this.#options;
+    const { postgres, address, system: { clock }, schema, log } = this.#options;
     const tables = await prepareTables(session, {
       schema,
-      servers: address.servers.length,
+      servers: { postgres, address, clock },
       dataLoss: this.#dataLoss,
     });
     for (const warning of tables.warnings.filter((warning) => !this.#loggedWarnings.has(warning))) {
@@ -461,11 +461,11 @@ export default definePlugin({
   kind: "kv",
   name: "postgres",
   namespaces: true,
-  async create({ address = "", namespace, acceptDataLoss, tls, system, log }) {
+  async create({ address = "", namespace, acceptDataLoss, dataRisks, tls, system, log }) {
     const schema = schemaOf(namespace);
     const [postgresPackage, parsedAddress] = [
       await loadPostgres(),
-      await readPostgresAddress(address, { platform: system.platform, tls, schema }),
+      await readPostgresAddress(address, { platform: system.platform, tls, schema, acceptDataLoss }),
     ];
     return new PostgresKv({
       postgres: postgresPackage,
@@ -474,6 +474,7 @@ export default definePlugin({
       system,
       log,
       acceptDataLoss,
+      dataRisks,
     });
   },
 });

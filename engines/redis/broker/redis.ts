@@ -110,6 +110,7 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
       "maxMessage",
       "lease",
       "acceptDataLoss",
+      "dataRisks",
     ],
     of: "createRedisBroker",
     takesMore: true,
@@ -118,8 +119,9 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
   // Use a hash tag as the prefix, because a script needs all its keys on one node of a cluster. Each namespace has its
   // own tag, so namespaces spread over the shards.
   const prefix = namespace !== undefined ? `{muon@${namespace}}` : isCluster(address) ? "{muon}" : "muon";
-  const dataLoss = new DataLossCheck(options);
-  const checkRedisServer = (client: Client) => checkServer(client, { prefix, dataLoss });
+  const dataLoss = new DataLossCheck("redis-broker", options);
+  const checkRedisServer = (client: Client, address: RedisAddress) =>
+    checkServer(client, { prefix, address, dataLoss });
   const connectionSettings = {
     address,
     tls,
@@ -314,7 +316,7 @@ export default definePlugin({
   name: "redis",
   namespaces: true,
   flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
-  create: ({ address, namespace, options, acceptDataLoss, system, log, limits, tls }) =>
+  create: ({ address, namespace, options, acceptDataLoss, dataRisks, system, log, limits, tls }) =>
     createRedisBroker({
       address,
       tls,
@@ -325,6 +327,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       acceptDataLoss,
+      dataRisks,
     }),
 }) as Plugin<
   "broker",

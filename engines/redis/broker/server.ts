@@ -5,29 +5,22 @@
  */
 
 import type { Redis } from "ioredis";
-import { infoOf, type RedisConnection } from "../client/redis.ts";
-import { type DataLossCheck } from "../../shared/data_loss.ts";
+import type { RedisConnection } from "../client/redis.ts";
+import {
+  checkDataLoss,
+  evictionRisksOf,
+  infoOf,
+  type RedisContent,
+  type RedisDataLossOptions,
+} from "../client/settings.ts";
 import { messageOf, MuonError } from "../../../runtime/base/model/errors.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { checkFormat } from "../../../runtime/base/model/stored_format.ts";
 import { SHORT_RETRY_OPTIONS } from "./keys.ts";
 
-const NOT_PERSISTED_RISK = "Redis loses events when it ends: start it with --appendonly yes";
+const CONTENT: RedisContent = { description: "events", expires: false };
 /** The minimum time between two checks of the eviction policy, in ms. */
 const POLICY_CHECK_INTERVAL = 60_000;
-
-/**
- * Returns a warning if the server may evict muon's keys. The `volatile` policies are safe, because muon's keys have no
- * expiry.
- */
-function evictionWarnings(serverInfo: string): string[] {
-  const [, evictionPolicy] = /^maxmemory_policy:(allkeys\S*)/m.exec(serverInfo) ?? [];
-  // Warn unless `maxmemory` is reported as 0, because a hosted server may have a limit without showing it.
-  if (evictionPolicy === undefined || /^maxmemory:0\b/m.test(serverInfo)) return [];
-  return [
-    `Redis may delete events when its memory is full: change maxmemory-policy from ${evictionPolicy} to noeviction`,
-  ];
-}
 
 /** Tracks the server's eviction policy, which an operator can change while the server runs. */
 export class EvictionPolicy {
@@ -50,7 +43,7 @@ export class EvictionPolicy {
     if (this.#clock.now() - this.#checkedAt < POLICY_CHECK_INTERVAL) return;
     this.#checkedAt = this.#clock.now();
     this.#connection.run((client) => infoOf(client, "memory"), SHORT_RETRY_OPTIONS).then((serverInfo) => {
-      this.warnings = evictionWarnings(serverInfo);
+      this.warnings = evictionRisksOf(serverInfo, CONTENT);
     }, () => {});
   }
 }
@@ -63,9 +56,13 @@ export class EvictionPolicy {
  */
 export async function checkServer(
   client: Redis,
-  { prefix, dataLoss }: { readonly prefix: string; readonly dataLoss: DataLossCheck },
+  { prefix, ...options }: Pick<RedisDataLossOptions, "dataLoss" | "address"> & { readonly prefix: string },
 ): Promise<void> {
-  const serverInfo = await replyIfAllowed(client.info()) ?? "";
+  const serverInfo = await checkDataLoss(client, {
+    ...options,
+    content: CONTENT,
+    dataKey: `${prefix}:topics`,
+  });
   const [, version = "", major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(serverInfo) ?? [];
   const problemMessage = Number(major) < 6 || (Number(major) === 6 && Number(minor) < 2)
     ? `Redis ${version} is too old for events: it must be 6.2 or later`
@@ -76,10 +73,6 @@ export async function checkServer(
     throw new MuonError("failed_precondition", problemMessage, { id: "muon.broker" });
   }
   checkFormat("the events in Redis", await replyIfAllowed(client.get(`${prefix}:format`)));
-  dataLoss.check([
-    .../^aof_enabled:0/m.test(serverInfo) ? [NOT_PERSISTED_RISK] : [],
-    ...evictionWarnings(serverInfo),
-  ]);
 }
 
 /**

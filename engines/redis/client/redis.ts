@@ -65,7 +65,7 @@ export interface RedisConnectionOptions {
   /** The Lua scripts that can be called on the connection, by name. */
   readonly scripts?: Readonly<Record<string, RedisScript>>;
   /** Checks the server each time a connection is opened. If it throws, the command that needed the connection fails. */
-  readonly check?: (client: Redis) => Promise<void>;
+  readonly check?: (client: Redis, address: RedisAddress) => Promise<unknown>;
   /**
    * Whether the commands of one tick of the event loop are sent together. Not suitable for blocking commands.
    * @default {false}
@@ -271,8 +271,9 @@ export class RedisConnection implements AsyncDisposable {
     try {
       // Select the database here, because after an error `ioredis` would continue with database 0.
       if (this.#address.database !== 0) await client.select(this.#address.database);
-      await check?.(client);
-      await this.#checkReplicas(client);
+      await check?.(client, this.#address);
+      // A server without its replicas may have been replaced as the primary.
+      if (this.#address.wait) await this.#waitForReplicas(client);
       const channelNames = [...this.#channels.keys()];
       if (channelNames.length > 0) await client.subscribe(...channelNames);
       if (this.#isClosed) throw new Error("the connection was closed");
@@ -356,23 +357,6 @@ export class RedisConnection implements AsyncDisposable {
     });
   }
 
-  /**
-   * With `?wait=`, fails unless enough replicas confirm, because a server without its replicas may have been replaced
-   * as the primary. Without that option, the first connection fails if a failover is possible.
-   */
-  async #checkReplicas(client: Redis): Promise<void> {
-    if (this.#address.wait) return await this.#waitForReplicas(client);
-    if (this.#address.wait === 0 || this.connections > 0) return;
-    const canFailOver = this.#address.masterName !== undefined ||
-      /^connected_slaves:[1-9]/m.test(await infoOf(client, "replication"));
-    if (!canFailOver) return;
-    throw this.#error(
-      "refused",
-      "it has replicas, and a failover can lose acknowledged writes, and grant a lock twice. Add wait=1 to the " +
-        "parameters of the address, or wait=0 to accept that risk",
-    );
-  }
-
   /** Waits until the replicas have confirmed everything that this connection has written. */
   async #waitForReplicas(client: Redis): Promise<void> {
     const requiredReplicaCount = this.#address.wait!;
@@ -435,11 +419,6 @@ export class RedisConnection implements AsyncDisposable {
   #error(failure: EngineFailure, reason: string, cause?: unknown): EngineError {
     return new EngineError(failure, reason, { engine: "Redis", servers: this.server, cause });
   }
-}
-
-/** Returns a section of `INFO`, or `""` if this user may not run that command. */
-export function infoOf(client: Redis, section: string): Promise<string> {
-  return client.info(section).catch((error) => isReplyError(error) ? "" : Promise.reject(error));
 }
 
 function throwIfAborted(caller: Caller): void {

@@ -9,7 +9,8 @@ import { DataLossCheck } from "../../shared/data_loss.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
 import { plainBytes } from "../../../runtime/base/util/bytes.ts";
-import { infoOf, RedisConnection, type RunOptions } from "../client/redis.ts";
+import { RedisConnection, type RunOptions } from "../client/redis.ts";
+import { checkDataLoss, type RedisContent } from "../client/settings.ts";
 import {
   bucketOf,
   byUtf8,
@@ -59,17 +60,7 @@ interface WatchPosition {
   readonly revision: number;
 }
 
-/** The server settings that break the store's guarantees, as patterns for the output of `INFO`, each with its risk. */
-const UNSAFE_SETTINGS: readonly (readonly [RegExp, string])[] = [
-  [
-    /^maxmemory:[1-9][^]*^maxmemory_policy:(?!noeviction)/m,
-    "Redis may delete entries when its memory is full, and grant a lock twice: set maxmemory-policy to noeviction",
-  ],
-  [
-    /^aof_enabled:0/m,
-    "Redis loses acknowledged writes and locks when it ends: start it with --appendonly yes",
-  ],
-];
+const CONTENT: RedisContent = { description: "writes and locks", expires: true };
 
 /** A store in Redis, or in a server that speaks its protocol, such as Valkey. */
 export class RedisKv implements Kv {
@@ -282,18 +273,12 @@ export class RedisKv implements Kv {
   }
 }
 
-/** Returns a text for each setting of a server with which entries can be lost. */
-async function risksOf(client: Redis): Promise<string[]> {
-  const sections = await Promise.all(["memory", "persistence"].map((section) => infoOf(client, section)));
-  return UNSAFE_SETTINGS.filter(([pattern]) => pattern.test(sections.join())).map(([, risk]) => risk);
-}
-
 export default definePlugin({
   kind: "kv",
   name: "redis",
   namespaces: true,
-  async create({ address, namespace, acceptDataLoss, system, tls, log }) {
-    const dataLoss = new DataLossCheck({ acceptDataLoss });
+  async create({ address, namespace, acceptDataLoss, dataRisks, system, tls, log }) {
+    const dataLoss = new DataLossCheck("redis-store", { acceptDataLoss, dataRisks });
     const keyLayout = layoutOf(nameIn(namespace, "muon.kv"));
     const { scripts, entry: slot } = keyLayout;
     const connection = await RedisConnection.load({
@@ -301,7 +286,8 @@ export default definePlugin({
       tls,
       scripts,
       slot,
-      check: async (client) => dataLoss.check(await risksOf(client)),
+      check: (client, address) =>
+        checkDataLoss(client, { dataLoss, address, content: CONTENT, dataKey: keyLayout.keys[0] }),
       batch: true,
       clock: system.clock,
       log,

@@ -268,6 +268,8 @@ export interface PluginChoice {
   readonly namespace?: string | undefined;
   /** Methods that the result must have. */
   readonly methods: readonly string[];
+  /** @internal Whether the store holds only a cache, so that it may lose data. @default {false} */
+  readonly isCache?: boolean;
   /** @internal The plugin for the store of a Worker, which only a process with the option `worker` can choose. @default {none} */
   readonly workerStore?: () => Promise<{ readonly default: unknown }>;
 }

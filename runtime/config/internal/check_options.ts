@@ -5,6 +5,7 @@
  * @module
  */
 
+import { PART_NAME } from "../../base/system/data_risks.ts";
 import { CODEC_NAMES, type CodecName } from "../../codec/codec.ts";
 import { parseOrigin } from "../../base/http/cors.ts";
 import { retryProblem } from "../../base/model/definition.ts";
@@ -293,4 +294,12 @@ function wrong(value: unknown, option: OptionName, what: string): TypeError {
 
 function labelOf({ name, of }: OptionName): string {
   return `Option "${name}" of ${of}`;
+}
+
+/** Checks the option `acceptDataLoss`. */
+export function acceptedParts(value: unknown, option: OptionName): void {
+  if (typeof value === "boolean" || Array.isArray(value) && value.every((part) => PART_NAME.test(part))) {
+    return;
+  }
+  throw wrong(value, option, 'a boolean, or an array of parts such as "redis-store" and "kafka-broker"');
 }

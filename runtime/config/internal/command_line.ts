@@ -9,7 +9,7 @@ import type { OwnFlags } from "../../base/model/custom_flags.ts";
 import { withReason } from "../../base/model/errors.ts";
 import { didYouMean } from "../../base/util/suggest.ts";
 import { FLAGS } from "./flag_table.ts";
-import { type FlagKind, type Given, isList, kindOf, parseValue } from "./flag_values.ts";
+import { type FlagKind, type Given, isList, isSwitch, kindOf, parseValue } from "./flag_values.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "../plugin_catalog.ts";
 import { UsageError } from "./usage_error.ts";
 
@@ -92,7 +92,7 @@ export function tokensOf(
 
 /** Returns whether one of muon's flags takes a value, or `undefined` if muon has no such flag. */
 export function takesValue(name: string): boolean | undefined {
-  return Object.hasOwn(FLAGS, name) ? FLAGS[name]!.kind !== "boolean" : undefined;
+  return Object.hasOwn(FLAGS, name) ? !isSwitch(FLAGS[name]!.kind) : undefined;
 }
 
 /** Finds the first value of a flag, on a command line that has not been validated yet. */
@@ -142,7 +142,7 @@ export function parseLine(
   const flagArguments = argsBeforeDoubleDash(args);
   const valuesByFlag = new Map<string, string[]>();
   const words: string[] = [];
-  const tokens = tokensOf(args, (name) => kindsByFlag.get(name) !== "boolean");
+  const tokens = tokensOf(args, (name) => !isSwitch(kindsByFlag.get(name)));
   for (const { index, flag: flagAsTyped, name = "", value } of tokens) {
     if (flagAsTyped === undefined) {
       words.push(value!);
@@ -150,7 +150,7 @@ export function parseLine(
     }
     const flagKind = kindsByFlag.get(name);
     if (flagKind === undefined) {
-      if (name.startsWith("no_") && kindsByFlag.get(name.slice(3)) === "boolean") {
+      if (name.startsWith("no_") && isSwitch(kindsByFlag.get(name.slice(3)))) {
         throw unknownFlagError(`${flagAsTyped}: write --${name.slice(3)}=false`);
       }
       const suggestion = didYouMean(
@@ -168,7 +168,7 @@ export function parseLine(
     valuesByFlag.set(name, values);
     const nextWord = flagArguments[index + 1];
     if (value !== undefined) values.push(value);
-    else if (flagKind !== "boolean") {
+    else if (!isSwitch(flagKind)) {
       const { names } = options.catalog;
       const choices = Object.hasOwn(names, name) ? names[name as ChoiceKind] : flagKind;
       throw new UsageError(missingValueMessage(flagAsTyped, { choices, next: nextWord }));

@@ -104,6 +104,7 @@ function isSection(name: string, value: unknown): boolean {
 /** The kinds of flag that take a number or a boolean. All others need a string. */
 const SCALAR_KINDS: readonly FlagKind[] = [
   "boolean",
+  "parts",
   "ejection",
   "number",
   "count",
@@ -128,7 +129,7 @@ function configValues(flag: { readonly kind: FlagKind }, { value, from }: Config
     // Do not convert the value: the parser has made 1.1 of the version 1.10.
     throw new UsageError(`${from} must be a string: write it in quotes`);
   }
-  const acceptsArray = isList(flag.kind) && flag.kind !== "pairs";
+  const acceptsArray = isList(flag.kind) && flag.kind !== "pairs" || flag.kind === "parts";
   if (acceptsArray && Array.isArray(value) && value.every((each) => typeof each === "string")) return value;
   const expectedText = flag.kind === "pairs"
     ? "an object of strings"

@@ -84,7 +84,7 @@ export const FLAG_HELP: Readonly<Record<string, Help>> = {
   log_file: ["File to which the log is appended, as JSON lines", "stderr"],
   kv: ["URL of the store, such as redis://10.0.0.2:6379"],
   db: ["URL of a separate store for tables"],
-  accept_data_loss: ["Accept that a crash can lose confirmed data", "false"],
+  accept_data_loss: ["Accept that confirmed data can be lost; for one part: =redis-store", "false"],
   auth: ["Issuer of tokens: URL of an OpenID provider", "store:"],
   auth_audience: ["Audience that tokens must have", "muon"],
   auth_audience_claims: ["Claims that may hold the audience, as aud,client_id", "aud"],

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { PART_NAME } from "../../base/system/data_risks.ts";
 import { parseOrigin } from "../../base/http/cors.ts";
 import { isTokenScheme, SCHEME_RULE } from "../../base/model/authorization.ts";
 import type { OwnFlag } from "../../base/model/custom_flags.ts";
@@ -27,6 +28,7 @@ export type FlagKind =
   | "address"
   | "place"
   | "boolean"
+  | "parts"
   | "number"
   | "count"
   | "positive"
@@ -48,6 +50,11 @@ export function isList(kind: FlagKind): boolean {
   return kind === "texts" || kind === "names" || kind === "pairs" || kind === "origins" ||
     kind === "filters" || kind === "routes" ||
     kind === "weights";
+}
+
+/** Whether a flag may stand without a value, and then means `true`. Its value can only follow a `=`. */
+export function isSwitch(kind: FlagKind | undefined): boolean {
+  return kind === "boolean" || kind === "parts";
 }
 
 /** Returns the type of a custom flag's value. */
@@ -123,6 +130,12 @@ export function parsePlainValue(kind: PlainKind, values: readonly string[], from
       if (/^(?:true|1)$/i.test(value)) return true;
       if (/^(?:false|0)$/i.test(value)) return false;
       throw wrong(from, "true or false", value);
+    case "parts":
+      if (/^(?:true|false|1|0)$/i.test(value)) return parsePlainValue("boolean", values, from);
+      return values.flatMap((list) => list.split(",")).map((part) => {
+        if (PART_NAME.test(part.trim())) return part.trim();
+        throw wrong(from, "true, false, or parts such as redis-store,kafka-broker", part);
+      });
     case "number":
       // Number("") and Number(" ") are 0, but an empty value is a mistake.
       if (value.trim() === "" || !Number.isFinite(Number(value))) throw wrong(from, "a number", value);

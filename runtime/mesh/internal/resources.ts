@@ -307,7 +307,7 @@ export class Resources implements AsyncDisposable {
 
   async #createPlugin<T>(
     kind: ResourcePluginKind,
-    { methods, namespace, ...choice }: PluginChoice,
+    { methods, namespace, isCache, ...choice }: PluginChoice,
   ): Promise<T> {
     const { settings, plugins } = this.#options;
     const { part, closing } = await instantiatePlugin(
@@ -315,6 +315,7 @@ export class Resources implements AsyncDisposable {
       {
         ...plugins,
         namespace: (namespace ?? plugins.namespace) || undefined,
+        acceptDataLoss: isCache || plugins.acceptDataLoss,
         caller: this.#options.caller,
         resources: this.#context,
         methods,

@@ -37,6 +37,7 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
     deaf: () => parts.subscriptions.problems,
     warnings: () => parts.subscriptions.warnings,
     stalled: () => parts.backlog.stalled,
+    risks: () => parts.components.dataRisks?.byPart ?? {},
     memory: () => system.platform.memory?.(),
     cpuTime: () => system.platform.cpuTime?.(),
     registryAway: () => registryOutageOf(parts),

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { DataRisks } from "../../base/system/data_risks.ts";
 import { subscriptionMetrics } from "../../events/events.ts";
 import { jobMetrics, type JobStats } from "../../mesh/jobs.ts";
 import { serverMetrics } from "../../server/metrics.ts";
@@ -21,11 +22,13 @@ export interface ServiceMetricSources
   readonly clock: Clock;
   /** The statistics of the runs of each job. */
   readonly jobs: readonly JobStats[];
+  /** The risks of the stores and brokers. @default {none} */
+  readonly dataRisks?: DataRisks | undefined;
 }
 
 /** Creates a function that returns the metrics of a service, in Prometheus' text format. */
 export function serviceMetrics(
-  { clock, server, mesh, subscriptions, backlog, ports, jobs }: ServiceMetricSources,
+  { clock, server, mesh, subscriptions, backlog, ports, jobs, dataRisks }: ServiceMetricSources,
 ): OpsOptions["metrics"] {
   let readWorkflows: (() => Promise<string>) | undefined;
   const workflowMetricsText = async (): Promise<string> => {
@@ -67,6 +70,13 @@ export function serviceMetrics(
         labels: stats.labels,
         value: subscriptions.countWarnings(stats),
       })),
+    ) +
+    gauge(
+      {
+        name: "muon_data_at_risk",
+        help: "1 while a failure of a server can lose data of a store or a broker.",
+      },
+      Object.keys(dataRisks?.byPart ?? {}).map((part) => ({ labels: { part }, value: 1 })),
     ) +
     gauge(
       { name: "muon_config_ignored_changes", help: "Sources of a config whose last change is ignored." },

@@ -192,6 +192,7 @@ export class ServiceRuntime implements ServiceParts {
       backlog: this.backlog,
       ports: this.ports,
       jobs: this.jobStats,
+      dataRisks: components.dataRisks,
     });
   }
 

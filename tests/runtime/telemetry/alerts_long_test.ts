@@ -133,6 +133,7 @@ test("no alert fires in a rolling deployment, and each incident fires its own", 
   const expected = [
     "MuonCallsFail payments Payments.Charge",
     "MuonCallsFail payments Payments.Refund",
+    "MuonDataIsAtRisk",
     "MuonDeadLetters",
     "MuonJobFails mailer nightly",
     leak,

@@ -130,9 +130,14 @@ async function sqlOf(
  * Wraps SQL so that it runs in a PostgreSQL schema, which is created if it is missing. It avoids `CREATE SCHEMA IF NOT
  * EXISTS`, which would need a privilege on the database even if the schema exists.
  */
-function wrapInSchema(schemaName: string, buildSqlForSchema: (quotedSchemaName: string) => string): string {
+async function wrapInSchema(
+  schemaName: string,
+  buildSqlForSchema: (quotedSchemaName: string) => string,
+): Promise<string> {
+  const { refuseRoleSchemaSql } = await import("../../../engines/postgres/client/default_schema.ts");
   const quotedSchemaName = `"${schemaName}"`;
-  return `DO $$ BEGIN IF to_regnamespace('${quotedSchemaName}') IS NULL THEN CREATE SCHEMA ${quotedSchemaName}; END IF; END $$;
+  return `DO $$ BEGIN ${refuseRoleSchemaSql(quotedSchemaName)};
+IF to_regnamespace('${quotedSchemaName}') IS NULL THEN CREATE SCHEMA ${quotedSchemaName}; END IF; END $$;
 SELECT set_config('muon.search_path', current_setting('search_path'), false);
 SET search_path = ${quotedSchemaName};
 ${buildSqlForSchema(quotedSchemaName).trim()}

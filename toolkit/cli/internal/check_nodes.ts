@@ -5,6 +5,7 @@
  */
 
 import { IGNORED_FACT } from "../../../os/config/live.ts";
+import type { Health } from "../../../runtime/server/debug.ts";
 import type { NodeStatistics } from "../../dashboard/stats.ts";
 import { formatFailingChecks } from "../../inspect/failing_checks.ts";
 import { readResourceUsage } from "../../inspect/resources.ts";
@@ -71,7 +72,7 @@ function diagnoseNode(
   return findings;
 }
 
-/** Returns findings about nodes that are not ready, and about their subscriptions and outboxes that do not work. */
+/** Returns findings about nodes that are not ready, about their subscriptions and outboxes that do not work, and about data at risk. */
 export async function checkHealth(
   { commandLine, answers: nodeResponses, shortIdByNode, signal, watching: dashboardState }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
@@ -93,7 +94,32 @@ export async function checkHealth(
       about: { kind: "service", service: record.name },
     }
   );
-  return [...unreadyFindings, ...checkSubscriptions(nodeHealthResults), ...checkRelays(nodeHealthResults)];
+  return [
+    ...unreadyFindings,
+    ...checkSubscriptions(nodeHealthResults),
+    ...checkRelays(nodeHealthResults),
+    ...checkDataRisks(nodeHealthResults),
+  ];
+}
+
+/** Returns one finding for each risk of losing data, however many nodes report it. */
+function checkDataRisks(nodeResponses: readonly NodeResponse<Health>[]): readonly Finding[] {
+  const reports = nodeResponses.flatMap(({ record, value: healthReport }) =>
+    Object.entries(Object(healthReport?.risks)).map(([part, risk]) => ({ service: record.name, part, risk }))
+  );
+  return Array.from(
+    Map.groupBy(reports, ({ part, risk }) => `${part} ${risk}`).values(),
+    (group): Finding => {
+      const { service, part, risk } = group[0]!;
+      return {
+        ok: "warn",
+        what: `data of ${[...new Set(group.map(({ service }) => service))].join(", ")} is at risk: ${risk}`,
+        next:
+          `show this to the operator of the server, or accept the risk with MUON_ACCEPT_DATA_LOSS=${part}`,
+        about: { kind: "service", service },
+      };
+    },
+  );
 }
 
 /**

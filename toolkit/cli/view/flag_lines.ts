@@ -45,7 +45,11 @@ function asOwnFlags(serviceFlagNames: readonly string[]): OwnFlags {
     const { kind } = FLAGS[name]!;
     const [helpText] = FLAG_HELP[name]!;
     return [name, {
-      type: kind === "boolean" || kind === "duration" || kind === "pairs" ? kind : "string",
+      type: kind === "parts"
+        ? "boolean"
+        : kind === "boolean" || kind === "duration" || kind === "pairs"
+        ? kind
+        : "string",
       help: helpText,
     }];
   }));

@@ -143,6 +143,7 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
       "lease",
       "retry",
       "acceptDataLoss",
+      "dataRisks",
       "opensLater",
       "external",
     ],
@@ -175,7 +176,8 @@ function createJetStreamDriver(
   checkLease(lease);
   if (retention !== undefined) checkRetention(retention);
   const api = new JetStreamApi(nats, { clock, log });
-  const streams = new Streams(jetstream, api, { retention, replicas, log });
+  const dataLoss = new DataLossCheck("jetstream-broker", options);
+  const streams = new Streams(jetstream, api, { retention, replicas, dataLoss, log });
   const metadataStore = new EventMetadataStore({ nats, jetstream, streams, log });
   const deadLetters = new JetStreamDeadLetters({
     nats,
@@ -186,7 +188,6 @@ function createJetStreamDriver(
     clock,
   });
   const settingsChecker = new StreamSettingsChecker(jetstream, clock);
-  const dataLoss = new DataLossCheck(options);
   /** A unique prefix for message ids. With an id, the server stores a message only once even if it is sent twice. */
   let messageIdPrefix = "";
   let publishedCount = 0;
@@ -310,7 +311,7 @@ function createJetStreamDriver(
       checkNameLength(prefix + topic, queue ?? messageIdPrefix);
       checkPattern(topic);
       if (isExternal && queue !== undefined) checkConsumerName(queue);
-      dataLoss.check(await settingsChecker.warnings());
+      await dataLoss.check({ settings: await settingsChecker.warnings() });
       return await JetStreamSubscriber.join({
         nats,
         jetstream,

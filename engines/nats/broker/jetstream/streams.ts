@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { JetStreamClient, JetStreamManager, StreamConfig } from "@nats-io/jetstream";
+import type { JetStreamClient, JetStreamManager, StreamConfig, StreamInfo } from "@nats-io/jetstream";
 import { patternCovers } from "../../../../runtime/broker/rules.ts";
 import { isPattern } from "../../../../runtime/base/model/definition.ts";
 import { isError, messageOf, MuonError } from "../../../../runtime/base/model/errors.ts";
@@ -16,6 +16,7 @@ import { failureOf } from "../../../../runtime/base/system/server_errors.ts";
 import { JETSTREAM_CODES, type JetStreamApi } from "../../client/jetstream.ts";
 import { type Nats } from "../../client/nats.ts";
 import { checkFormat, formatMarkerIn } from "../../../../runtime/base/model/stored_format.ts";
+import type { DataLossCheck } from "../../../shared/data_loss.ts";
 import { subjectPrefixOf } from "../message.ts";
 import { DISK_RETENTION } from "../../../../runtime/broker/create_broker.ts";
 
@@ -89,6 +90,8 @@ function layoutOf(namespace: string | undefined, isExternal: boolean): StreamLay
 export interface StreamStorageOptions {
   /** How long events are retained, in ms. If `undefined`, they are retained for 7 days. */
   readonly retention: number | undefined;
+  /** Refuses an existing stream that loses its events. */
+  readonly dataLoss: DataLossCheck;
   /** Logs a warning if an existing stream has a different retention. */
   readonly log: Logger;
   /** The number of servers that store each event. If `undefined`, a cluster uses three. */
@@ -271,7 +274,7 @@ export class Streams {
   readonly #jetstream: JetStream;
   readonly #api: JetStreamApi;
   readonly #storageOptions: StreamStorageOptions;
-  readonly #retentionCheckedStreams = new Set<string>();
+  readonly #checkedStreams = new Set<string>();
   readonly #streamNameCache = new Map<string, Promise<string>>();
 
   constructor(jetstream: JetStream, api: JetStreamApi, storage: StreamStorageOptions) {
@@ -285,7 +288,8 @@ export class Streams {
    * Returns the name of the stream that stores a topic. This is an existing stream that has the topic's subject, or
    * else a new stream that is named after the topic.
    *
-   * @throws {MuonError} If an external topic has no stream, or no single stream has all subjects of a pattern.
+   * @throws {MuonError} If an external topic has no stream, no single stream has all subjects of a pattern, or the
+   *   stream is in memory.
    */
   of(topic: string): Promise<string> {
     return this.#cachedStreamName(topic, async () => {
@@ -298,9 +302,7 @@ export class Streams {
       if (existingStream === undefined) {
         return await this.#createStream({ name: encodeJetStreamName(subject), subjects: [subject], max_age });
       }
-      if (this.#storageOptions.retention !== undefined) {
-        await this.#warnIfRetentionDiffers(existingStream, max_age);
-      }
+      await this.#checkExistingStream(existingStream, max_age);
       return existingStream;
     });
   }
@@ -374,14 +376,27 @@ export class Streams {
     for (const key of keys) this.#streamNameCache.delete(key);
   }
 
-  async #warnIfRetentionDiffers(stream: string, wantedMaxAge: number): Promise<void> {
-    if (this.#retentionCheckedStreams.has(stream)) return;
-    this.#retentionCheckedStreams.add(stream);
-    const streamInfo = await this.#jetstream.manager.streams.info(stream).catch((): undefined => undefined);
-    if (streamInfo === undefined || streamInfo.config.max_age === wantedMaxAge) return;
-    this.#storageOptions.log.warn(
+  async #checkExistingStream(stream: string, wantedMaxAge: number): Promise<void> {
+    if (this.#checkedStreams.has(stream)) return;
+    const { dataLoss, retention, log } = this.#storageOptions;
+    // An account that may not read the settings is accepted.
+    const { config } = await this.#jetstream.manager.streams.info(stream).catch(
+      (error): Partial<StreamInfo> => {
+        if (!isRefusal(error)) throw error;
+        return {};
+      },
+    );
+    await dataLoss.check({
+      place: stream,
+      settings: config?.storage !== "memory" ? [] : [
+        `the stream "${stream}" has storage memory, so NATS loses its events when it restarts: create it with file storage`,
+      ],
+    });
+    this.#checkedStreams.add(stream);
+    if (retention === undefined || config === undefined || config.max_age === wantedMaxAge) return;
+    log.warn(
       `--broker_retention applies to new topics only: change this one with "nats stream edit ${stream} --max-age"`,
-      { stream, ms: streamInfo.config.max_age / NANOS_PER_MS },
+      { stream, ms: config.max_age / NANOS_PER_MS },
     );
   }
 
@@ -423,6 +438,7 @@ export function isTooLarge(error: unknown): boolean {
 export function isRefusal(error: unknown): boolean {
   const failureKind = failureOf(error);
   if (failureKind !== undefined) return failureKind !== "unreachable" && failureKind !== "unknown";
+  if (error instanceof MuonError && error.status === "failed_precondition") return true;
   if (!isError(error)) return false;
   return error.name === "JetStreamApiError"
     ? !hasJetStreamCode(error, JETSTREAM_CODES.unavailable, JETSTREAM_CODES.offline)
