@@ -76,9 +76,9 @@ describe("store redis", { skip: without("redis") }, () => {
     await using careful = await openStore(`${primary.url}?wait=1`);
     await until(() => careful.kv.commit([{ key: "a", value }]), { despiteErrors: true });
     assert.equal(await replica.ask("HGET {muon.kv}:a v"), "1");
-    await using careless = await openStore(primary.url);
+    await using careless = await openStore(`${primary.url}/1`);
     await assert.rejects(careless.kv.get("a"), { status: "failed_precondition", detail: /wait=1.*wait=0/ });
-    await using accepting = await openStore(`${primary.url}?wait=0`);
+    await using accepting = await openStore(`${primary.url}/1?wait=0`);
     await accepting.kv.get("a");
     await replica.ask("REPLICAOF NO ONE");
     await assert.rejects(careful.kv.commit([{ key: "b", value }]), {

@@ -8,6 +8,7 @@ import { byVersion } from "../../selector/filters.ts";
 import { byOwnWeight } from "../../selector/weights.ts";
 import { createVirtualSystem, type VirtualSystemOptions } from "../../../testing/virtual_platform.ts";
 import { isConfigured, type PluginKind } from "../../plugin/plugin.ts";
+import { isSwitch } from "./flag_values.ts";
 import { FLAGS } from "./flag_table.ts";
 import { asksForHelp } from "./command_line.ts";
 import { type ReadOptions, readSettings, type Settings, withSettings } from "./flags.ts";
@@ -115,7 +116,7 @@ describe("each flag", () => {
         { env: { [`MICRO_${upper}`]: text } },
         { env: { [`MUON_${upper}`]: text } },
       ];
-      if (FLAGS[name]!.kind !== "boolean") ways.push({ args: [`--${name}`, text] });
+      if (!isSwitch(FLAGS[name]!.kind)) ways.push({ args: [`--${name}`, text] });
       for (const way of ways) {
         assert.deepEqual((await read(way)).options, { [option]: value }, JSON.stringify(way));
       }
