@@ -8,6 +8,9 @@ import { assertPassWith } from "../support/other_version.ts";
 
 const NATS = ["transport-node", "nats-core", "jetstream", "kv"].map((name) => `@nats-io/${name}`);
 const CODECS = ["runtime/codec/packages_test", "go_micro/bson_rpc_codec_test", "runtime/values/values_test"];
+/** The other tests of the store need git's history, which the copy of the sources lacks. */
+const POSTGRES_STORE = ["compound_index", "growth", "postgres", "running_searches", "watch", "writer"]
+  .map((name) => `engines/postgres/store/${name}_test`);
 
 /** The packages, the tests that use them, and their server. */
 const SUITES = [
@@ -17,7 +20,7 @@ const SUITES = [
   [["jose"], ["os/auth/jwt_test", "os/auth/oidc_test", "os/auth/authenticator_test"]],
   [["yaml", "smol-toml"], ["os/config/config_test", "os/config/internal/conversions_test"]],
   [["ioredis"], ["engines/redis/"], "redis"],
-  [["postgres"], ["engines/postgres/store/", "engines/postgres/broker/"], "postgres"],
+  [["postgres"], [...POSTGRES_STORE, "engines/postgres/broker/"], "postgres"],
   [["mysql2"], ["engines/mysql/store/"], "mariadb"],
   [NATS, ["engines/nats/"], "nats"],
 ];

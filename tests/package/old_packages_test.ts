@@ -48,3 +48,22 @@ for (
     );
   });
 }
+
+test("an older protobuf-es is refused where a message is declared", async () => {
+  await using project = await Project.of("greeter");
+  await project.link([]);
+  const path = "@bufbuild/protobuf";
+  await cp(join(fromNpm(`${path}@2.16.0`), path), join(project.folder, "node_modules", path), {
+    recursive: true,
+  });
+  await project.write(
+    "main.js",
+    `import { StructSchema } from "@bufbuild/protobuf/wkt";
+    import { message } from "@muon/muon/protobuf";
+    message(StructSchema);`,
+  );
+  await assert.rejects(
+    project.sh("bun main.js"),
+    /google\.protobuf\.Struct needs @bufbuild\/protobuf 2\.17\.0 or later/,
+  );
+});

@@ -12,7 +12,10 @@ import {
   ScalarType,
   toBinary,
 } from "@bufbuild/protobuf";
+import { getTextEncoding } from "@bufbuild/protobuf/wire";
 import { Edition, FeatureSet_FieldPresence as Presence, isWrapperDesc } from "@bufbuild/protobuf/wkt";
+import { installCommand } from "../../../runtime/base/system/installer.ts";
+import { PackageError } from "../../../runtime/base/system/packages.ts";
 import type { Marshal } from "../../../runtime/codec/codec.ts";
 import { decodeError, encodeError } from "../../../runtime/codec/errors.ts";
 import { type Field, fieldsOf, MessageType } from "../derived/message_type.ts";
@@ -45,6 +48,17 @@ export function binaryMarshal(desc: DescMessage): Marshal {
       }
     },
   };
+}
+
+/**
+ * Refuses protobuf-es before 2.17, whose decoder drops U+FEFF from the start of a string. `loadPackage` cannot check this
+ * package, because generated code imports it statically.
+ */
+export function refuseLossyDecoder({ typeName }: DescMessage): void {
+  if (getTextEncoding().decodeUtf8(Uint8Array.of(0xef, 0xbb, 0xbf)) !== "") return;
+  throw new PackageError(
+    `${typeName} needs @bufbuild/protobuf 2.17.0 or later. Run: ${installCommand(["@bufbuild/protobuf@2"])}`,
+  );
 }
 
 function isPlainProto3(root: DescMessage): boolean {

@@ -16,7 +16,7 @@ import { valueText } from "../../../runtime/base/model/errors.ts";
 import type { StandardResult, StandardSchemaV1 } from "../../../runtime/base/schema/schema.ts";
 import { type Fields, hasFields } from "../derived/message_type.ts";
 import { checkOptionNames } from "../../../runtime/base/util/unknown_options.ts";
-import { binaryMarshal } from "./binary.ts";
+import { binaryMarshal, refuseLossyDecoder } from "./binary.ts";
 import { detailEncoder } from "./details.ts";
 import { fileOf, registryOf } from "./files.ts";
 import { jsonMarshal } from "./json_form.ts";
@@ -63,6 +63,7 @@ export function message(desc: DescMessage, options: MessageOptions = {}): Messag
       }`,
     );
   }
+  refuseLossyDecoder(desc);
   let { types } = options;
   const registry = (): Registry => types ??= registryOf(desc.file);
   let binary: Marshal | undefined;

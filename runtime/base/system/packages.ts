@@ -36,7 +36,7 @@ export const PACKAGE_RANGES = {
   "node-zookeeper-client": "^1.1.3",
   "nsqjs": "^0.13.0",
   "postgres": "^3.4.0 || ^4.0.0",
-  "smol-toml": "^1.3.0",
+  "smol-toml": "^1.4.0",
   "yaml": "^2.5.0",
 } as const;
 
