@@ -188,6 +188,7 @@ for (const runtime of RUNTIMES) {
       await service.ready(/muon: shop 0\.1\.0/);
       await assertWelcomes(shop);
       await assert.rejects(shop.muon(`call shop ${ADA}`), /EmailTaken/);
+      assert.match(service.stderr, /broker +postgres/, "one variable also names the place of muon's data");
       assert.equal(await service.stop("SIGTERM"), 0, service.stderr);
       assert.doesNotMatch(service.stderr, /warn|error/i);
     });

@@ -19,7 +19,7 @@ test("a service on 0.0.0.0 or [::] is called from another machine, and gets its 
   for (const every of ["0.0.0.0", "[::]"]) {
     // Both machines see the same registry.
     const directory = await mkdtemp(join(tmpdir(), "muon-every-address-"));
-    const env = { MICRO_REGISTRY_ADDRESS: directory };
+    const env = { MICRO_REGISTRY_ADDRESS: directory, MUON_BROKER: "sqlite:" };
     const args = [`--server_address=${every}:8080`, "--insecure"];
     try {
       await using greeter = one.spawnOn(runtime, "tests/fixtures/app/main.ts", { args, env });
