@@ -519,7 +519,14 @@ export class Stores implements AsyncDisposable {
   /** Returns the store of a bucket. Buckets with the same URL share a store. */
   of(bucket: string): Store {
     const url = this.urlOf(bucket);
-    return this.#stores.getOrInsertComputed(url, () => this.create(url, KV_STORE_KIND));
+    if (!this.mustNameStoreFor(bucket)) {
+      return this.#stores.getOrInsertComputed(url, () => this.create(url, KV_STORE_KIND));
+    }
+    // Keep this store apart, because another bucket may name the same file.
+    return this.#stores.getOrInsertComputed("", () => {
+      const refusal = unnamedStoreError(processOf(this.#context).exposure!);
+      return this.#runInOwnContext(() => new Store(this.#context, url, { refusal }));
+    });
   }
 
   /**

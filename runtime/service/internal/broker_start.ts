@@ -60,11 +60,13 @@ export class BrokerStart {
 
   /** Subscribes. If a server is down, this resolves nevertheless, and keeps trying in the background. */
   async subscribe(signal: AbortSignal): Promise<void> {
-    const { subscriptions, components: { log } } = this.#options;
+    const { subscriptions, components: { broker, log } } = this.#options;
+    // A broker that uses the service's port has no server. Its errors are those of the registry, which a start needs.
+    const hasServer = broker.protocol === undefined || broker.externalRoutes !== undefined;
     await subscriptions.prepare(signal);
     const reason = this.#outageReason ?? await subscriptions.joinMissing(signal).then(
       (): undefined => undefined,
-      (error) => isServerDown(error) ? reasonOf(error) : Promise.reject(error),
+      (error) => hasServer && isServerDown(error) ? reasonOf(error) : Promise.reject(error),
     );
     if (reason === undefined) return;
     log.warn("the broker is not ready; the service starts without it", { error: reason });

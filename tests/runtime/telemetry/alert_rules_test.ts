@@ -24,6 +24,7 @@ import { inMemory } from "../../../testing.ts";
 import { COMMANDS } from "../../../toolkit/cli/commands.ts";
 import { RequestStats } from "../../../toolkit/serving/request_stats.ts";
 import { defineWeb } from "../../../web/site/mod.ts";
+import { fragileStore } from "../../support/fakes/fragile_store.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 
 const [{ rules }] = parse(readFileSync(join(ROOT, "docs", "alerts.yml"), "utf8")).groups;
@@ -50,7 +51,13 @@ class Shop {
 }
 
 test("each metric of the rules is one that muon writes", async () => {
-  await using service = createService({ ...inMemory(), log: SILENT, web: defineWeb({}) }).handle(Shop);
+  await using service = createService({
+    ...inMemory(),
+    log: SILENT,
+    web: defineWeb({}),
+    plugins: [fragileStore],
+    settings: { kv: "fragile:" },
+  }).handle(Shop);
   fetchHandler(service);
   await service.start();
   await service.client<Shop>("shop").buy();

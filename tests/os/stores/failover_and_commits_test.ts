@@ -10,7 +10,7 @@ import { z } from "zod";
 import { createService, SILENT } from "../../../mod.ts";
 import { kv } from "../../../os/mod.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
-import { runMuon } from "../../../tests/support/command.ts";
+import { runMuon } from "../../support/command.ts";
 import { without } from "../../../tools/programs.ts";
 import { poolerOf, psql, standbyOf } from "../../../tools/servers/postgres.ts";
 import { startServer } from "../../../tools/servers/server.ts";
