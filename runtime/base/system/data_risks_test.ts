@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../testing.ts";
 import { SILENT } from "../log/log.ts";
-import { acceptsDataLoss, DataRisks } from "./data_risks.ts";
+import { acceptsDataLoss, DataRisks, PART_NAME } from "./data_risks.ts";
 
 test("a part is accepted only by its own name, or by true", () => {
   const accepts = (accepted) =>
@@ -30,4 +30,25 @@ test("a risk is logged once, and is read again until it is gone", async () => {
   risks = [];
   await clock.advance(60_000);
   assert.deepEqual([dataRisks.byPart, readCount], [{}, 3]);
+});
+
+test("a part is a plugin's name with -store or -broker", () => {
+  const names = ["redis-store", "kafka-broker", "redis", "-store", "redis-stores", "a redis-store"];
+  assert.deepEqual(names.filter((name) => PART_NAME.test(name)), ["redis-store", "kafka-broker"]);
+});
+
+test("a part's risks are joined, and nothing is reported before a read, after a failed one, or after the end", async () => {
+  const clock = new VirtualClock();
+  const dataRisks = new DataRisks(clock, SILENT);
+  const watch = (place, read) => dataRisks.watch(place, { part: "kafka-broker", read });
+  watch("a", () => Promise.resolve(["one"]));
+  watch("b", () => Promise.resolve(["two"]));
+  watch("c", () => Promise.reject(new Error("closed")));
+  assert.deepEqual(dataRisks.byPart, {});
+  await clock.advance(1);
+  assert.deepEqual(dataRisks.byPart, { "kafka-broker": "one. two" });
+  await dataRisks[Symbol.asyncDispose]();
+  watch("d", () => Promise.resolve(["late"]));
+  await clock.advance(1);
+  assert.deepEqual([dataRisks.byPart, clock.pending], [{}, 0]);
 });
