@@ -337,7 +337,10 @@ test("getConnInfo knows the client, and believes only trusted proxies", async ()
   await using withoutSetting = await publicDoor([Shop], { web: defineWeb({ app }) });
   assert.match((await withoutSetting.send("GET /who", { headers })).text, /not known.*set trustedProxies/);
   assert.match((await withoutSetting.send("GET /who")).text, /not known.*set trustedProxies/);
-  const unknown = siteOf(new Hono().get("/who", (c) => c.json([getConnInfo(c), c.env.requestIP(c.req.raw)])));
+  const unknown = siteOf(
+    new Hono().get("/who", (c) => c.json([getConnInfo(c), c.env.requestIP(c.req.raw)])),
+    { trustedProxies: 0 },
+  );
   assert.deepEqual(await (await unknown.send("/who")).json(), [{ remote: {} }, null]);
 });
 
