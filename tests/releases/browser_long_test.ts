@@ -43,7 +43,7 @@ for (const oldPart of ["client", "gateway", "service"]) {
       const status = await shop.checkout().then(() => "ok", (error) => error.status);
       assert.deepEqual([status, await shop.charges()], ["unauthenticated", 1]);
       const timeout = await readMethodTimeout(await fetch(`${url}${TIMEOUT_PATH}?service=shop&method=me`));
-      assert.equal(timeout, oldPart === "gateway" ? 5_000 : 30_000);
+      assert.equal(timeout, 30_000);
       const byCookie = await fetch(`${url}/shop/me`, {
         method: "POST",
         headers: { cookie: `__Host-muon-token=${token}` },

@@ -1,4 +1,4 @@
-/** A node of the last release and a current node call `first` on one database. */
+/** A node of the last release and a current node call `first` on one database, which may have keys of 0.1.0. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { ROOT } from "../../tools/runtimes.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
 import { startAsker } from "../support/outbox/asker.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
-import { lastRelease } from "../support/releases.ts";
+import { lastRelease, release } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 
 const SERVERS = { postgres: await serverOrSkip("postgres"), mariadb: await serverOrSkip("mariadb") };
@@ -32,7 +32,7 @@ const DATABASES = {
 
 const adopting = (key) => ({ key, scope: "money", adopt: true });
 
-/** How a program of the release asks about an id, and how it asks after the changelog's step. */
+/** How a program of 0.1.0 asks about an id, and how it asks after the changelog's step. */
 const PLACES = {
   event: [(node, id) => node.event("paid", id), (node, id) => node.event("paid", id)],
   scope: [
@@ -61,21 +61,30 @@ async function nodeOf(folder, { sql, transact }) {
   });
 }
 
-const old = lastRelease();
+const [old, withoutScopes] = [lastRelease(), release("d7ac3eb1")];
 
 for (const [name, open] of Object.entries(DATABASES)) {
   const skip = old.skip || SERVERS[name]?.skip;
+  test(`in ${name}, the keys that ${withoutScopes.commit} has stored are found`, { skip }, async () => {
+    await using database = open();
+    await using released = await nodeOf(withoutScopes.folder, database);
+    await using current = await nodeOf(ROOT, database);
+    for (const [place, [askOld, askNew]] of Object.entries(PLACES)) {
+      assert.deepEqual([await askOld(released, place), await askNew(current, place)], [true, false], place);
+    }
+  });
+
   test(`in ${name}, either ${old.commit} or a current node is the first`, { skip }, async () => {
     await using database = open();
     await using released = await nodeOf(old.folder, database);
     await using current = await nodeOf(ROOT, database);
-    for (const [place, [askOld, askNew]] of Object.entries(PLACES)) {
+    for (const [place, [, ask]] of Object.entries(PLACES)) {
       const [up, down, race] = ["up", "down", "race"].map((order) => `${old.commit}-${place}-${order}`);
-      assert.deepEqual([await askOld(released, up), await askNew(current, up)], [true, false], up);
-      assert.deepEqual([await askNew(current, down), await askOld(released, down)], [true, false], down);
+      assert.deepEqual([await ask(released, up), await ask(current, up)], [true, false], up);
+      assert.deepEqual([await ask(current, down), await ask(released, down)], [true, false], down);
       // SQLite has one transaction at a time.
       if (name === "sqlite") continue;
-      const results = await Promise.all([askOld(released, race), askNew(current, race)]);
+      const results = await Promise.all([ask(released, race), ask(current, race)]);
       assert.deepEqual(results.sort(), [false, true], race);
     }
     // A key of one scope must not stop the same key of another scope, in either release.

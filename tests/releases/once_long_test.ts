@@ -1,11 +1,11 @@
-/** A node of the last release and a current node share their idempotency keys. */
+/** A node of the last release and a current node share their idempotency keys, and those of 0.1.0 still count. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { ROOT } from "../../tools/runtimes.ts";
-import { lastRelease } from "../support/releases.ts";
+import { lastRelease, release } from "../support/releases.ts";
 import { shopWith } from "../support/worlds/shortcuts.ts";
 
 /** Starts a node with the code in a folder. Its handler adds the tenant of each call to `runs`. */
@@ -27,20 +27,25 @@ async function nodeOf(folder, { data, runs, options }) {
   };
 }
 
-const old = lastRelease();
+const [last, older] = [lastRelease(), release("d7ac3eb1")];
 const by = (ctx) => ctx.metadata.get("user");
 const compare = (ctx) => ctx.metadata.get("tenant");
 
-/** The options before and after the upgrade, and the callers whose retries get the first response on a current node. */
+const ALL_CALLERS = ["anonymous", "gateway", "account", "by"];
+
+/**
+ * The release, the options before and after the upgrade, and the callers whose retries get the first response on a
+ * current node.
+ */
 const UPGRADES = {
-  "by and compare": [{ by, compare }, { by, compare }, ["anonymous", "gateway", "account", "by"]],
-  "compare": [{ compare }, { compare }, ["anonymous", "gateway", "account", "by"]],
-  "by": [{ by }, { by }, ["by"]],
-  "by, which gets compare": [{ by }, { by, compare }, ["by"]],
-  "no option, which gets compare": [{}, { compare }, []],
+  "by and compare": [last, { by, compare }, { by, compare }, ALL_CALLERS],
+  "compare": [last, { compare }, { compare }, ALL_CALLERS],
+  "by": [older, { by }, { by }, ["by"]],
+  "by, which gets compare": [older, { by }, { by, compare }, ["by"]],
+  "no option, which gets compare": [older, {}, { compare }, []],
 };
 
-for (const [name, [before, after, known]] of Object.entries(UPGRADES)) {
+for (const [name, [old, before, after, known]] of Object.entries(UPGRADES)) {
   test(
     `with ${name}, no retry runs twice between ${old.commit} and a current node`,
     { skip: old.skip },
@@ -54,12 +59,13 @@ for (const [name, [before, after, known]] of Object.entries(UPGRADES)) {
         account: async () => ({ authorization: await released.token() }),
         by: () => ({ user: "ada", cookie: crypto.randomUUID() }),
       };
-      for (const [direction, first, second] of [["up", released, current], ["down", current, released]]) {
+      const directions = [["up", released, current], ...old === last ? [["down", current, released]] : []];
+      for (const [direction, first, second] of directions) {
         for (const [caller, metadataOf] of Object.entries(callers)) {
           const send = async (node, tenant, input?) =>
             node.run(`${direction}-${caller}`, { ...await metadataOf(), tenant }, input);
           const run = runs.length + 1;
-          const isReplayed = direction === "down" || known.includes(caller);
+          const isReplayed = known.includes(caller);
           assert.equal(await send(first, "a"), run, caller);
           assert.equal(await send(second, "a"), isReplayed ? run : "aborted", caller);
           assert.equal(await send(second, "a", "milk"), "invalid_argument", caller);

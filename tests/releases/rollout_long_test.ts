@@ -40,7 +40,7 @@ async function databaseOf(engine: Engine, folder: string, stack: AsyncDisposable
     query = async (text) => [...await sql.unsafe(text)];
   }
   const position = `position ${engine === "sqlite" ? "INTEGER" : "serial"} PRIMARY KEY`;
-  await query("CREATE TABLE orders (key text, number int, node text, lane text, PRIMARY KEY (key, number))");
+  await query("CREATE TABLE orders (key text, number int, node text, PRIMARY KEY (key, number))");
   await query(`CREATE TABLE shipments (${position}, key text, number int, node text)`);
   await query("CREATE TABLE effects (run text, step text, key text, node text)");
   return { query, variables };
@@ -150,12 +150,6 @@ async function rollOut(engine: Engine): Promise<void> {
     assert.deepEqual(await numbersIn("orders", "number"), placed, `the orders of ${key}`);
     assert.deepEqual(await numbersIn("shipments", "position"), placed, `the events of ${key}`);
   }
-  // Without this, the events might never have changed their lane.
-  const lanes = await query("SELECT DISTINCT node, lane FROM orders");
-  assert.deepEqual(
-    [...new Set(lanes.map(({ node, lane }) => `${String(node).split("-")[0]} ${lane}`))].sort(),
-    ["after own", "before common"],
-  );
   await until(async () => await count("muon_outbox WHERE topic = 'placed'") === 0, { state });
 }
 

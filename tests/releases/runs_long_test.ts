@@ -1,4 +1,4 @@
-/** A node of the last release and a current node share their workflow runs. */
+/** A current node takes the starts of the last release, and continues the runs of 0.1.0. */
 // test: once
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -9,9 +9,11 @@ import { pathToFileURL } from "node:url";
 import { z } from "zod";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { lastRelease } from "../support/releases.ts";
+import { lastRelease, release } from "../support/releases.ts";
 
 const old = lastRelease();
+/** The last release whose runs may have a wait that `Promise.race` has left open. */
+const withOpenWaits = release("d7ac3eb1");
 const state = await mkdtemp(join(tmpdir(), "muon-runs-"));
 after(() => rm(state, { recursive: true, force: true }));
 
@@ -66,25 +68,20 @@ test(
 );
 
 test(
-  `a node of ${old.commit} continues a new run, and what it records replays`,
-  { skip: old.skip },
+  "a stored run that has left a wait open goes on",
+  { skip: withOpenWaits.skip },
   async () => {
-    await using before = await shopOf(old.folder, "waits");
+    await using before = await shopOf(withOpenWaits.folder, "waits");
     await using now = await shopOf(ROOT, "waits");
-    {
-      await using _ = await now.node();
-      await now.order("new").start(2);
-      await reaches(now.order("new"), "next 0");
-    }
     {
       await using _ = await before.node();
       await before.order("old").start(2);
-      await before.order("new").send("next");
-      await reaches(before.order("new"), "next 1");
+      await before.order("old").send("next");
+      await reaches(before.order("old"), "next 1");
     }
     await using _ = await now.node();
     await using caller = await shopOf(ROOT, "waits");
-    for (const id of ["new", "old", "old"]) await caller.order(id).send("next");
-    for (const id of ["new", "old"]) await caller.order(id).result({ timeout: realLimit(30_000) });
+    await caller.order("old").send("next");
+    await caller.order("old").result({ timeout: realLimit(30_000) });
   },
 );

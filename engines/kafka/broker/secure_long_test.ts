@@ -69,6 +69,12 @@ describe("kafka broker with TLS, SASL and ACLs", { skip }, () => {
     await broker.publish("orders", messageOf("1"));
     await until(() => got.length === 1);
     assert.deepEqual((await broker.queues()).map(({ queue }) => queue), ["mail"]);
+    // Of these two members, one may not read the pause, so it would go on.
+    await using operator = await open(`kafka://${server.address}`);
+    await using _member = await operator.subscribe("orders", () => {}, { queue: "mail" });
+    const control = await operator.controlQueue("orders", "mail");
+    await assert.rejects(control.setPaused(true), { detail: /1 of its members would ignore a pause/ });
+    await control.setPaused(false);
 
     const denied = (message) => ({ status: "failed_precondition", message });
     await assert.rejects(
