@@ -116,11 +116,3 @@ function resolveConditionalExport(target: unknown, conditions: ReadonlySet<strin
   }
   return undefined;
 }
-
-function tryOrUndefined<T>(work: () => T): T | undefined {
-  try {
-    return work();
-  } catch {
-    return undefined; // The file does not exist, or there is no permission to read it.
-  }
-}
