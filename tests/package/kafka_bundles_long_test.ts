@@ -36,7 +36,7 @@ test("kafka runs beside a bundle, and a file that lacks the guide's setting name
     assert.equal(await lacking.exited, 1);
     assert.match(
       lacking.stderr,
-      /StartError: Kafka's client lacks a file in this binary or bundle\. For a Bun/,
+      /StartError\]?: Kafka's client lacks a file in this binary or bundle\. For a Bun/,
     );
   }
 });
