@@ -133,7 +133,9 @@ export const VERSION_SETS: readonly Versions[] = [
   ...Array.from(
     { length: Math.max(...Object.values(FLOORS).map(({ length }) => length)) },
     (_, at) =>
-      Object.fromEntries(peers.flatMap(([name]) => at in FLOORS[name] ? [[name, FLOORS[name][at]]] : [])),
+      Object.fromEntries(
+        Object.entries(FLOORS).flatMap(([name, floors]) => at in floors ? [[name, floors[at]!]] : []),
+      ),
   ),
 ];
 
@@ -159,7 +161,7 @@ export const DEFAULT_VARIABLES = {
 /** Returns a project with the program, the packed package and all its peers, which have the checkout's versions or these. */
 export async function projectWithPeers(versions: Versions = {}): Promise<Project> {
   const project = await Project.of("greeter");
-  const wanted = { ...manifest.devDependencies, ...versions };
+  const wanted: Versions = { ...manifest.devDependencies, ...versions };
   const packages = ["tsx", ...peers.map(([name]) => name)].map((name) => `${name}@${wanted[name]}`);
   await project.sh(
     `npm install --ignore-scripts --save-exact ${(await builtPackage()).tarball} ${packages.join(" ")}`,
@@ -188,7 +190,8 @@ async function assertRuns(
   { task, env }: Driver,
   { project, server }: { readonly project: Project; readonly server: Server },
 ): Promise<void> {
-  const [results, expected] = [{}, {}];
+  const results: Record<string, unknown> = {};
+  const expected: Record<string, unknown> = {};
   for (const [way, command] of Object.entries(WAYS)) {
     const cwd = await mkdtemp(join(project.parent, "run-"));
     await using program = project.start(command, {

@@ -237,3 +237,6 @@ export default definePlugin({
       opensLater,
     }),
 }) as Plugin<"broker", { readonly broker_lease: { readonly type: "period"; readonly help: string } }>;
+
+// Declaration files need these names for inferred types.
+export type { OpeningOptions } from "../../../runtime/broker/create_broker.ts";

@@ -273,3 +273,6 @@ export default definePlugin({
   create: ({ address, namespace, options, system, log, tls, opensLater }) =>
     createNsqBroker({ address, namespace, tls, system, log, lease: options.broker_lease, opensLater }),
 }) as Plugin<"broker", { readonly broker_lease: typeof LEASE_FLAG }>;
+
+// Declaration files need these names for inferred types.
+export type { OpeningOptions } from "../../../runtime/broker/create_broker.ts";

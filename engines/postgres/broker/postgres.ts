@@ -295,3 +295,4 @@ export default definePlugin({
 
 // Declaration files need these names for inferred types.
 export type { DataLossOptions } from "../../shared/data_loss.ts";
+export type { OpeningOptions } from "../../../runtime/broker/create_broker.ts";

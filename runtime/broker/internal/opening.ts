@@ -9,7 +9,6 @@ import { isServerDown } from "../../base/system/server_errors.ts";
 import { StartError } from "../../base/system/start_error.ts";
 import { untilAborted } from "../../base/util/async.ts";
 import type { Broker } from "../broker.ts";
-import type { DriverBase } from "../driver.ts";
 
 /** The option of a broker that connects when it is created. */
 export interface OpeningOptions {
@@ -30,12 +29,12 @@ export async function openBroker<B extends Broker>(broker: B, { opensLater }: Op
 
 /** Tracks whether a driver is open. */
 export class DriverOpening {
-  readonly #driver: Pick<DriverBase, "open">;
+  readonly #driver: Pick<Broker, "open">;
   #attempt: Promise<void> | undefined;
   #isOpen: boolean;
   #waitingCount = 0;
 
-  constructor(driver: Pick<DriverBase, "open">) {
+  constructor(driver: Pick<Broker, "open">) {
     this.#driver = driver;
     this.#isOpen = driver.open === undefined;
   }

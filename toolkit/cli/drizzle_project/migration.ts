@@ -5,6 +5,7 @@
  * @module
  */
 
+import { refuseRoleSchemaSql } from "../../../engines/postgres/client/default_schema.ts";
 import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { jsonFileText, type ProjectFiles } from "../internal/project_sources.ts";
 
@@ -63,6 +64,7 @@ const SCHEMA_SNAPSHOT = {
 /** Returns the files of the folder `migrations`. */
 export function firstMigrations(): ProjectFiles {
   const outboxStatements = [
+    `DO $$ BEGIN ${refuseRoleSchemaSql("muon")}; END $$`,
     "CREATE SCHEMA IF NOT EXISTS muon",
     ...createOutboxTablesSql("postgres").map((sql) =>
       sql.replace(/(?<=TABLE IF NOT EXISTS | ON )muon_/, "muon.muon_")

@@ -466,3 +466,4 @@ export default definePlugin({
 export type { Nats } from "../../client/nats.ts";
 export type { BrokerContext } from "../../../../runtime/broker/create_broker.ts";
 export type { DataLossOptions } from "../../../shared/data_loss.ts";
+export type { OpeningOptions } from "../../../../runtime/broker/create_broker.ts";
