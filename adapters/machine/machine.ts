@@ -105,7 +105,9 @@ export function machineSystem(own: Own, options: SystemOptions = {}): System {
   useInstaller(machineInstallCommand);
   // Without a manifest, the import decides: the package is missing, or is part of a bundle.
   checkVersionsWith((name) =>
-    import("./package_versions.ts").then((module) => module.packageVersionOf(name)).catch(() => undefined)
+    import("./package_versions.ts").then((module) => module.packageVersionOf(name)).catch((): undefined =>
+      undefined
+    )
   );
   return {
     clock: options.clock ?? machineClock,

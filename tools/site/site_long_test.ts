@@ -300,9 +300,14 @@ describe("the site", { skip: without("chromium") }, () => {
   test("loads Mermaid only on a page with a diagram", async () => {
     const loadsMermaid = async (path) => {
       await using tab = await open(path);
-      return await tab.page.evaluate(() =>
-        performance.getEntriesByType("resource").some(({ name }) => /mermaid/i.test(name))
+      const urls = await tab.page.evaluate(() =>
+        performance.getEntriesByType("resource").map(({ name }) => name)
       );
+      // Look into the scripts, because the bundler names Mermaid's chunks after its files, such as `index.js`.
+      const scripts = await Promise.all(
+        urls.filter((url) => url.endsWith(".js")).map(async (url) => (await fetch(url)).text()),
+      );
+      return scripts.some((script) => script.includes("registerExternalDiagrams"));
     };
     assert.equal(await loadsMermaid("docs/start.html"), false);
     assert.equal(await loadsMermaid("docs/diagram.html"), true);

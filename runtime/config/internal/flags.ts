@@ -205,7 +205,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     unlessOverridden,
   );
   if (codeOnly) notes.push(...ignoredInSandbox(STORES, outside));
-  const tls = await readTls().catch((error) => void problems.add(error));
+  const tls = await readTls().catch((error): undefined => void problems.add(error));
   problems.throwAny();
   return {
     options: { ...plain as ServiceOptions, ...plugins.options },

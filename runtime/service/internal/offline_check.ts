@@ -57,7 +57,7 @@ export async function checkForCommand(
   const settings = variables === undefined || !isNamed
     ? undefined
     : await readSettings(system.platform, { args: false, scope: "service", catalog, code: declared.options })
-      .catch((error) => void problems.add(error));
+      .catch((error): undefined => void problems.add(error));
   if (settings === undefined) return checkCode(declared, context);
   const start = startOptions(declared, { system, settings, problems });
   const { options, open, hasFetchHandler } = start.runtimeOptions;
