@@ -30,7 +30,7 @@ type SettledResult = { readonly value: unknown; readonly issues?: undefined } | 
 };
 type ValidationResult = SettledResult | Promise<SettledResult>;
 
-/** The number of items and fields in one piece. A library that cannot stop early checks a large value piece by piece. */
+/** The number of items and fields in the first pieces. A library that cannot stop early checks a large value piece by piece. */
 const PIECE_SIZE = 10_000;
 /**
  * The total number of issues in all pieces above which a value is rejected. It is high because a piece may have false
@@ -46,8 +46,7 @@ export function runBounded(schema: Validator, value: unknown): ValidationResult 
   if (isZod(schema)) return runSchema(withIssueLimit(schema), value);
   // An asynchronous schema of valibot starts on all items at once, whatever its options.
   if (isValibot(schema) && !schema.async) return schema["~run"]({ value }, { abortEarly: true });
-  if (sizeOf(value, PIECE_SIZE) <= PIECE_SIZE) return runSchema(schema, value);
-  return runInPieces(schema, { value, pieces: piecesOf(value, 0), found: 0 });
+  return runInPieces(schema, value, PIECE_SIZE);
 }
 
 /** A schema of valibot. */
@@ -63,43 +62,75 @@ function isValibot(schema: Validator): schema is Validator & ValibotSchema {
 /**
  * Checks a value piece by piece. If the pieces have few issues, the library then checks the whole value, and that
  * result is returned.
+ *
+ * A failed check of a whole list, such as its minimum length, may keep the library from checking the items. So after such
+ * an issue, the value is checked again in pieces of twice the size.
  */
-function runInPieces(
-  schema: Validator,
-  state: { readonly value: unknown; readonly pieces: Iterator<unknown>; found: number },
-): ValidationResult {
-  const failureIfTooManyIssues = (result: SettledResult | undefined) =>
-    (state.found += result?.issues?.length ?? 0) > MAX_PIECE_ISSUES
-      ? { issues: result!.issues!.slice(0, MAX_ISSUES).map(withoutIndexes) }
-      : undefined;
-  for (let piece = state.pieces.next(); piece.done !== true; piece = state.pieces.next()) {
-    let result: ValidationResult | undefined;
-    try {
-      result = runSchema(schema, piece.value);
-    } catch {
-      // Ignore an error that is thrown for a piece, because a refinement may need data from another piece.
+function runInPieces(schema: Validator, value: unknown, pieceSize: number): ValidationResult {
+  if (sizeOf(value, pieceSize) <= pieceSize) return runSchema(schema, value);
+  const pieces = piecesOf(value, { pieceSize, depth: 0 });
+  let issueCount = 0;
+  let mayHideIssues = false;
+
+  function failureIfTooManyIssues(
+    piece: unknown,
+    result: SettledResult | undefined,
+  ): SettledResult | undefined {
+    const issues = result?.issues ?? [];
+    if ((issueCount += issues.length) > MAX_PIECE_ISSUES) {
+      return { issues: issues.slice(0, MAX_ISSUES).map(withoutIndexes) };
     }
-    if (isPromise(result)) {
-      return Promise.resolve(result).then(failureIfTooManyIssues, (): undefined => undefined)
-        .then((failure) => failure ?? runInPieces(schema, state));
-    }
-    const failure = failureIfTooManyIssues(result);
-    if (failure !== undefined) return failure;
+    mayHideIssues ||= issues.some((issue) => isAboutLargePart(issue, piece));
   }
-  return runSchema(schema, state.value);
+
+  function runRemainingPieces(): ValidationResult {
+    for (let next = pieces.next(); next.done !== true; next = pieces.next()) {
+      const piece = next.value;
+      let result: ValidationResult | undefined;
+      try {
+        result = runSchema(schema, piece);
+      } catch {
+        // Ignore an error that is thrown for a piece, because a refinement may need data from another piece.
+      }
+      if (isPromise(result)) {
+        return Promise.resolve(result)
+          .then((settled) => failureIfTooManyIssues(piece, settled), (): undefined => undefined)
+          .then((failure) => failure ?? runRemainingPieces());
+      }
+      const failure = failureIfTooManyIssues(piece, result);
+      if (failure !== undefined) return failure;
+    }
+    return mayHideIssues ? runInPieces(schema, value, 2 * pieceSize) : runSchema(schema, value);
+  }
+
+  return runRemainingPieces();
+}
+
+function keysOf({ path = [] }: Issue): PropertyKey[] {
+  return Array.from(path, (part) => typeof part === "object" ? part.key : part);
+}
+
+function isAboutLargePart(issue: Issue, piece: unknown): boolean {
+  const part = keysOf(issue).reduce(
+    (parent, key) => parent instanceof Map ? parent.get(key) : Object(parent)[key],
+    piece,
+  );
+  return sizeOf(part, LARGE_VALUE_SIZE) > LARGE_VALUE_SIZE;
 }
 
 /**
  * Replaces the indexes in the path of an issue with `*`, because the indexes in a piece differ from those in the whole
  * value.
  */
-function withoutIndexes({ message, path = [] }: Issue): Issue {
-  const keys = Array.from(path, (part) => typeof part === "object" ? part.key : part);
-  return { message, path: keys.map((key) => typeof key === "number" ? "*" : key) };
+function withoutIndexes(issue: Issue): Issue {
+  return { message: issue.message, path: keysOf(issue).map((key) => typeof key === "number" ? "*" : key) };
 }
 
 /** Splits a value into pieces that have the same structure, and together contain all of the value. */
-function* piecesOf(value: unknown, depth: number): Generator<unknown, void> {
+function* piecesOf(
+  value: unknown,
+  { pieceSize, depth }: Readonly<Record<"pieceSize" | "depth", number>>,
+): Generator<unknown, void> {
   if (!isContainer(value) || depth > MAX_SPLIT_DEPTH) return yield value;
   const isList = Array.isArray(value) || value instanceof Set;
   const keys = isList ? [] : value instanceof Map ? [...value.keys()] : Object.keys(value);
@@ -122,14 +153,16 @@ function* piecesOf(value: unknown, depth: number): Generator<unknown, void> {
   let from = 0;
   let size = 0;
   for (let index = 0; index < parts.length; index++) {
-    const partSize = 1 + sizeOf(parts[index], PIECE_SIZE);
-    if (size + partSize > PIECE_SIZE) {
+    const partSize = 1 + sizeOf(parts[index], pieceSize);
+    if (size + partSize > pieceSize) {
       if (index > from) yield createPiece(from, parts.slice(from, index));
       [from, size] = [index, 0];
     }
     size += partSize;
-    if (partSize <= PIECE_SIZE) continue;
-    for (const innerPiece of piecesOf(parts[index], depth + 1)) yield createPiece(index, [innerPiece]);
+    if (partSize <= pieceSize) continue;
+    for (const innerPiece of piecesOf(parts[index], { pieceSize, depth: depth + 1 })) {
+      yield createPiece(index, [innerPiece]);
+    }
     [from, size] = [index + 1, 0];
   }
   if (from < parts.length) yield createPiece(from, parts.slice(from));

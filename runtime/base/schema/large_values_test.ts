@@ -220,6 +220,25 @@ describe("another library", () => {
     });
   }
 
+  test("gets larger pieces if a check of a whole list hides the issues of its items", () => {
+    let largest = 0;
+    const Items = z.array(z.unknown()).min(25_000).pipe(z.array(z.number()));
+    const Order = z.object({
+      items: z.preprocess((items) => (largest = Math.max(largest, items.length), items), Items),
+    });
+    const schema = asUnknownLibrary(Order);
+    assert.throws(() => validate(schema, { items: many(400_000, () => "x") }, "input"), refusal(/items\.\*/));
+    assert.ok(largest <= 40_000, `it got ${largest} items at once`);
+    assert.equal(validate(schema, { items: many(30_000, Number) }, "input").items.length, 30_000);
+  });
+
+  test("gets each item only twice if the pieces merely lack another field", () => {
+    let checked = 0;
+    const Order = z.object({ customer: z.object({}), items: z.array(z.number().refine(() => ++checked)) });
+    validate(asUnknownLibrary(Order), { customer: {}, items: many(50_000, Number) }, "input");
+    assert.equal(checked, 100_000);
+  });
+
   test("accepts a large value whose pieces are not valid by themselves", () => {
     const schema = asUnknownLibrary(
       z.object({ ids: z.array(z.number()).min(15_000), names: z.record(z.string(), z.number()) })
