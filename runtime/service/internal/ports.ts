@@ -155,7 +155,7 @@ export class Ports {
     const isWanted = ({ hostname, port }: HostPort): boolean =>
       port !== 0 && (isLoopback(hostname) || tls !== undefined || options.insecure === true);
     if (open !== undefined && isWanted(open)) {
-      const site = { name: "web", matches: () => false };
+      const site = { name: "web", matches: () => false, fetch: () => Promise.resolve(Response.error()) };
       await problems.passes(
         servePublic({ ...open, tls: undefined }, { platform, log, site, options }).then(dispose),
       );

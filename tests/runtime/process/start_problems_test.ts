@@ -188,6 +188,9 @@ test("ports that are in use are named together, also beside another problem", as
     outcomeOf([Plain, Stock], { variables: underDev, options }),
     /^TypeError: Class Stock/,
   );
+  // A port that is free is no problem.
+  await stack.disposeAsync();
+  await assert.rejects(outcomeOf([Plain, Stock], { variables, options }), /^TypeError: Class Stock/);
 });
 
 test("a start with a problem runs no hook and no action, and waits for no service", async () => {
