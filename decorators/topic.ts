@@ -24,7 +24,7 @@ export function topic<S extends StandardSchemaV1>(name: string, schema: S): Topi
   checkTopicName(name);
   if (!isSchema(schema)) {
     throw new TypeError(
-      `Topic "${name}" must have a Standard Schema (zod, valibot, arktype): current value is ${typeof schema}; ` +
+      `Topic "${name}" must have a Standard Schema (zod 4.2 or later, valibot, arktype): current value is ${typeof schema}; ` +
         `for events without one, use the name alone; for a protobuf message, use message(…) of @muon/muon/protobuf`,
     );
   }

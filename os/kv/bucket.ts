@@ -96,7 +96,9 @@ export function kv<S extends StandardSchemaV1>(
 export function checkBucketSchema(name: string, schema: unknown): void {
   if (!isSchema(schema)) {
     throw new TypeError(
-      `${name} needs a Standard Schema (zod, valibot, arktype): current value is ${textOf(schema)}`,
+      `${name} needs a Standard Schema (zod 4.2 or later, valibot, arktype): current value is ${
+        textOf(schema)
+      }`,
     );
   }
   const problem = schemaProblem({ schema }, "schema");

@@ -77,8 +77,7 @@ export function schemaChoiceSql(
 
 /** Returns why the choice `in both` is refused. Either set may be the one with the data. */
 export function twoSetsReason(component: TablesComponent): string {
-  return `the ${component} has tables in the schemas ${DEFAULT_SCHEMA} and public. A process of muon 0.1.0 may have created ` +
-    "those in public. Drop the set that is not in use" +
+  return `the ${component} has tables in the schemas ${DEFAULT_SCHEMA} and public. Drop the set that is not in use` +
     (component === "outbox" ? "" : ", or name the schema with ?schema= in the address");
 }
 

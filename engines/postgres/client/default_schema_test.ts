@@ -10,6 +10,7 @@ import { kv, outbox } from "../../../os/mod.ts";
 import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { runMuon } from "../../../tests/support/command.ts";
+import { firstMigrations } from "../../../toolkit/cli/drizzle_project/migration.ts";
 import { psql, psqlScript } from "../../../tools/servers/postgres.ts";
 import { refuseSecondSetSql } from "./default_schema.ts";
 
@@ -150,6 +151,9 @@ test("muon creates no schema that would come first in the search path of a role"
     assert.equal(await schemasIn(database), "public public public");
     assert.equal(await psql(asMuon(database), "SELECT current_schema()"), "public");
   }
+  const byMigration = await newDatabase();
+  await psqlScript(asMuon(byMigration), firstMigrations()["migrations/0000_outbox.sql"]);
+  assert.equal(await schemasIn(byMigration), "public");
   assert.equal(await useAll(asMuon(before).url), "++");
   assert.equal(await schemasIn(before), "muon muon muon");
 

@@ -102,7 +102,7 @@ export function schemaProblem(holder: object, field: string): string | undefined
     const problem = zodVersionProblem(schema);
     return problem && `${field} ${problem}`;
   }
-  return `${field} must be a Standard Schema (zod, valibot, arktype): current value is ` +
+  return `${field} must be a Standard Schema (zod 4.2 or later, valibot, arktype): current value is ` +
     (schema === undefined
       ? "undefined (do two files import each other?); leave it out to accept anything"
       : schema === null

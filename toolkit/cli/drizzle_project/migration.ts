@@ -5,7 +5,7 @@
  * @module
  */
 
-import { refuseRoleSchemaSql } from "../../../engines/postgres/client/default_schema.ts";
+import { wrapInChosenSchema } from "../../../engines/postgres/client/chosen_schema.ts";
 import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { jsonFileText, type ProjectFiles } from "../internal/project_sources.ts";
 
@@ -63,19 +63,13 @@ const SCHEMA_SNAPSHOT = {
 
 /** Returns the files of the folder `migrations`. */
 export function firstMigrations(): ProjectFiles {
-  const outboxStatements = [
-    `DO $$ BEGIN ${refuseRoleSchemaSql("muon")}; END $$`,
-    "CREATE SCHEMA IF NOT EXISTS muon",
-    ...createOutboxTablesSql("postgres").map((sql) =>
-      sql.replace(/(?<=TABLE IF NOT EXISTS | ON )muon_/, "muon.muon_")
-    ),
-  ].map((statement) => `${statement};\n`);
+  const outboxSql = createOutboxTablesSql("postgres").map((statement) => `${statement};`).join("\n");
   const { version, dialect } = SCHEMA_SNAPSHOT;
   const entries = ["0000_outbox", "0001_customers"].map((tag, idx) => (
     { idx, version, when: MIGRATION_CREATED_AT + idx, tag, breakpoints: true }
   ));
   return {
-    "migrations/0000_outbox.sql": outboxStatements.join("--> statement-breakpoint\n"),
+    "migrations/0000_outbox.sql": `${wrapInChosenSchema("outbox", () => outboxSql)}\n`,
     "migrations/0001_customers.sql": `${CREATE_CUSTOMERS_SQL};\n`,
     "migrations/meta/0000_snapshot.json": jsonFileText({
       ...SCHEMA_SNAPSHOT,
