@@ -143,6 +143,8 @@ function sameImports(npm: Manifest, deno: Manifest): string[] {
   const imports = { ...deno.imports, ...deno.scopes?.["./"] };
   const versions = { ...npm.dependencies, ...npm.devDependencies };
   return Object.keys({ ...npm.dependencies, ...npm.peerDependencies, ...imports })
+    // muon never imports zod: the range is for the schemas that a program passes in.
+    .filter((name) => name !== "zod")
     .filter((name) => imports[name] !== `npm:${name}@${versions[name]}`)
     .map((name) => `deno.json must import "${name}" as "npm:${name}@${versions[name]}"`);
 }
