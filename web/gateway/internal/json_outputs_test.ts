@@ -174,5 +174,8 @@ test("the wish for JSON is in no metadata, and the handler's own calls get value
   output = ROWS;
   const response = await passing.request("/inner");
   assert.equal(passing.calls.at(-1).contentType, PACKED_CBOR_FOR_JSON);
-  assert.deepEqual(JSON.parse(response.body), { isDate: true, keys: ["muon-client-address", "traceparent"] });
+  assert.deepEqual(JSON.parse(response.body), {
+    isDate: true,
+    keys: ["muon-client-address", "muon-client-unknown", "traceparent"],
+  });
 });
