@@ -1,3 +1,5 @@
+/** Needs a fresh process: once a real system exists, a load reads the manifest in real time, and the clock runs ahead. */
+// test: own process
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
