@@ -152,7 +152,7 @@ test("muon creates no schema that would come first in the search path of a role"
     assert.equal(await psql(asMuon(database), "SELECT current_schema()"), "public");
   }
   const byMigration = await newDatabase();
-  await psqlScript(asMuon(byMigration), firstMigrations()["migrations/0000_outbox.sql"]);
+  await psqlScript(asMuon(byMigration), (await firstMigrations())["migrations/0000_outbox.sql"]);
   assert.equal(await schemasIn(byMigration), "public");
   assert.equal(await useAll(asMuon(before).url), "++");
   assert.equal(await schemasIn(before), "muon muon muon");

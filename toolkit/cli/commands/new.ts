@@ -82,7 +82,7 @@ export default defineCommand({
       ...!isForEdge && dockerFilesOf(runtimeName, muonLocation),
     };
     const contentByPath = usesDrizzle
-      ? withDrizzle(serviceName, baseContentByPath, projectChoices)
+      ? await withDrizzle(serviceName, baseContentByPath, projectChoices)
       : baseContentByPath;
     for (const [file, fileContent] of Object.entries(contentByPath)) {
       await mkdir(dirname(join(projectFolder, file)), { recursive: true });

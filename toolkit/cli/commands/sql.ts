@@ -1,6 +1,4 @@
 /** `muon sql` */
-import { wrapInChosenSchema } from "../../../engines/postgres/client/chosen_schema.ts";
-import { refuseRoleSchemaSql } from "../../../engines/postgres/client/default_schema.ts";
 import { createOutboxTablesSql, type Dialect } from "../../../os/outbox/sql/tables.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
@@ -9,8 +7,12 @@ const COMPONENTS: readonly string[] = ["outbox", "broker", "store"];
 const DIALECTS: readonly Dialect[] = ["postgres", "mysql", "sqlite"];
 const EXAMPLE_COMMAND = "sql outbox broker store --dialect postgres";
 
+/** Stands for the name of the schema in SQL that finds its schema when it runs. */
+const CHOSEN_SCHEMA = '"chosen schema"';
+
 /** The SQL dialect, schema and namespace for which the tables are created. */
-interface SqlTarget {
+/** The database for which a script is written. */
+export interface SqlTarget {
   readonly dialect: Dialect;
   readonly schema: string | undefined;
   readonly namespace: string | undefined;
@@ -89,7 +91,8 @@ function checkTarget(componentNames: readonly string[], { dialect, schema: schem
   }
 }
 
-async function sqlOf(
+/** Returns the script that creates the tables of one part. */
+export async function sqlOf(
   componentName: string,
   { dialect, schema: schemaName, namespace }: SqlTarget,
 ): Promise<string> {
@@ -129,10 +132,11 @@ async function sqlOf(
  * Wraps SQL so that it runs in a PostgreSQL schema, which is created if it is missing. It avoids `CREATE SCHEMA IF NOT
  * EXISTS`, which would need a privilege on the database even if the schema exists.
  */
-function wrapInSchema(
+async function wrapInSchema(
   schemaName: string,
   buildSqlForSchema: (quotedSchemaName: string) => string,
-): string {
+): Promise<string> {
+  const { refuseRoleSchemaSql } = await import("../../../engines/postgres/client/default_schema.ts");
   const quotedSchemaName = `"${schemaName}"`;
   return `DO $$ BEGIN ${refuseRoleSchemaSql(quotedSchemaName)};
 IF to_regnamespace('${quotedSchemaName}') IS NULL THEN CREATE SCHEMA ${quotedSchemaName}; END IF; END $$;
@@ -140,4 +144,32 @@ SELECT set_config('muon.search_path', current_setting('search_path'), false);
 SET search_path = ${quotedSchemaName};
 ${buildSqlForSchema(quotedSchemaName).trim()}
 SELECT set_config('search_path', current_setting('muon.search_path'), false);`;
+}
+
+/**
+ * Wraps SQL so that it runs in the schema in which a service would look. Only the database knows that schema, and a fixed
+ * one could get a second, empty set of tables.
+ */
+async function wrapInChosenSchema(
+  component: "outbox" | "broker" | "store",
+  buildSqlForSchema: (quotedSchemaName: string) => string,
+): Promise<string> {
+  const { CREATE_DEFAULT_SCHEMA_SQL, DEFAULT_SCHEMA, schemaChoiceSql } = await import(
+    "../../../engines/postgres/client/default_schema.ts"
+  );
+  const otherSchemaSql = component === "outbox" ? "quote_ident(current_schema())" : "'public'";
+  return `DO $muon_choice$ DECLARE
+  path text := current_setting('search_path');
+  chosen text := ${otherSchemaSql};
+BEGIN
+IF ${schemaChoiceSql(component)} IN ('in muon', 'new in muon') THEN
+  chosen := '${DEFAULT_SCHEMA}';
+  ${CREATE_DEFAULT_SCHEMA_SQL};
+END IF;
+PERFORM set_config('search_path', chosen, true);
+EXECUTE replace($muon_tables$
+${buildSqlForSchema(CHOSEN_SCHEMA).trim()}
+$muon_tables$, '${CHOSEN_SCHEMA}', chosen);
+PERFORM set_config('search_path', path, true);
+END $muon_choice$;`;
 }

@@ -5,8 +5,7 @@
  * @module
  */
 
-import { wrapInChosenSchema } from "../../../engines/postgres/client/chosen_schema.ts";
-import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
+import { sqlOf } from "../commands/sql.ts";
 import { jsonFileText, type ProjectFiles } from "../internal/project_sources.ts";
 
 /** A date in the past, because drizzle-kit applies only migrations that are newer than the last applied one. */
@@ -62,14 +61,14 @@ const SCHEMA_SNAPSHOT = {
 };
 
 /** Returns the files of the folder `migrations`. */
-export function firstMigrations(): ProjectFiles {
-  const outboxSql = createOutboxTablesSql("postgres").map((statement) => `${statement};`).join("\n");
+export async function firstMigrations(): Promise<ProjectFiles> {
+  const outboxSql = await sqlOf("outbox", { dialect: "postgres", schema: undefined, namespace: undefined });
   const { version, dialect } = SCHEMA_SNAPSHOT;
   const entries = ["0000_outbox", "0001_customers"].map((tag, idx) => (
     { idx, version, when: MIGRATION_CREATED_AT + idx, tag, breakpoints: true }
   ));
   return {
-    "migrations/0000_outbox.sql": `${wrapInChosenSchema("outbox", () => outboxSql)}\n`,
+    "migrations/0000_outbox.sql": `${outboxSql}\n`,
     "migrations/0001_customers.sql": `${CREATE_CUSTOMERS_SQL};\n`,
     "migrations/meta/0000_snapshot.json": jsonFileText({
       ...SCHEMA_SNAPSHOT,

@@ -28,18 +28,18 @@ type Manifest = Readonly<
 >;
 
 /** Returns the files of a plain project with the service replaced, and with all that the database needs. */
-export function withDrizzle(
+export async function withDrizzle(
   serviceName: string,
   plainProjectFiles: ProjectFiles,
   project: NewProject,
-): ProjectFiles {
+): Promise<ProjectFiles> {
   const manifestFiles: ProjectFiles = project.runtime === "deno"
     ? { "deno.json": jsonFileText(denoConfigOf(JSON.parse(plainProjectFiles["deno.json"]!))) }
     : { "package.json": jsonFileText(packageJsonOf(JSON.parse(plainProjectFiles["package.json"]!))) };
   return {
     ...plainProjectFiles,
     ...drizzleSourcesOf(serviceName),
-    ...firstMigrations(),
+    ...await firstMigrations(),
     ...manifestFiles,
     "README.md": readmeOf(serviceName, { ...project, databaseReadmeSections: readmeSectionsOf(project) }),
     ".gitignore": `${plainProjectFiles[".gitignore"]}.pglite\n`,

@@ -37,7 +37,7 @@ test("a project for Deno passes deno fmt --check and deno lint, whatever its nam
         "README.md": readmeOf(name, { template, runtime: "deno", muon }),
       };
       const { "deno.json": config, ...files } = kind === "drizzle"
-        ? withDrizzle(name, plain, { template, runtime: "deno", muon })
+        ? await withDrizzle(name, plain, { template, runtime: "deno", muon })
         : plain;
       const project = join(folder, `${name}-${kind}`);
       // Under another name, the configuration is formatted, and its links are not followed.
