@@ -90,6 +90,7 @@ export const OPTIONAL_PARTS: OptionalParts = {
   fieldNumbers: () => import("./interop/protobuf/derived/derive.ts"),
   protoFiles: () => import("./interop/protobuf/derived/print.ts"),
   worker: () => import("./edge/cloudflare/remote/settings.ts"),
+  timerStores: () => import("./os/timer_stores.ts"),
   refusal: () => import("./web/rest/unavailable.ts"),
   clients: () =>
     Promise.allSettled([

@@ -392,11 +392,7 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async cancelEvent(given: Pick<Topic, "name"> | string, id: string): Promise<boolean> {
-    const topic = topicOf(given);
-    checkTopicName(topic?.name);
-    checkEventId(id, "The id of an event");
-    refuseInTransaction(`cancel an event on ${topic.name}`, "Cancel it after the transaction");
-    return await this.#options.store.cancelEvent({ topic: topic.name, id }, this.#call);
+    return await this.#options.store.cancelEvent({ topic: topicOf(given)?.name, id });
   }
 
   async *list(

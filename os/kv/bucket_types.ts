@@ -116,10 +116,7 @@ export interface Bucket<T> {
   ): Promise<T | undefined>;
   /** Deletes an entry. Does nothing if there is none. */
   delete(key: string, options?: Omit<WriteOptions, "ttl" | "keepTtl">): Promise<void>;
-  /**
-   * Cancels a delayed event (one with `delay` or `at`) that a write to this bucket's store has added. Returns `false`
-   * if the event is already published, or unknown.
-   */
+  /** Cancels a delayed event, as `ctx.cancelEvent` does. Returns `false` if the event is already published, or unknown. */
   cancelEvent(topic: Pick<Topic, "name"> | string, id: string): Promise<boolean>;
   /** Returns the entries in the order of their keys. With `after`, it begins after that key. */
   list(

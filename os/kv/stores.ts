@@ -304,9 +304,10 @@ export class Store {
     });
   }
 
-  /** Deletes a delayed event from the outbox if it is not due yet. Returns whether there was such an event. */
-  cancelEvent(name: EventName, call: StoreCall | undefined): Promise<boolean> {
-    return this.use(() => this.#outbox.cancel(name), call);
+  /** Deletes a timer as `ctx.cancelEvent` does, also in this store. Returns whether there was one. */
+  cancelEvent({ topic, id }: EventName): Promise<boolean> {
+    this.offerTimers();
+    return this.#context.caller.cancelEvent(topic, id);
   }
 
   /** Lets `ctx.cancelEvent` delete the timers of this store. A bucket or table calls this, because its writes may set timers. */

@@ -337,17 +337,16 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     return { hasTopic, keys: new Set(Array.from(this.#leftForWriter.values(), ({ eventKey }) => eventKey)) };
   }
 
+  async has({ position, order }: OutboxEntry): Promise<boolean> {
+    return (await (await this.#openKv()).get(position))?.revision === order;
+  }
+
   async settle({ published, refused, postponed }: BatchOutcome): Promise<void> {
     const kv = await this.#openKv();
     await commitInChunks(kv, published.map(({ position: key }) => ({ key, value: null })));
     for (const [entry, refusalInfo] of refused) {
       const { position, order: revision, event } = entry;
-      if (refusalInfo.movedTo !== undefined) {
-        await commitInChunks(kv, [
-          { key: position, value: null, revision },
-          enqueueStepOf({ ...event!, broker: refusalInfo.movedTo }),
-        ]);
-      } else if (refusalInfo.leftTo !== undefined && event?.key !== undefined) {
+      if (refusalInfo.leftTo !== undefined && event?.key !== undefined) {
         this.#leftForWriter.set(position, { revision, eventKey: event.key });
       } else await commitInChunks(kv, refusalStepsOf(entry as EntryWithValue, { ...refusalInfo, kv }));
     }
@@ -414,16 +413,18 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
         else backlogCounter.scheduled(brokerOfKey(key), at);
       }
     }
-    for await (const _ of kv.list(OUTBOX_PREFIXES.refused, { signal })) backlogCounter.refused++;
+    for await (const { key } of kv.list(OUTBOX_PREFIXES.refused, { signal })) {
+      backlogCounter.refused++;
+      if (key.startsWith(OUTBOX_PREFIXES.misdirected)) backlogCounter.misdirected(brokerOfKey(key));
+    }
     return backlogCounter.backlog;
   }
 
   async reassign(from: string, to: string): Promise<number> {
     const kv = await this.#openKv();
     let movedCount = 0;
-    // Move the indexed timers first. The entries in the lane are newer, and must replace delayed events with the same
-    // id.
-    for (const kind of ["later", "lanes"] as const) {
+    // Move the entries of the lane last. They are the newest, and must replace delayed events with the same id.
+    for (const kind of ["misdirected", ...from === to ? [] : ["later", "lanes"] as const] as const) {
       for (const { key } of await listInCommitOrder(kv, outboxPrefixOf(kind, from))) {
         const entry = await kv.get(key);
         const event = entry && decodeOutboxEntry(entry.value);
@@ -541,13 +542,17 @@ async function listInCommitOrder(kv: Kv, prefix: string): Promise<readonly Liste
  */
 function refusalStepsOf(
   { position, event, value }: EntryWithValue,
-  { reason, leftTo, kv }: EntryRefusal & { readonly kv: Kv },
+  { reason, leftTo, wrongBroker, kv }: EntryRefusal & { readonly kv: Kv },
 ): readonly KvStep[] {
+  const prefix = wrongBroker !== undefined
+    ? outboxPrefixOf("misdirected", wrongBroker)
+    : leftTo === undefined
+    ? OUTBOX_PREFIXES.refused
+    : leftForServicePrefixOf(leftTo);
   const valueWithReason = event && utf8(JSON.stringify({ ...JSON.parse(text(value)), refused: reason }));
   return [
     {
-      key: (leftTo === undefined ? OUTBOX_PREFIXES.refused : leftForServicePrefixOf(leftTo)) +
-        position.slice(position.indexOf("/") + 1),
+      key: prefix + position.slice(position.indexOf("/") + 1),
       value: valueWithReason !== undefined && valueWithReason.length <= kv.can.maxValue
         ? valueWithReason
         : value,

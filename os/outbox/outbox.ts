@@ -32,6 +32,8 @@ import { isPromise } from "../../runtime/base/util/async.ts";
 import { sharedBy } from "../../runtime/base/util/shared.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { ownBrokerOf } from "./internal/broker_aliases.ts";
+import { mayHoldTimer, withdrawalOf } from "./internal/broker_timers.ts";
+import type { EventName } from "./outbox_entries.ts";
 import { claimOf, type FirstOptions } from "./first.ts";
 import type {
   EmbeddedDatabase,
@@ -100,8 +102,8 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
     events: readonly EventToPublish[],
   ): Id extends string ? string[] : Promise<string[]>;
   /**
-   * Deletes an event that was added with `delay` or `at`, as part of a transaction. Returns `false` if the event is
-   * unknown or already published.
+   * Deletes an event that was added with `delay` or `at`, as part of a transaction. Returns whether this outbox had the
+   * event. One that `ctx.publish` has set in the broker is deleted shortly after the commit.
    *
    * @param id The id that `publish` returned.
    */
@@ -390,7 +392,9 @@ class DatabaseOutboxImpl {
         event?.id ?? capturedEvents[at]!.options.id ?? uuid(context.system.entropy)
       );
       const encodedEvents = encodedOrDropped.filter((event) => event !== undefined);
-      const addResult = this.store.writerIn(transaction).add(withoutReplacedTimers(encodedEvents));
+      const newEvents = withoutReplacedTimers(encodedEvents);
+      const withdrawals = this.#withdrawalsOf(newEvents.filter(({ isNamedTimer }) => isNamedTimer));
+      const addResult = this.store.writerIn(transaction).add([...withdrawals, ...newEvents]);
       return isPromise(addResult) ? addResult.then(() => ids) : ids;
     });
   }
@@ -404,10 +408,15 @@ class DatabaseOutboxImpl {
     const topic = topicOf(topicOrName);
     checkTopicName(topic?.name);
     checkEventId(id, "The id of an event");
-    return this.#writeAfter(
-      [undefined],
-      () => this.store.writerIn(transaction).cancel({ topic: topic.name, id }),
-    );
+    const timer = { topic: topic.name, id };
+    return this.#writeAfter([undefined], () => {
+      const withdrawals = this.#withdrawalsOf([timer]);
+      const wasFound = this.store.writerIn(transaction).cancel(timer);
+      const addResult = withdrawals.length === 0
+        ? undefined
+        : this.store.writerIn(transaction).add(withdrawals);
+      return isPromise(wasFound) ? Promise.all([wasFound, addResult]).then(([found]) => found) : wasFound;
+    });
   }
 
   first(transaction: unknown, ...args: readonly unknown[]): boolean | Promise<boolean> {
@@ -457,6 +466,15 @@ class DatabaseOutboxImpl {
     return this.store.isSynchronous === true
       ? change(preparations as readonly PreparedEvent[])
       : Promise.all(preparations).then(change);
+  }
+
+  /** Returns the rows that delete these timers in the broker, where `publish` may have set them. */
+  #withdrawalsOf(timers: readonly EventName[]): NewEvent[] {
+    const { context } = this.#dependencies;
+    return timers.filter(({ topic }) => mayHoldTimer(processOf(context).broker, topic)).map((timer) => ({
+      ...withdrawalOf(timer, { broker: context.brokerName(), time: Math.floor(context.system.clock.wall()) }),
+      isNamedTimer: false,
+    }));
   }
 
   #encodeEvent(event: CapturedEvent): NewEvent {

@@ -10,6 +10,7 @@
  * | `muon.outbox.due/BROKER/TIME/TOPIC/ID`  | empty: these keys are the index of delayed events by due time  |
  * | `muon.outbox.refused/…`                 | an entry that cannot be published                              |
  * | `muon.outbox.refused/left/SERVICE/…`    | an event of SERVICE that another service could not publish     |
+ * | `muon.outbox.refused/wrong/BROKER/…`    | an event whose queues are on another broker than BROKER        |
  * | `muon.outbox.brokers/BROKER`            | the id of the broker that was last seen at this address        |
  * | `muon.outbox.relay`, `….relays/BROKER`  | empty: these keys are the leases of the lanes                  |
  *
@@ -30,6 +31,7 @@ export const OUTBOX_PREFIXES = {
   later: "muon.outbox.later/",
   due: "muon.outbox.due/",
   refused: "muon.outbox.refused/",
+  misdirected: "muon.outbox.refused/wrong/",
   brokers: "muon.outbox.brokers/",
 } as const;
 
@@ -40,7 +42,7 @@ const DUE_TIME_DIGITS = 15;
 export type EventName = Pick<WaitingEvent, "topic" | "id">;
 
 /** Returns the key prefix of a broker's entries of one kind. */
-export function outboxPrefixOf(kind: "lanes" | "later" | "due", broker: string): string {
+export function outboxPrefixOf(kind: "lanes" | "later" | "due" | "misdirected", broker: string): string {
   return kind === "lanes" && broker === ANY_BROKER
     ? OUTBOX_PREFIXES.shared
     : `${OUTBOX_PREFIXES[kind]}${encodeURIComponent(broker)}/`;
@@ -93,10 +95,10 @@ export function parseDueKey(broker: string, key: string): { readonly at: number;
   };
 }
 
-/** Returns the broker name in the key of a lane entry or of a delayed event. */
+/** Returns the broker name in the key of a lane entry, of a delayed event or of a misdirected event. */
 export function brokerOfKey(key: string): string {
   if (key.startsWith(OUTBOX_PREFIXES.shared)) return ANY_BROKER;
-  const brokerSegment = key.split("/", 2)[1]!;
+  const brokerSegment = key.split("/", 3)[key.startsWith(OUTBOX_PREFIXES.misdirected) ? 2 : 1]!;
   try {
     return decodeURIComponent(brokerSegment);
   } catch {

@@ -75,10 +75,10 @@ export interface EntryRefusal {
    */
   readonly leftTo?: TargetService | undefined;
   /**
-   * The broker to whose lane the event moves, because the event's subscribers use that broker.
-   * @default {the event moves to no other lane}
+   * The event's broker, if the queues of its topic are only on other brokers. The event is published again when it is
+   * reassigned. @default {the refusal has another reason}
    */
-  readonly movedTo?: string | undefined;
+  readonly wrongBroker?: string | undefined;
 }
 
 /** The service for which an event is left when another service cannot publish it. */
@@ -178,6 +178,8 @@ export interface RelaySource {
   release(lane: string): Promise<void>;
   /** Returns the oldest entries of a lane, except entries whose topic is in `skip`. */
   oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]>;
+  /** Whether an entry that {@link RelaySource.oldest} has returned is still stored. */
+  has(entry: OutboxEntry): Promise<boolean>;
   /** Applies the outcome of a batch: removes the published, refused and postponed entries from their lanes. */
   settle(relayed: BatchOutcome): Promise<void>;
   /** Registers a callback that is called whenever an event may have been committed. */
@@ -197,19 +199,20 @@ export interface OutboxStore extends RelaySource, AsyncDisposable, ScheduledMess
   backlog(): Promise<Backlog>;
   /**
    * Moves the events of one broker to another broker, and returns their number. If `to` is `ANY_BROKER`, delayed events
-   * are not moved.
+   * are not moved. If both brokers are the same, only the misdirected events move: back into their lane.
    */
   reassign(from: string, to: string): Promise<number>;
 }
 
 /** The counts of the events that an outbox holds. */
-export type Backlog = Pick<OutboxState, "lanes" | "refused" | "stranded">;
+export type Backlog = Pick<OutboxState, "lanes" | "refused" | "misdirected" | "stranded">;
 
 type LaneCounts = { -readonly [K in keyof LaneState]: LaneState[K] };
 
 /** Counts events, to build a {@link Backlog}. */
 export class BacklogCounter {
   readonly #countsByBroker = new Map<string, LaneCounts>();
+  readonly #misdirectedByBroker = new Map<string, number>();
   refused = 0;
 
   /** Whether any due event has been counted for a broker. */
@@ -231,8 +234,18 @@ export class BacklogCounter {
     laneCounts.next = Math.min(at, laneCounts.next ?? at);
   }
 
+  /** Counts `count` of the refused events as misdirected: their queues are on another broker than `broker`. */
+  misdirected(broker: string, count: number = 1): void {
+    this.#misdirectedByBroker.set(broker, (this.#misdirectedByBroker.get(broker) ?? 0) + count);
+  }
+
   get backlog(): Backlog {
-    return { lanes: [...this.#countsByBroker.values()], refused: this.refused };
+    const misdirected = Array.from(this.#misdirectedByBroker, ([broker, events]) => ({ broker, events }));
+    return {
+      lanes: [...this.#countsByBroker.values()],
+      refused: this.refused,
+      ...misdirected.length > 0 && { misdirected },
+    };
   }
 
   #countsOf(broker: string): LaneCounts {

@@ -31,6 +31,7 @@ import {
 import { storeWeaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { ownBrokerOf } from "./internal/broker_aliases.ts";
+import { mayHoldTimer, withWithdrawal } from "./internal/broker_timers.ts";
 import { KvOutbox } from "./kv_outbox.ts";
 import { enqueueStepOf, type EventName } from "./outbox_entries.ts";
 import { SingleEventOutbox } from "./internal/single_event_outbox.ts";
@@ -127,7 +128,9 @@ export class StoreOutbox implements AsyncDisposable {
       context: this.#context,
       parent,
     });
-    const step = this.#kvStepFor(waitingEvent, parent);
+    const withdraws = waitingEvent.at !== undefined && waitingEvent.id === event.options.id &&
+      mayHoldTimer(processOf(this.#context).broker, waitingEvent.topic);
+    const step = this.#kvStepFor(withdraws ? withWithdrawal(waitingEvent) : waitingEvent, parent);
     this.#uncountedEvents.set(step.value!, [waitingEvent.topic, parent?.invocation?.service]);
     return step;
   }

@@ -388,8 +388,12 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
    * @throws {RefusedMessage} If the broker will never accept this message.
    */
   publish(topic: string, message: Message, options?: PublishMessageOptions): Promise<Receipt>;
-  /** Deletes a message that was published with `at`. Returns `false` if it is due already, or unknown. */
-  cancel?(topic: string, id: string): Promise<boolean>;
+  /**
+   * Deletes a message that was published with `at`. Returns `false` if it is due already, or unknown.
+   *
+   * @param occurrence Spares a message whose header `muon-occurrence` has another value. A broker may ignore it.
+   */
+  cancel?(topic: string, id: string, occurrence?: string): Promise<boolean>;
   /**
    * Returns an id that is stored with the broker's events, so that it stays the same at a new address. An outbox finds its
    * events by that id after the broker has moved. `undefined`: there is none yet, or this account cannot get one.

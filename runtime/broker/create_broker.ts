@@ -216,9 +216,9 @@ class DriverBroker implements Broker {
     if (schedule.deliverNow !== undefined) {
       this.deliverNow = (topic, id) => this.#runIfOpen("deliverNow", () => schedule.deliverNow!(topic, id));
     }
-    this.cancel = async (topic, id) => {
+    this.cancel = async (topic, id, occurrence) => {
       this.#checkTopicAndOpen("cancel", topic);
-      return await this.#opening.run(() => schedule.cancel(topic, id));
+      return await this.#opening.run(() => schedule.cancel(topic, id, occurrence));
     };
   }
 

@@ -12,6 +12,7 @@ export {
   DURABLE_BROKER_KEY,
   type FindElsewhere,
   readRegisteredServices,
+  WrongBrokerError,
 } from "./internal/other_brokers.ts";
 export {
   combineHandlers,

@@ -108,7 +108,8 @@ test("a broker refuses events for later, keys and required events if it cannot h
     message: /own broker keeps no events for later.*--broker memory/,
   };
   for (const delay of [0, 1]) await assert.rejects(mesh.publish("t", 1, { delay }), refusal);
-  await assert.rejects(mesh.cancelEvent("t", "1"), refusal);
+  // The process's store can hold timers.
+  assert.equal(await mesh.cancelEvent("t", "1"), false);
   const refusalOf = (message) => ({ status: "unimplemented", notProcessed: true, message });
   await assert.rejects(
     mesh.publish("t", 1, { key: "" }),

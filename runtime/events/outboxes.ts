@@ -26,7 +26,7 @@ export interface OpenOutbox extends Pick<OutboxState, "name" | "store">, Schedul
    */
   stalled(): string | undefined;
   /** Counts the events in the outbox. */
-  backlog(): Promise<Pick<OutboxState, "lanes" | "refused" | "stranded">>;
+  backlog(): Promise<Pick<OutboxState, "lanes" | "refused" | "misdirected" | "stranded">>;
   /** Moves the events of one broker to another, and returns their number. */
   reassign(from: string, to: string): Promise<number>;
 }
@@ -100,10 +100,8 @@ export class Outboxes implements Disposable {
 
   /** Moves the events of one broker to another in all outboxes, and returns their number. */
   async reassign(from: string, to: string): Promise<number> {
-    if (
-      ![from, to].every((name) => typeof name === "string" && /^[!#-[\]-~]{1,160}$/.test(name)) || from === to
-    ) {
-      throw ownError("invalid_argument", "Name two different brokers, as muon events lists them");
+    if (![from, to].every((name) => typeof name === "string" && /^[!#-[\]-~]{1,160}$/.test(name))) {
+      throw ownError("invalid_argument", "Name two brokers, as muon events lists them");
     }
     let movedCount = 0;
     for (const outbox of this.#openOutboxes) movedCount += await outbox.reassign(from, to);

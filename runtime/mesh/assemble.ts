@@ -157,7 +157,8 @@ export async function assembleComponents(
       // own registry.
       findElsewhere: ownBroker.can?.uncounted || !Object.hasOwn(builtIn.plugins.registry, registry.name)
         ? undefined
-        : createOtherBrokerFinder(registry, { clock: system.clock, brokerName }),
+        : createOtherBrokerFinder(registry, { clock: system.clock, broker: ownBroker, brokerName }),
+      timerStores: loadOnce(() => importApart(context.optional.timerStores, system.clock)),
       codecs: createCodecs(codecs, limits, createPacker),
       own: new InProcessServices({ system, registry, selector, neighbours, filters: options.filters ?? [] }),
       within: {

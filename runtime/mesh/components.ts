@@ -62,8 +62,10 @@ export interface Components {
   readonly exposure?: Exposure;
   /** Whether the mesh only serves to check a start, and must neither reach a server nor write. @default {false} */
   readonly isOffline?: boolean | undefined;
-  /** Finds the subscribers on other brokers, for an event that nobody has taken. @default {none are known} */
+  /** Finds the queues that are only on other brokers. @default {none are known} */
   readonly findElsewhere?: FindElsewhere | undefined;
+  /** Loads the access to the timers in the process's stores. @default {only the stores of `uses` are reached} */
+  readonly timerStores?: OptionalParts["timerStores"];
   /** Risks of the stores and brokers. @default {they are not reported} */
   readonly dataRisks?: DataRisks | undefined;
   /** Encode and decode values. */

@@ -56,7 +56,7 @@ import type { CallHandler } from "../transport/transport.ts";
 import { BackgroundWork } from "../base/system/phases.ts";
 import type { Components } from "./components.ts";
 import { publicationMetrics, Publisher, readEvents } from "../events/events.ts";
-import { outboxes } from "../events/outboxes.ts";
+import { type Outboxes, outboxes } from "../events/outboxes.ts";
 import { Resources } from "./internal/resources.ts";
 import type { Neighbour } from "./internal/neighbours.ts";
 import type { MeshOptions, ServiceOptions } from "../config/options.ts";
@@ -155,13 +155,13 @@ export class MeshCore implements Mesh, Outgoing {
       log,
       interceptors: options.callInterceptors ?? [],
       use,
+      outboxes: () => this.#outboxesWithTimers(),
     });
     this.resources = new Resources({
       settings,
       uses: [...services ?? [], options].flatMap(({ uses = [] }) => uses),
       process: {
         broker,
-        findElsewhere,
         recorder,
         os: components.os,
         unsharedFiles: components.unsharedFiles,
@@ -273,10 +273,15 @@ export class MeshCore implements Mesh, Outgoing {
   }
 
   cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
-    return this.#publisher.cancel(topic, id, () => {
-      this.resources.openHoldersOfTimers();
-      return this.resources.use(outboxes);
-    });
+    return this.#publisher.cancel(topic, id);
+  }
+
+  /** Returns the outboxes of the process, with all stores that may hold its timers. */
+  async #outboxesWithTimers(): Promise<Outboxes> {
+    this.resources.openHoldersOfTimers();
+    const { timerStores } = await this.#components.timerStores?.() ?? {};
+    if (timerStores !== undefined) await this.resources.use(timerStores)();
+    return this.resources.use(outboxes);
   }
 
   read(topic: string | Topic, options?: ReadOptions): AsyncIterable<StoredEvent<never>> {

@@ -6,6 +6,7 @@
 
 import type { Codec, CodecName } from "../codec/codec.ts";
 import type { ServiceDefinition } from "../base/model/definition.ts";
+import type { Resource } from "../base/model/resource.ts";
 import type { LoadProtobuf } from "../server/server.ts";
 import type { System } from "../base/system/platform.ts";
 import type { Settings } from "../config/settings.ts";
@@ -31,6 +32,8 @@ export interface OptionalParts {
       from: { readonly settings: Settings; readonly code: MeshOptions; readonly system: System },
     ): Promise<Settings>;
   }>;
+  /** Opens the process's stores, so that their timers can be replaced and canceled. */
+  timerStores(): Promise<{ readonly timerStores: Resource<() => Promise<void>> }>;
   /** Refuses the requests of `fetchHandler`. */
   refusal(): Promise<{ readonly unavailable: Unavailable }>;
   /**

@@ -17,7 +17,7 @@ import type { Components } from "./components.ts";
 export type Process =
   & Pick<
     Components,
-    "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles" | "exposure" | "isOffline"
+    "broker" | "recorder" | "os" | "unsharedFiles" | "exposure" | "isOffline"
   >
   & {
     readonly tls: DialTlsOptions | undefined;

@@ -226,7 +226,7 @@ function asBacklog({ queues, outboxes }: NodeBacklog, service: string): NodeBack
         oldest: asTime(oldest),
       }
     )),
-    outboxes: outboxes.map(({ name, store, lanes, refused, problem, stranded }) => ({
+    outboxes: outboxes.map(({ name, store, lanes, refused, misdirected, problem, stranded }) => ({
       name: `${service} ${name}`,
       ...store && { store: String(store) },
       ...problem && { problem: String(problem) },
@@ -235,6 +235,12 @@ function asBacklog({ queues, outboxes }: NodeBacklog, service: string): NodeBack
           stranded: stranded.map(({ table, events }) => ({ table: String(table), events: asCount(events) })),
         },
       refused: asCount(refused),
+      ...misdirected && {
+        misdirected: misdirected.map(({ broker, events }) => ({
+          broker: String(broker),
+          events: asCount(events),
+        })),
+      },
       lanes: lanes.map(({ broker, waiting, oldest, scheduled, next }): LaneState => (
         {
           broker: String(broker),

@@ -23,6 +23,8 @@ export interface Destination {
   readonly broker: string;
   /** Whether the user has named that broker. Otherwise it is a default, which the services may not have. */
   readonly isBrokerNamed: boolean;
+  /** Whether the store is a file of this host, as the default broker is. */
+  readonly isFile: boolean;
 }
 
 /** The prefixes after which the key of a waiting event, or of its index entry, has the name of its broker. */
@@ -30,7 +32,8 @@ const EVENT_PREFIXES = [OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later, OUTBOX_PRE
 
 /**
  * Returns a source without the signing keys and sessions of another namespace, and whose events wait for the broker of
- * the destination. Reading it fails at an event for another broker, unless that of the destination is named.
+ * the destination. Reading it fails at an event unless that broker is named. Only a file takes the events of the
+ * default broker without that, because the services of a server seldom use the default.
  *
  * Its method `notes` describes these changes, once the entries have been read.
  */
@@ -53,9 +56,11 @@ export function adaptedTo(
         const [before, broker, after] = splitAtBroker(entry.key);
         hasOwnEvents ||= broker === ownBroker;
         if (isForeignLogin(entry.key)) omitsLogins = true;
-        else if (broker === undefined || broker === ownBroker) yield entry;
+        else if (broker === undefined) yield entry;
+        else if (!destination.isBrokerNamed && !(broker === ownBroker && destination.isFile)) {
+          throw unnamedBrokerError(broker);
+        } else if (broker === ownBroker) yield entry;
         else {
-          if (!destination.isBrokerNamed) throw unnamedBrokerError(broker);
           otherBrokers.add(broker);
           // If the source already has events for the named broker, this is no move: its services use several brokers.
           // That is known before the writes, because a transfer reads its source once to check it.

@@ -89,6 +89,13 @@ test("events for the default broker, or for any, need no name, and those left to
   );
 });
 
+test("a store that is no file takes the events of the default broker only if that broker is named", async () => {
+  const { optionsOf, muon, put } = inNewFolder();
+  await put(optionsOf("sqlite:~/old.db"), ["muon.outbox.later/memory/a/1"]);
+  assert.match(await muon("copy sqlite:~/old.db memory:"), /^error .*broker memory\. Name the broker/);
+  assert.doesNotMatch(await muon("copy sqlite:~/old.db memory: --broker memory"), /exit/);
+});
+
 test("a store with events for the named broker and for others is no move, so each event keeps its broker", async () => {
   const { optionsOf, muon, put, keysOf } = inNewFolder();
   const keys = ["muon.outbox.for/kafka/now/a/1", "muon.outbox.for/memory/now/a/2"];

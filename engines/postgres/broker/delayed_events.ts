@@ -38,6 +38,8 @@ ON CONFLICT (topic, id) DO UPDATE
 const CANCEL_SQL = `
 DELETE FROM muon_broker_later later USING json_to_recordset($2::text::json) AS event(topic text, id text)
 WHERE ${LOCK_TOPICS_SQL} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
+const CANCEL_OCCURRENCE_SQL =
+  "DELETE FROM muon_broker_later WHERE topic = $1 AND id = $2 AND strpos(header, $3) > 0 RETURNING id";
 /** SQL that tests whether a delayed event is due within $1 ms. */
 const IS_DUE_SOON_SQL = `((SELECT min(at) FROM muon_broker_later) <= ${
   epochMsSql("clock_timestamp()")
@@ -112,8 +114,11 @@ export function postgresSchedule(
       );
     },
 
-    cancel: async (topic, id) =>
-      !id.includes("\0") && await changeBatches.add({ topic, id: id.toWellFormed() }),
+    async cancel(topic, id, occurrence) {
+      if (id.includes("\0")) return false;
+      if (occurrence === undefined) return await changeBatches.add({ topic, id: id.toWellFormed() });
+      return (await server.query(CANCEL_OCCURRENCE_SQL, [topic, id.toWellFormed(), occurrence])).length > 0;
+    },
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {
       const sizeRows = await server.query<{ size: number }>(BODY_SIZES_SQL, [topic, id, limit]);

@@ -70,11 +70,13 @@ call('ZADD', TIMES, at, number .. ARGV[2])
 return index()`,
   },
 
-  /** Cancels a delayed event. ARGV: topic, id. Returns 1 if the event existed. */
+  /** Cancels a delayed event. ARGV: topic, id, and a text that its header must contain. Returns 1 if it did. */
   muonLaterCancel: {
     numberOfKeys: 5,
     lua: `${LUA_PRELUDE}${RUN_EVEN_IF_FULL_LUA}
 ${requirePermissions(...INDEX_COMMANDS, "HDEL")}
+local packed = call('HGET', STORED, '=' .. ARGV[2])
+if packed and not string.find(cmsgpack.unpack(packed)[2], ARGV[3], 1, true) then return 0 end
 local found = remove(ARGV[2])
 index()
 return found and 1 or 0`,
@@ -216,7 +218,8 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
       });
     },
 
-    cancel: async (topic, id) => await keyspace.call("muonLaterCancel", [...keysAndTopicOf(topic), id]) === 1,
+    cancel: async (topic, id, occurrence = "") =>
+      await keyspace.call("muonLaterCancel", [...keysAndTopicOf(topic), id, occurrence]) === 1,
 
     findScheduled: (query) => soonestOf(earliestMatchingEvents(query), query),
 

@@ -26,9 +26,10 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
           .run(topic, id, key ?? null, at, JSON.stringify(header), body);
       }, { signal, topic }),
 
-    cancel: (topic, id) =>
+    cancel: (topic, id, occurrence = "") =>
       file.writeDurably(({ sql }) =>
-        sql("DELETE FROM later WHERE topic=? AND id=?").run(topic, id).changes > 0
+        sql("DELETE FROM later WHERE topic=? AND id=? AND instr(header, ?)>0")
+          .run(topic, id, occurrence).changes > 0
       ),
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {

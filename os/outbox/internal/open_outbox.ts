@@ -125,6 +125,10 @@ class DeferredOutbox implements TransactionalOutbox {
     return await (await this.#getOutbox()).oldest(lane, skip, page);
   }
 
+  async has(entry: OutboxEntry): Promise<boolean> {
+    return await (await this.#getOutbox()).has(entry);
+  }
+
   async settle(relayed: BatchOutcome): Promise<void> {
     await (await this.#getOutbox()).settle(relayed);
   }

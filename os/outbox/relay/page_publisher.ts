@@ -8,7 +8,8 @@ import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import type { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
 import { redact } from "../../../runtime/base/log/redact.ts";
-import type { BatchOutcome, OutboxEntry } from "../outbox_store.ts";
+import { isWithdrawal } from "../internal/broker_timers.ts";
+import type { BatchOutcome, OutboxEntry, RelaySource } from "../outbox_store.ts";
 import { serviceNamesOf, type WaitingEvent, WRITER_HEADER } from "../waiting_event.ts";
 import { FailingTopics, FAILURE_GRACE_PERIOD } from "./failing_topics.ts";
 import { type Publication, PublicationSequence, type PublishFailure } from "./publications.ts";
@@ -28,6 +29,8 @@ export interface PagePublisherDependencies {
   readonly codecs: Codecs;
   /** The caller, broker name, system and log of the process. */
   readonly context: RelayContext;
+  /** The outbox. */
+  readonly store: Pick<RelaySource, "has">;
   /** Records failed events, to detect that the relay is stalled. */
   readonly stall: StallDetector;
 }
@@ -43,7 +46,7 @@ export interface PageResult {
   readonly mustWait: boolean;
 }
 
-/** An entry whose processing has started. It has no `publication` if it is damaged, delayed or skipped. */
+/** An entry whose processing has started. It has no `publication` if it is damaged or skipped, or only waits for its time. */
 interface StartedEntry {
   readonly entry: OutboxEntry;
   readonly publication?: Publication;
@@ -55,13 +58,13 @@ export class PagePublisher {
   readonly failingTopics: FailingTopics;
   /** The last error that made an event wait for a retry. */
   lastError: MuonError | undefined;
-  readonly #codecs: Codecs;
+  readonly #dependencies: PagePublisherDependencies;
   readonly #context: RelayContext;
   readonly #stallDetector: StallDetector;
   /** The skipped topics for which a warning has been logged. */
   readonly #loggedSkippedTopics = new Set<string>();
-  /** The topics whose move to another broker was logged. */
-  readonly #loggedMovedTopics = new Set<string>();
+  /** The topics for which it has been logged that their queues are on another broker. */
+  readonly #loggedMisdirectedTopics = new Set<string>();
   /**
    * The refused event that is currently left in its lane so that a process of its own service can publish it, and since
    * when.
@@ -71,7 +74,7 @@ export class PagePublisher {
   readonly #absentUntilByService = new Map<string, number>();
 
   constructor(dependencies: PagePublisherDependencies) {
-    this.#codecs = dependencies.codecs;
+    this.#dependencies = dependencies;
     this.#context = dependencies.context;
     this.#stallDetector = dependencies.stall;
     this.failingTopics = new FailingTopics(dependencies.context.system.clock);
@@ -108,7 +111,7 @@ export class PagePublisher {
         // event of its key, which was left for its service.
         else if (heldKeys.has(entry.event!.key)) continue;
         else if (failure === undefined) this.#recordPublished(entry, outcome);
-        else if (failure.subscriberBroker !== undefined) this.#moveToOtherBroker(entry, failure, outcome);
+        else if (failure.kind === "misdirected") this.#recordMisdirected(entry, failure, outcome);
         else if (failure.kind === "passing" || !this.#tryMarkRefused(entry, failure, outcome)) {
           // Keep the later events in the lane even if the broker already has them. They are published again, so that
           // they follow this failed event.
@@ -135,13 +138,13 @@ export class PagePublisher {
       readonly held: ReadonlySet<string | undefined>;
     },
   ): Promise<readonly StartedEntry[]> {
-    const publications = new PublicationSequence(this.#codecs, this.#context);
+    const publications = new PublicationSequence(this.#dependencies);
     const startedEntries: StartedEntry[] = [];
     do {
       const entry = entries[from + startedEntries.length]!;
       const { event } = entry;
       if (
-        event === undefined || event.at !== undefined || this.failingTopics.skippedTopics.has(event.topic) ||
+        event === undefined || isIdleTimer(event) || this.failingTopics.skippedTopics.has(event.topic) ||
         heldKeys.has(event.key)
       ) {
         startedEntries.push({ entry });
@@ -149,7 +152,7 @@ export class PagePublisher {
       }
       if (waitToBegin !== undefined) await waitToBegin(entry);
       // Publish an event of a failing topic outside any batch, so that its probable failure does not fail other events.
-      const publication = await publications.begin(event, { alone: this.failingTopics.has(event.topic) });
+      const publication = await publications.begin(entry, { alone: this.failingTopics.has(event.topic) });
       startedEntries.push({ entry, publication });
       if (!publication.isQueued) break;
     } while (from + startedEntries.length < entries.length && mayContinue());
@@ -158,15 +161,15 @@ export class PagePublisher {
 
   #recordUnpublishable(entry: OutboxEntry, outcome: BatchOutcome): void {
     const { event, position } = entry;
-    if (event?.at !== undefined) outcome.postponed.push(entry);
+    if (event !== undefined && isIdleTimer(event)) outcome.postponed.push(entry);
     if (event !== undefined) return;
     outcome.refused.set(entry, { reason: "the entry is no event" });
     this.#context.log.error("an entry of the outbox is no event; it stays there", { position });
   }
 
   #recordPublished(entry: OutboxEntry, outcome: BatchOutcome): void {
-    const { topic } = entry.event!;
-    outcome.published.push(entry);
+    const { topic, at } = entry.event!;
+    (at === undefined ? outcome.published : outcome.postponed).push(entry);
     this.failingTopics.recordSuccess(topic);
     this.#stallDetector.recordTopicSuccess(topic);
     if (this.#loggedSkippedTopics.delete(topic)) {
@@ -174,20 +177,16 @@ export class PagePublisher {
     }
   }
 
-  #moveToOtherBroker(
-    entry: OutboxEntry,
-    { error: { detail: reason }, subscriberBroker }: PublishFailure,
-    outcome: BatchOutcome,
-  ): void {
-    const { topic } = entry.event!;
-    outcome.refused.set(entry, { reason, movedTo: subscriberBroker });
+  #recordMisdirected(entry: OutboxEntry, { error }: PublishFailure, outcome: BatchOutcome): void {
+    const [{ topic }, broker] = [entry.event!, this.#context.brokerName()];
+    outcome.refused.set(entry, { reason: reasonOf(error), wrongBroker: broker });
     this.failingTopics.recordSuccess(topic);
     this.#stallDetector.recordTopicSuccess(topic);
-    if (this.#loggedMovedTopics.has(topic)) return;
-    this.#loggedMovedTopics.add(topic);
-    this.#context.log.warn(
-      "events wait in the outbox, because their subscriber uses another broker: start all with the same --broker",
-      { topic, broker: this.#context.brokerName(), reason },
+    if (this.#loggedMisdirectedTopics.has(topic)) return;
+    this.#loggedMisdirectedTopics.add(topic);
+    this.#context.log.error(
+      "events stay in the outbox, because their queues are on another broker; muon doctor names the command that moves them",
+      { topic, broker, reason: error.detail },
     );
   }
 
@@ -198,7 +197,7 @@ export class PagePublisher {
   #tryMarkRefused(entry: OutboxEntry, { error, kind }: PublishFailure, outcome: BatchOutcome): boolean {
     const { log, brokerName } = this.#context;
     const { id, topic, header: { [WRITER_HEADER]: service } } = entry.event!;
-    const reason = redact(error.detail).slice(0, MAX_REASON_LENGTH).toWellFormed().replaceAll("\0", "");
+    const reason = reasonOf(error);
     if (kind === "damaged" || service === undefined || serviceNamesOf(this.#context).includes(service)) {
       outcome.refused.set(entry, { reason });
       log.error("the broker refuses an event of the outbox; it stays there", { id, topic, error });
@@ -246,4 +245,13 @@ export class PagePublisher {
     }
     return true;
   }
+}
+
+/** Whether an event is a timer for which the relay has nothing to do before its time. */
+function isIdleTimer(event: WaitingEvent): boolean {
+  return event.at !== undefined && !isWithdrawal(event);
+}
+
+function reasonOf({ detail }: MuonError): string {
+  return redact(detail).slice(0, MAX_REASON_LENGTH).toWellFormed().replaceAll("\0", "");
 }

@@ -20,14 +20,15 @@ import { MuonError, type Status } from "../../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/base/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/base/model/stored_format.ts";
 import type { Timer } from "../../../runtime/base/system/clock.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import { WrongBrokerError } from "../../../runtime/events/events.ts";
+import { isWithdrawal, withdrawTimer } from "../internal/broker_timers.ts";
+import type { OutboxEntry, RelaySource } from "../outbox_store.ts";
 import { splitRecordFormat } from "../internal/record_format.ts";
 import { INTERCEPTED_HEADER, type WaitingEvent } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. For large events, the time to transmit them is added. */
 export const PUBLISH_TIMEOUT = 5_000;
-
-/** The maximum age of the cached registry records that are used to find an event's subscribers on another broker, in ms. */
-const MAX_REGISTRY_RECORD_AGE = 5_000;
 
 /** The error statuses that are permanent: the broker would refuse the same event again. */
 const PERMANENT_STATUSES: ReadonlySet<Status> = new Set([
@@ -43,14 +44,10 @@ export interface PublishFailure {
   readonly error: MuonError;
   /**
    * `passing` means that the failure is temporary, and a retry may succeed. `refused` means that this process will
-   * always fail to publish the event. `damaged` means that every process will fail.
+   * always fail to publish the event. `damaged` means that every process will fail. `misdirected` means that the queues
+   * of the event's topic are only on other brokers.
    */
-  readonly kind: "passing" | "refused" | "damaged";
-  /**
-   * The broker that the event's subscribers use, if the event is refused because this process uses another broker.
-   * @default {the failure has another reason}
-   */
-  readonly subscriberBroker?: string;
+  readonly kind: "passing" | "refused" | "damaged" | "misdirected";
 }
 
 /** An event whose publication has begun. */
@@ -64,13 +61,21 @@ export interface Publication {
   readonly isQueued: boolean;
 }
 
+/** What a {@link PublicationSequence} needs. */
+interface SequenceDependencies {
+  readonly codecs: Codecs;
+  readonly context: Pick<ResourceContext, "caller" | "system">;
+  readonly store: Pick<RelaySource, "has">;
+}
+
 /**
  * Publishes a sequence of events that the broker may store in one batch. After a failure, the later events need a new
  * instance.
  */
 export class PublicationSequence {
   readonly #codecs: Codecs;
-  readonly #context: Pick<ResourceContext, "caller" | "system">;
+  readonly #context: SequenceDependencies["context"];
+  readonly #store: SequenceDependencies["store"];
   readonly #runningPublications = new Set<AbortController>();
   /** The total size of the events that are being published, in bytes. */
   #runningBytes = 0;
@@ -78,16 +83,17 @@ export class PublicationSequence {
   #lastProgressAt = 0;
   #timer: Timer | undefined;
 
-  constructor(codecs: Codecs, context: Pick<ResourceContext, "caller" | "system">) {
+  constructor({ codecs, context, store }: SequenceDependencies) {
+    this.#store = store;
     this.#codecs = codecs;
     this.#context = context;
   }
 
   /**
-   * Starts to publish an event, and resolves when the next event may start. With `alone`, the event is not added to a
-   * batch.
+   * Starts to publish an entry's event, and resolves when the next event may start. With `alone`, the event is not added
+   * to a batch. A withdrawal is carried out instead.
    */
-  begin(event: WaitingEvent, { alone }: { readonly alone: boolean }): Promise<Publication> {
+  begin(entry: OutboxEntry, { alone }: { readonly alone: boolean }): Promise<Publication> {
     return new Promise((resolve) => {
       const resolveAsQueued = (): void => resolve({ failure: pendingFailure, isQueued: true });
       // Defer the callback by a microtask, because an interceptor or a broker may call it before `failure` is assigned.
@@ -95,9 +101,16 @@ export class PublicationSequence {
         sequence: this,
         queued: (): void => void Promise.resolve().then(resolveAsQueued),
       };
-      const pendingFailure = this.#publishEvent(event, alone ? undefined : sequenceOptions);
+      const pendingFailure = isWithdrawal(entry.event!)
+        ? this.#withdraw(entry)
+        : this.#publishEvent(entry.event!, alone ? undefined : sequenceOptions);
       void pendingFailure.then(() => resolve({ failure: pendingFailure, isQueued: false }));
     });
+  }
+
+  #withdraw(entry: OutboxEntry): Promise<PublishFailure | undefined> {
+    const options = { broker: processOf(this.#context).broker!, isStored: () => this.#store.has(entry) };
+    return this.#attempt(0, (signal) => untilAborted(withdrawTimer(entry.event!, options), signal));
   }
 
   async #publishEvent(
@@ -127,40 +140,38 @@ export class PublicationSequence {
         inSequence: sequenceOptions,
       },
     };
-    const timeout = new AbortController();
-    this.#runningPublications.add(timeout);
-    this.#recordProgress(body.length);
-    try {
-      const receipt = await this.#context.caller.publish(topic, eventValue, {
+    return await this.#attempt(body.length, (signal) =>
+      this.#context.caller.publish(topic, eventValue, {
         id,
         metadata,
         ...form,
         ...trustedOptions,
-        signal: timeout.signal,
+        signal,
         // The outbox does not know the type of a protobuf message, so it decodes the message as bytes. Publish these
         // bytes unchanged.
         ...(header["Content-Type"] === PROTOBUF ? { contentType: PROTOBUF } : {}),
         ...(key === undefined ? {} : { key }),
-      });
-      return receipt?.accepted === 0 && !isExternal ? await this.#findBrokerMismatch(topic) : undefined;
+      }));
+  }
+
+  /** Sends `bytes` to the broker with `send`, within the timeout, and returns the failure if there is one. */
+  async #attempt(
+    bytes: number,
+    send: (signal: AbortSignal) => Promise<unknown>,
+  ): Promise<PublishFailure | undefined> {
+    const timeout = new AbortController();
+    this.#runningPublications.add(timeout);
+    this.#recordProgress(bytes);
+    try {
+      await send(timeout.signal);
+      return undefined;
     } catch (thrown) {
+      if (thrown instanceof WrongBrokerError) return { error: thrown, kind: "misdirected" };
       return { error: MuonError.from(thrown), kind: isPermanentError(thrown) ? "refused" : "passing" };
     } finally {
       this.#runningPublications.delete(timeout);
-      this.#recordProgress(-body.length);
+      this.#recordProgress(-bytes);
     }
-  }
-
-  /**
-   * Checks an event that no subscriber has accepted. The event counts as published, unless its durable subscribers use
-   * another broker.
-   */
-  async #findBrokerMismatch(topic: string): Promise<PublishFailure | undefined> {
-    const subscriber = await processOf(this.#context).findElsewhere?.(topic, MAX_REGISTRY_RECORD_AGE);
-    if (subscriber === undefined) return undefined;
-    const detail = `The subscriber ${subscriber.service} uses the broker ${subscriber.broker}`;
-    const error = new MuonError("failed_precondition", detail, { id: "muon.outbox" });
-    return { error, kind: "refused", subscriberBroker: subscriber.broker };
   }
 
   #recordProgress(bytes: number): void {

@@ -86,7 +86,7 @@ export class Relay implements AsyncDisposable {
     this.#context = context;
     this.#leases = new LaneLeases(store, clock);
     this.#stallDetector = new StallDetector(clock);
-    const dependencies = { codecs, context, stall: this.#stallDetector };
+    const dependencies = { codecs, context, store, stall: this.#stallDetector };
     const routes = processOf(context).broker?.externalRoutes;
     this.#publisher = new PagePublisher(dependencies);
     this.#brokerPublishers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());

@@ -15,6 +15,7 @@ import {
   IS_UNMARKED,
   isTimerInNamespaceSql,
   MARK_HEADER,
+  MISDIRECTED_MARK,
   type Row,
   type Statement,
   TIME_HEADER,
@@ -65,6 +66,7 @@ export async function countEvents(table: SqlTable): Promise<Backlog> {
   const backlogCounter = new BacklogCounter();
   backlogCounter.refused = (await countRows(table, [`${mark} <= $1`, WAITING_MARK_RANGE.from])).count +
     (await countRows(table, [`${mark} >= $1`, WAITING_MARK_RANGE.to])).count;
+  if (backlogCounter.refused > 0) await countMisdirected(table, backlogCounter);
   const nonEmptyGroups = rowCountGroups.filter(({ count }) => count > 0).sort((a, b) => a.first - b.first);
   for (const { lowest: lowestMark, count, first } of nonEmptyGroups) {
     const [, broker, until] = WAITING_MARK_PATTERN.exec(lowestMark) ?? [];
@@ -77,6 +79,27 @@ export async function countEvents(table: SqlTable): Promise<Backlog> {
       );}
   }
   return backlogCounter.backlog;
+}
+
+async function countMisdirected(table: SqlTable, counter: BacklogCounter): Promise<void> {
+  const { mark } = table.sql;
+  for (let afterMark = MISDIRECTED_MARK;;) {
+    const [row] = await table.read([
+      `SELECT refused FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} LIMIT 1`,
+      ...[afterMark, `${MISDIRECTED_MARK.trimEnd()}!`],
+    ]);
+    if (row === undefined) return;
+    const broker = String(row.refused).slice(MISDIRECTED_MARK.length).split(" ", 1)[0]!;
+    const [from, to] = misdirectedMarksOf(broker);
+    if (to <= afterMark) throw unexpectedRowsError();
+    counter.misdirected(broker, (await countRows(table, [`${mark} > $1 AND ${mark} < $2`, from, to])).count);
+    afterMark = to;
+  }
+}
+
+/** Returns two strings between which the marks of a broker's misdirected events sort. */
+function misdirectedMarksOf(broker: string): readonly [from: string, to: string] {
+  return [`${MISDIRECTED_MARK}${broker} `, `${MISDIRECTED_MARK}${broker}!`];
 }
 
 async function countRows(table: SqlTable, [where, ...values]: Statement): Promise<RowCount> {
@@ -135,26 +158,36 @@ export async function deleteTimer(table: SqlTable, timer: EventName): Promise<bo
   }
 }
 
-/**
- * Reassigns the events that are marked for one broker to another broker, and returns their number. If `to` is
- * `ANY_BROKER`, delayed events are not moved.
- */
-export function moveEvents(
+/** Deletes the due events with a topic and an id from the lanes of some brokers. */
+export async function deleteDueEvents(
+  table: SqlTable,
+  { topic, id }: EventName,
+  brokers: readonly string[],
+): Promise<void> {
+  for (const mark of brokers.map((broker) => waitingMarkOf(broker))) {
+    const query = `SELECT position FROM muon_outbox WHERE ${table.sql.mark} = $1 AND topic = $2 AND id = $3`;
+    for (const row of await table.read([query, mark, topic, id])) {
+      await table.deleteRow(String(row.position), mark);
+    }
+  }
+}
+
+/** Implements `reassign` of an outbox for the rows that have a mark. */
+export async function moveEvents(
   table: SqlTable,
   { from, to }: { readonly from: string; readonly to: string },
 ): Promise<number> {
-  const [mark, oldMark] = [table.sql.mark, waitingMarkOf(from)];
-  const markHeaderPrefixOf = (lane: string): string => `"${MARK_HEADER}":"${lane}`;
-  return updateAll(table, {
+  const [mark, oldMark, newMark] = [table.sql.mark, waitingMarkOf(from), waitingMarkOf(to)];
+  const headerChange = [oldMark, newMark].map((lane) => `"${MARK_HEADER}":"${lane}`);
+  const waitingCount = from === to ? 0 : await updateAll(table, {
     set: "refused = replace(refused, $2, $1), header = replace(header, $3, $4)",
     where: `${mark} >= $2 AND ${mark} <= $5`,
-    values: [
-      waitingMarkOf(to),
-      oldMark,
-      markHeaderPrefixOf(oldMark),
-      markHeaderPrefixOf(waitingMarkOf(to)),
-      to === ANY_BROKER ? oldMark : `${oldMark} until ~`,
-    ],
+    values: [newMark, oldMark, ...headerChange, to === ANY_BROKER ? oldMark : `${oldMark} until ~`],
+  });
+  return waitingCount + await updateAll(table, {
+    set: "refused = $1, header = replace(header, $2, $3)",
+    where: `${mark} > $4 AND ${mark} < $5`,
+    values: [newMark, ...headerChange, ...misdirectedMarksOf(from)],
   });
 }
 

@@ -10,6 +10,7 @@
  * | `waits for BROKER until TIME`   | The event is delayed, and is not due yet.                            |
  * | `lease`                         | The row is not an event, but the lease of a lane in PostgreSQL.      |
  * | `left to SERVICE for BROKER: …` | Another service could not publish the event, so SERVICE will try.    |
+ * | `wrong broker BROKER …`         | The event's queues are on another broker. It waits for a reassignment. |
  * | anything else                   | The event was refused, and the mark is the reason.                   |
  *
  * Unlike a new column or table, a mark needs no role that may change the schema. The row's header holds a copy of the
@@ -41,6 +42,8 @@ export const MARK_HEADER = "Micro-Outbox";
 export const TIME_HEADER = "Micro-Outbox-Time";
 /** The value of the column `refused` in a row that is a lease and not an event. */
 export const LEASE_MARK = "lease";
+/** The start of the mark of an event whose queues are on another broker. Its broker, a space and the reason follow. */
+export const MISDIRECTED_MARK = "wrong broker ";
 /** The start of the column `header` for a row in a service's lane. The id of the lane follows. */
 const LANE_PREFIX = '{"Micro-Outbox-Lane":"';
 /** The id of the lane that is shared by all services that do not have their own lane. */
@@ -165,30 +168,17 @@ class OddRowsError extends MuonError {}
  */
 export function refusalStatementOf(
   { position, event }: OutboxEntry,
-  { reason, leftTo, movedTo }: EntryRefusal,
+  { reason, leftTo, wrongBroker }: EntryRefusal,
 ): Statement {
-  if (movedTo !== undefined) return moveStatementOf(position, event!, movedTo);
   const updateSql = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
-  const mark = leftTo === undefined ? reason : `${leftForServiceMarkOf(leftTo)} ${reason}`;
+  const mark = wrongBroker !== undefined
+    ? `${MISDIRECTED_MARK}${wrongBroker} ${reason}`
+    : leftTo === undefined
+    ? reason
+    : `${leftForServiceMarkOf(leftTo)} ${reason}`;
   return event === undefined
     ? [updateSql, mark, position]
     : [`${updateSql} AND id = $3`, mark, position, event.id];
-}
-
-/**
- * Returns the statement that moves a row to the lane of another broker. It also updates the copy of the mark in the
- * header.
- */
-function moveStatementOf(position: string, { id, header }: WaitingEvent, broker: string): Statement {
-  const markHeaderPrefixOf = (lane: string): string => `"${MARK_HEADER}":"${waitingMarkOf(lane)}`;
-  return [
-    "UPDATE muon_outbox SET refused = $1, header = replace(header, $2, $3) WHERE position = CAST($4 AS bigint) AND id = $5",
-    waitingMarkOf(broker),
-    markHeaderPrefixOf(WAITING_MARK_PATTERN.exec(header[MARK_HEADER] ?? "")?.[1] ?? ANY_BROKER),
-    markHeaderPrefixOf(broker),
-    position,
-    id,
-  ];
 }
 
 /**

@@ -16,6 +16,7 @@ import {
   type BrokerIdStore,
   type OwnBroker,
 } from "../internal/broker_aliases.ts";
+import { withdrawalNameOf } from "../internal/broker_timers.ts";
 import type { EventName } from "../outbox_entries.ts";
 import {
   type Backlog,
@@ -28,7 +29,15 @@ import {
   type RelaySource,
 } from "../outbox_store.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
-import { countEvents, deleteTimer, dueSinceOf, findTimers, makeTimerDueNow, moveEvents } from "./backlog.ts";
+import {
+  countEvents,
+  deleteDueEvents,
+  deleteTimer,
+  dueSinceOf,
+  findTimers,
+  makeTimerDueNow,
+  moveEvents,
+} from "./backlog.ts";
 import { isTimeoutError } from "./borrowed_pool.ts";
 import { readBrokerIds } from "./broker_ids.ts";
 import type { ClientTrial, TrialSubject } from "./client_trial.ts";
@@ -251,6 +260,11 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     return readBrokerIds(this, ownBroker);
   }
 
+  async has({ position, event }: OutboxEntry): Promise<boolean> {
+    const query = "SELECT id FROM muon_outbox WHERE position = CAST($1 AS bigint) AND id = $2";
+    return (await this.read([query, position, event!.id])).length > 0;
+  }
+
   settle(outcome: BatchOutcome): Promise<void> {
     return this.remove(outcome);
   }
@@ -274,9 +288,13 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     return await makeTimerDueNow(this, { topic, id }, Math.floor(this.#options.clock.wall()));
   }
 
-  /** Deletes a timer outside of the program's transactions. Returns whether there was one. */
+  /** Deletes a timer and its withdrawals, outside of the program's transactions. Returns whether there was a timer. */
   async cancelTimer(timer: EventName): Promise<boolean> {
     await this.prepare();
+    await deleteDueEvents(this, withdrawalNameOf(timer), [
+      this.#options.brokerName(),
+      ...this.#brokerAliases.names,
+    ]);
     return await deleteTimer(this, timer);
   }
 
@@ -446,6 +464,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
       release: () => this.free(this.#leaseOf(lane)),
       oldest: (_, skip, page) =>
         this.page({ broker: brokerName(), aliases: this.#brokerAliases.names, lane, skip, ...page }),
+      has: (entry) => this.has(entry),
       settle: (outcome) => {
         if (outcome.published.length > 0) this.#laneFinder.published(lane);
         return this.remove(outcome);

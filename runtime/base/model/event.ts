@@ -214,6 +214,8 @@ export interface OutboxState {
   readonly lanes: readonly LaneState[];
   /** Number of events that cannot be published. */
   readonly refused: number;
+  /** Those of the refused events whose queues are on another broker, by the broker of their writer. @default {none} */
+  readonly misdirected?: readonly { readonly broker: string; readonly events: number }[];
   /** Events in tables of other schemas, which no process publishes. @default {there are none} */
   readonly stranded?: readonly EventsInOtherSchema[];
   /** Why the outbox cannot be read. @default {it can} */

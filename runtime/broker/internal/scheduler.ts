@@ -35,8 +35,12 @@ export interface ScheduleStore extends Partial<ScheduledMessages> {
       readonly signal: AbortSignal | undefined;
     },
   ): Promise<void>;
-  /** Deletes a message. Returns `true` only if the message will not be published. */
-  cancel(topic: string, id: string): Promise<boolean>;
+  /**
+   * Deletes a message. Returns `true` only if the message will not be published.
+   *
+   * @param occurrence Spares a message whose header `muon-occurrence` has another value. A store may ignore it.
+   */
+  cancel(topic: string, id: string, occurrence?: string): Promise<boolean>;
   /**
    * Publishes the due messages of all topics. Several processes may call this method at the same time. Returns the time
    * until the next call, in ms.

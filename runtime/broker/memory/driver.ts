@@ -77,7 +77,7 @@ export function createMemoryDriver(options: MemoryBrokerOptions): InProcessDrive
         await admit(topic, message);
         schedule.add(topic, message, { at, clock });
       },
-      cancel: (topic, id) => Promise.resolve(schedule.cancel(topic, id)),
+      cancel: (topic, id, occurrence) => Promise.resolve(schedule.cancel(topic, id, occurrence)),
       list: () => Promise.resolve(schedule.states),
       findScheduled: (query) => soonestOf(schedule.messages(), query),
       deliverNow: (topic, id) => Promise.resolve(schedule.deliverNow(topic, id, clock)),

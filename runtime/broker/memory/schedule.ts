@@ -6,6 +6,7 @@
 
 import { type Clock, MAX_DELAY, type Timer } from "../../base/system/clock.ts";
 import type { Message, ScheduledState } from "../broker.ts";
+import { OCCURRENCE_HEADER } from "../internal/event_identity.ts";
 import type { ScheduledMessage } from "../internal/scheduled.ts";
 
 /** Delay before a due message is published again after all subscribers were full, in ms. */
@@ -65,9 +66,12 @@ export class MemorySchedule {
     publishIfDue();
   }
 
-  /** Deletes a message. Returns whether the message existed. */
-  cancel(topic: string, id: string): boolean {
+  /** Deletes a message, with `occurrence` only if it is that occurrence. Returns whether it did. */
+  cancel(topic: string, id: string, occurrence?: string): boolean {
     const messages = this.#entriesByTopic.get(topic);
+    if (occurrence !== undefined && messages?.get(id)?.message.header[OCCURRENCE_HEADER] !== occurrence) {
+      return false;
+    }
     messages?.get(id)?.timer?.cancel();
     const wasScheduled = messages?.delete(id) ?? false;
     if (messages?.size === 0) this.#entriesByTopic.delete(topic);

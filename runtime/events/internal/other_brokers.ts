@@ -5,6 +5,8 @@
  * @module
  */
 
+import type { Broker } from "../../broker/broker.ts";
+import { MuonError } from "../../base/model/errors.ts";
 import { patternCovers } from "../../broker/rules.ts";
 import type { ServiceRecord } from "../../base/model/record/record.ts";
 import type { Registry } from "../../registry/registry.ts";
@@ -17,6 +19,9 @@ export const DURABLE_BROKER_KEY = "durable_on";
 /** The timeout for reading the registry, in ms. */
 const REGISTRY_TIMEOUT = 1_000;
 
+/** How long it is assumed that a broker still lacks a queue, in ms. */
+const QUEUES_MAX_AGE = 1_000;
+
 /** A durable subscriber. */
 export interface DurableSubscriber {
   /** The name of the subscriber's service. */
@@ -26,17 +31,44 @@ export interface DurableSubscriber {
 }
 
 /**
- * Returns a durable subscriber of a topic if all its durable subscribers use another broker than this process.
- * Otherwise returns `undefined`. Never rejects.
+ * Returns a durable subscriber of a topic if all its durable subscribers use another broker than this process, and the
+ * process's broker has no queue of the topic. Otherwise returns `undefined`. Never rejects.
  *
- * @param maxAge The maximum age of the cached registry records, in ms.
+ * @param event `maxAge` is the maximum age of the cached registry records, in ms. `isUnheard` says that the process's
+ *   broker has just reported no subscription to the topic.
  */
-export type FindElsewhere = (topic: string, maxAge: number) => Promise<DurableSubscriber | undefined>;
+export type FindElsewhere = (
+  topic: string,
+  event: { readonly maxAge: number; readonly isUnheard: boolean },
+) => Promise<DurableSubscriber | undefined>;
+
+/** The failure of an event whose topic has queues only on other brokers. */
+export class WrongBrokerError extends MuonError {
+  constructor(
+    topic: string,
+    { own, other, wasHeard }: {
+      readonly own: string;
+      readonly other: DurableSubscriber;
+      readonly wasHeard: boolean;
+    },
+  ) {
+    super(
+      "failed_precondition",
+      `The event on "${topic}" reaches no queue: this process uses the broker ${own}, and the subscriber ` +
+        `${other.service} uses ${other.broker}. Give all processes the same MUON_BROKER or --broker`,
+      { id: "muon.client", notProcessed: !wasHeard },
+    );
+  }
+}
 
 /** Creates the {@link FindElsewhere} function of a process. That function reads the registry only when it is called. */
 export function createOtherBrokerFinder(
   registry: Registry,
-  { clock, brokerName }: { readonly clock: Clock; readonly brokerName: () => string },
+  { clock, broker, brokerName }: {
+    readonly clock: Clock;
+    readonly broker: Pick<Broker, "can" | "queues">;
+    readonly brokerName: () => string;
+  },
 ): FindElsewhere {
   let subscribers: Promise<readonly (DurableSubscriber & { readonly topic: string })[]> = Promise.resolve([]);
   let readAt = -Infinity;
@@ -59,12 +91,44 @@ export function createOtherBrokerFinder(
       return await previous;
     }
   };
-  return async (topic, maxAge) => {
+  const mayHaveQueue = createQueueCheck(broker, clock);
+  return async (topic, { maxAge, isUnheard }) => {
     if (clock.now() - readAt > maxAge) [readAt, subscribers] = [clock.now(), readSubscribers(subscribers)];
-    const topicSubscribers = (await subscribers).filter((subscriber) =>
-      patternCovers(subscriber.topic, topic)
+    const all = await subscribers;
+    const ownName = brokerName();
+    const other = all.find((one) => one.broker !== ownName && patternCovers(one.topic, topic));
+    if (other === undefined || all.some((one) => one.broker === ownName && patternCovers(one.topic, topic))) {
+      return undefined;
+    }
+    return isUnheard || !await mayHaveQueue(topic) ? other : undefined;
+  };
+}
+
+/**
+ * Creates a function that asks a broker whether it stores a queue of a topic. The registry cannot tell, because the
+ * queue's service may be stopped, or know the broker by another address. If the broker does not say, it may.
+ */
+function createQueueCheck(
+  broker: Pick<Broker, "can" | "queues">,
+  clock: Clock,
+): (topic: string) => Promise<boolean> {
+  let topics: Promise<readonly string[] | undefined> = Promise.resolve([]);
+  let readAt = -Infinity;
+  const covers = (patterns: readonly string[] | undefined, topic: string): boolean =>
+    patterns?.some((pattern) => patternCovers(pattern, topic)) ?? true;
+  return async (topic) => {
+    if (!broker.can.durable && !broker.can.keepsQueues) return false;
+    const known = await topics;
+    // Listing the queues counts their events, so a queue that has been found is not looked up again.
+    if (known !== undefined && covers(known, topic) || clock.now() - readAt <= QUEUES_MAX_AGE) {
+      return covers(await topics, topic);
+    }
+    readAt = clock.now();
+    topics = Promise.resolve(broker.queues?.()).then(
+      (queues) => queues?.filter(({ queue }) => queue !== "").map(({ topic }) => topic),
+      (): undefined => undefined,
     );
-    return topicSubscribers.some(({ broker }) => broker === brokerName()) ? undefined : topicSubscribers[0];
+    return covers(await topics, topic);
   };
 }
 

@@ -47,7 +47,7 @@ import {
 } from "../credentials.ts";
 import { eventInvocation, interceptEvent } from "./event_interceptors.ts";
 import { checkGuarantees } from "./guarantees.ts";
-import type { FindElsewhere } from "./other_brokers.ts";
+import { type FindElsewhere, WrongBrokerError } from "./other_brokers.ts";
 import type { Outboxes } from "../outboxes.ts";
 import { PassedEvent } from "./passed_event.ts";
 import { type RecordForm, recordFormOf, withOwnHeaders } from "./record_options.ts";
@@ -70,6 +70,8 @@ export interface PublisherOptions {
   readonly interceptors: readonly Interceptor[];
   /** Returns a resource, for interceptors. */
   readonly use: Invocation["use"];
+  /** Returns the outboxes that may hold timers. @default {there are none} */
+  readonly outboxes?: () => Promise<Outboxes>;
 }
 
 const PUBLISH_OPTIONS: Readonly<Record<keyof PublishOptions, true>> = {
@@ -100,8 +102,8 @@ function checkPublishOptions(given: (PublishOptions & { readonly parent?: Parent
   );
 }
 
-/** How often events that nobody takes make a process read the registry, in ms. */
-const LOOK_ELSEWHERE = 60_000;
+/** How often publishing makes a process read the registry, in ms. An outbox must lose no event, so it reads more often. */
+const LOOK_ELSEWHERE = { direct: 60_000, relayed: 5_000 };
 
 const NO_OPTIONS: PublishOptions & { readonly parent?: undefined } = {};
 const PUBLISHING = { names: Object.keys(PUBLISH_OPTIONS), of: "publish" } as const;
@@ -254,7 +256,7 @@ export class Publisher {
         recorder?.keep({ kind: "producer", service, endpoint: name, status, detail, ms }, caller);
       }
       throw error instanceof MuonError
-        ? ofCall(error instanceof RefusedMessage ? error : error.at({}))
+        ? ofCall(error instanceof RefusedMessage || error instanceof WrongBrokerError ? error : error.at({}))
         : error;
     } finally {
       if (vouched?.relayed) this.countOutbox(name, "relayed");
@@ -268,13 +270,13 @@ export class Publisher {
    * @throws {TypeError} If the topic or the id is invalid.
    * @throws {MuonError} `unimplemented`, if neither the broker nor an outbox keeps events for later.
    */
-  async cancel(topic: string | Pick<Topic, "name">, id: string, outboxes: () => Outboxes): Promise<boolean> {
+  async cancel(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
     const name = typeof topic === "string" ? topic : topic?.name;
     checkTopicName(name);
     checkEventId(id, "The id of an event");
     refuseInTransaction(`cancel an event on ${name}`, "Cancel it after the transaction");
     const broker = brokerOf(this.#options.broker, name);
-    const inOutboxes = outboxes().cancel(name, id);
+    const inOutboxes = (await this.#options.outboxes?.())?.cancel(name, id) ?? [];
     const inBroker = broker.cancel?.(name, id) ?? Promise.reject(this.#noSchedule(name));
     const results = await Promise.allSettled([inBroker, ...inOutboxes]);
     if (results.some((result) => result.status === "fulfilled" && result.value)) return true;
@@ -307,17 +309,16 @@ export class Publisher {
     return new MuonError("unimplemented", detail, { id: "muon.client", notProcessed: true });
   }
 
-  /** Throws if an event that nobody has taken has durable subscribers, but all of them use another broker. */
-  async #checkElsewhere(topic: string): Promise<void> {
+  /** Throws if a topic has queues only on other brokers. A subscription without a queue may have heard the event. */
+  async #checkElsewhere(
+    topic: string,
+    { receipt, vouched }: { readonly receipt?: Receipt; readonly vouched?: Vouched | undefined },
+  ): Promise<void> {
     const { findElsewhere, broker } = this.#options;
-    const other = await findElsewhere?.(topic, LOOK_ELSEWHERE);
+    const maxAge = vouched?.relayed ? LOOK_ELSEWHERE.relayed : LOOK_ELSEWHERE.direct;
+    const other = await findElsewhere?.(topic, { maxAge, isUnheard: receipt?.accepted === 0 });
     if (other === undefined) return;
-    throw new MuonError(
-      "failed_precondition",
-      `The event on "${topic}" reaches nobody: this process uses the broker ${broker.name}, and the subscriber ` +
-        `${other.service} uses ${other.broker}. Give all processes the same MUON_BROKER or --broker`,
-      { id: "muon.client", notProcessed: true },
-    );
+    throw new WrongBrokerError(topic, { own: broker.name, other, wasHeard: Boolean(receipt?.accepted) });
   }
 
   async #send(
@@ -366,6 +367,12 @@ export class Publisher {
       await broker.learnAbilities();
       checkGuarantees(broker, name, options);
     }
+    if (at !== undefined) await this.#checkElsewhere(name, {});
+    // A topic and an id name one timer, so this one replaces that of a write. The order matters: an outbox that still
+    // has such a timer deletes the broker's.
+    if (at !== undefined && options.id !== undefined && !isSystemTopic(name)) {
+      await Promise.all((await this.#options.outboxes?.())?.cancel(name, id) ?? []);
+    }
     const receipt = await broker.publish(
       name,
       message,
@@ -375,8 +382,9 @@ export class Publisher {
         ? { signal }
         : { signal, inSequence: vouched.inSequence },
     );
-    // An outbox keeps such an event, and says so itself.
-    if (receipt?.accepted === 0 && !vouched?.relayed && !isExternal) await this.#checkElsewhere(name);
+    if (at === undefined && !isExternal && this.#options.findElsewhere) {
+      await this.#checkElsewhere(name, { receipt, vouched });
+    }
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
         "unavailable",

@@ -58,6 +58,18 @@ export function testLater(run: Run): void {
     assert.equal(await there.cancel!("an_other", "canceled"), true);
   });
 
+  run("canceling one occurrence of a message for later spares another", async (harness) => {
+    const { here, there, wall = Date.now } = harness;
+    if (!["sqlite", "postgres", "redis", "memory"].includes(here.name)) {
+      notApplicable("the broker may ignore the occurrence");
+    }
+    const message = { ...messageOf("1"), header: { "muon-occurrence": "2/new" } };
+    await here.publish(TOPIC, message, { at: wall() + MONTH_MS });
+    assert.equal(await there.cancel!(TOPIC, "1", "1/old"), false);
+    assert.equal(await there.cancel!(TOPIC, "1", "2/new"), true);
+    assert.deepEqual(await here.scheduled!(), []);
+  });
+
   run("messages for later are listed by time, found by id, and one is delivered now", async (harness) => {
     const { here, there, other, wall = Date.now } = harness;
     if (other.findScheduled === undefined) notApplicable("the broker does not list messages for later");

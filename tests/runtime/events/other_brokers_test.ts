@@ -5,21 +5,23 @@ import * as z from "zod";
 import { connect, createService, SILENT, topic } from "../../../mod.ts";
 import { event, kv } from "../../../os/mod.ts";
 import { createOtherBrokerFinder } from "../../../runtime/events/internal/other_brokers.ts";
+import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { simulate, VirtualClock } from "../../../testing.ts";
 import { checkBrokers } from "../../../toolkit/cli/internal/check_events.ts";
 
 const [paid, seen, unheard] = ["order.paid", "order.seen", "order.unheard"].map((name) =>
   topic(name, z.string())
 );
+const brokerName = { name: "broker name", open: (context) => context.brokerName() };
 const orders = kv("orders", z.string());
 
 function world(body) {
   return simulate(async (sim) => {
-    const [handled, warnings] = [[], []];
+    const [handled, errors] = [[], []];
     let started = 0;
     const log = {
       ...SILENT,
-      warn: (message, fields) => warnings.push({ message, ...fields }),
+      error: (message, fields) => errors.push({ message, ...fields }),
       with: () => log,
     };
     const start = (name, options, prepare = () => {}) =>
@@ -31,12 +33,12 @@ function world(body) {
       }).result;
     const subscribe = (on, options = { everyNode: true }) => (service) =>
       service.subscribe(on, (id) => void handled.push(`${on.name} ${id}`), options);
-    await body({ sim, start, subscribe, log, handled, warnings });
+    await body({ sim, start, subscribe, log, handled, errors });
   }, { seeds: 2 });
 }
 
 test("an outbox keeps events for a durable subscriber on another broker, and delays no other event", () =>
-  world(async ({ sim, start, subscribe, log, handled, warnings }) => {
+  world(async ({ sim, start, subscribe, log, handled, errors }) => {
     const startShipping = () =>
       start("shipping", { broker: "sqlite" }, subscribe(paid, { queue: "shipping" }));
     const shipping = await startShipping();
@@ -50,11 +52,9 @@ test("an outbox keeps events for a durable subscriber on another broker, and del
     }
     await sim.sleep(1_000);
     assert.deepEqual(handled.splice(0), ["order.seen 1", "order.seen 2"]);
-    const waiting = warnings.filter(({ message }) =>
-      message.startsWith("events wait in the outbox, because")
-    );
+    const waiting = errors.filter(({ message }) => message.startsWith("events stay in the outbox, because"));
     assert.deepEqual(waiting.map(({ topic }) => topic), ["order.paid"]);
-    assert.match(waiting[0].reason, /subscriber shipping uses the broker sqlite:/);
+    assert.match(waiting[0].reason, /subscriber shipping uses sqlite:/);
 
     await shipping.stop();
     await sim.sleep(10_000);
@@ -62,7 +62,12 @@ test("an outbox keeps events for a durable subscriber on another broker, and del
     await sim.sleep(1_000);
     await wrong.stop();
     await startShipping();
-    await start("orders", { broker: "sqlite", uses: [orders] });
+    const repaired = await start("orders", { broker: "sqlite", uses: [orders] });
+    await sim.sleep(10_000);
+    assert.deepEqual(handled, []);
+    const [{ misdirected: [{ broker, events }] }] = await repaired.use(outboxes).states();
+    assert.equal(events, 3);
+    await repaired.use(outboxes).reassign(broker, repaired.use(brokerName));
     await sim.sleep(5_000);
     assert.deepEqual(handled, ["order.paid 1", "order.paid 2", "order.paid 3"]);
   }));
@@ -85,9 +90,33 @@ test("every other publisher fails, and the doctor reports the mismatch", () =>
       (system) => connect({ system, registry: "file", broker: "http", log }),
     ).result;
     for (const id of ["1", "2"]) {
-      await assert.rejects(mesh.publish(paid, id), /reaches nobody: .* http, .* shipping uses sqlite:/);
+      await assert.rejects(mesh.publish(paid, id), /reaches no queue: .* http, .* shipping uses sqlite:/);
     }
     assert.equal((await mesh.publish(unheard, "1")).accepted, 0);
+  }));
+
+test("a listener hides no wrong broker, but a queue of a stopped service makes the broker right", () =>
+  world(async ({ sim, start, subscribe }) => {
+    await start("shipping", { broker: "sqlite:/us.db" }, subscribe(paid, { queue: "shipping" }));
+    const shop = await start("orders", { broker: "sqlite:/eu.db", uses: [orders] }, subscribe(paid));
+    const refusedCount = async () => {
+      await shop.use(orders).set("1", "1", { publish: event(paid, "1") });
+      await sim.sleep(2_000);
+      return (await shop.use(outboxes).states())[0].refused;
+    };
+    await assert.rejects(shop.publish(paid, "1"), { message: /reaches no queue/, notProcessed: false });
+    await assert.rejects(shop.publish(paid, "1", { delay: 1_000 }), { notProcessed: true });
+    assert.equal(await refusedCount(), 1);
+
+    const local = await start(
+      "billing",
+      { broker: "sqlite:/eu.db", registry: "memory" },
+      subscribe(paid, { queue: "billing" }),
+    );
+    await local.stop();
+    await sim.sleep(2_000);
+    await shop.publish(paid, "2");
+    assert.equal(await refusedCount(), 1);
   }));
 
 test("a subscriber counts as elsewhere by its patterns, until it or another subscriber has this broker", async () => {
@@ -98,7 +127,7 @@ test("a subscriber counts as elsewhere by its patterns, until it or another subs
       yield { type: "sync", services };
     },
   };
-  const find = createOtherBrokerFinder(registry, { clock, brokerName: () => "http" });
+  const find = createOtherBrokerFinder(registry, { clock, broker: { can: {} }, brokerName: () => "http" });
   const subscriber = (name, topic, broker) => ({
     name,
     nodes: [],
@@ -107,7 +136,7 @@ test("a subscriber counts as elsewhere by its patterns, until it or another subs
   const found = async (...records) => {
     services = [null, ...records];
     await clock.advance(2);
-    return (await find("order.paid", 1))?.service;
+    return (await find("order.paid", { maxAge: 1, isUnheard: false }))?.service;
   };
   for (
     const [pattern, expected] of [["order", undefined], ["*.seen", undefined], ["order.*", "a"], [">", "a"]]

@@ -6,10 +6,13 @@ import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { DURABLE_BROKER_KEY } from "../../../runtime/events/internal/other_brokers.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { VirtualClock } from "../../../testing.ts";
+import { timerTests } from "./timer_suite.ts";
 import { type CreateStorage, DAY, down, numbers, start, UNHEARD } from "./world.ts";
 
 /** Adds the tests for one kind of storage. */
 export function relayTests(create: CreateStorage): void {
+  timerTests(create);
+
   test("an event that is too large, or cannot be read, harms only itself", async () => {
     await using world = await start(create);
     const shop = await world.process(
@@ -172,32 +175,53 @@ export function relayTests(create: CreateStorage): void {
     assert.deepEqual(shop.heard.toSorted(), ["plain", "stored"]);
   });
 
-  test("an event that nobody takes waits for the broker of its durable subscriber", async () => {
-    await using world = await start(create);
-    const shop = await world.process("a");
-    const metadata = { subscriber: "true", topic: UNHEARD, [DURABLE_BROKER_KEY]: "redis://b:6379" };
-    const record = {
-      name: "shipping",
-      version: "1",
-      metadata: {},
-      endpoints: [{ name: "Shipping.Ship", request: null, response: null, metadata }],
-      nodes: [{ id: "1", address: "shipping:1", metadata: {} }],
-    };
-    await shop.mesh.registry.register(record, { ttl: DAY });
-    for (const word of ["1", "2"]) await shop.write(UNHEARD, word, { key: "order" });
-    await shop.write("a", "other", { key: "order" });
-    await world.until(async () =>
-      (await shop.state()).lanes.map(({ broker }) => broker).join() === "redis://b:6379"
-    );
-    const { lanes, refused } = await shop.state();
-    assert.deepEqual([shop.heard, lanes[0]!.waiting, refused], [["1", "2", "other"], 2, 0]);
-    // A row that an operator lets be tried again must not return to the first broker.
-    await world.retryAll?.();
-    const repaired = await world.process("b");
-    await world.until(async () => (await repaired.state()).lanes.length === 0);
-    await shop.mesh.registry.deregister(record);
-    assert.deepEqual([repaired.heard, shop.heard.length], [["1", "2"], 3]);
-  });
+  for (const topic of [UNHEARD, "heard"]) {
+    test(`an event on the topic ${topic}, whose queue is on another broker, stays refused until it is reassigned`, async () => {
+      await using world = await start(create);
+      const shop = await world.process("a");
+      const metadata = { subscriber: "true", topic, [DURABLE_BROKER_KEY]: "redis://b:6379" };
+      const record = {
+        name: "shipping",
+        version: "1",
+        metadata: {},
+        endpoints: [{ name: "Shipping.Ship", request: null, response: null, metadata }],
+        nodes: [{ id: "1", address: "shipping:1", metadata: {} }],
+      };
+      await shop.mesh.registry.register(record, { ttl: DAY });
+      for (const word of ["1", "2"]) await shop.write(topic, word, { key: "order" });
+      await shop.write("a", "other", { key: "order" });
+      const misdirected = [{ broker: "redis://a:6379", events: 2 }];
+      const isRefused = async () => {
+        const state = await shop.state();
+        return state.lanes.length === 0 && state.refused === 2;
+      };
+      await world.until(isRefused);
+      assert.deepEqual([shop.heard, (await shop.state()).misdirected], [["1", "2", "other"], misdirected]);
+      assert.equal(world.logged(/their queues are on another broker/), 1);
+
+      // The same broker gets another try, for the case that the subscriber has moved.
+      assert.equal(await shop.reassign("redis://a:6379", "redis://a:6379"), 2);
+      await world.until(async () => shop.heard.length === 5 && await isRefused());
+
+      await shop.mesh.registry.deregister(record);
+      const repaired = await world.process("b");
+      await repaired.write("a", "new");
+      await world.until(() => repaired.heard.length === 1);
+      await world.clock.advance(20_000);
+      assert.deepEqual([repaired.heard, (await repaired.state()).misdirected], [["new"], misdirected]);
+
+      assert.equal(await repaired.reassign("redis://a:637", "redis://b:6379"), 0);
+      assert.equal(await repaired.reassign("redis://a:6379", "redis://b:6379"), 2);
+      await world.until(async () => (await repaired.state()).lanes.length === 0);
+      const { refused, misdirected: left } = await repaired.state();
+      assert.deepEqual([repaired.heard, shop.heard.length, refused, left], [
+        ["new", "1", "2"],
+        5,
+        0,
+        undefined,
+      ]);
+    });
+  }
 
   test("events of an earlier release go to any broker, before later ones, and so do reassigned ones", async () => {
     await using world = await start(create);

@@ -264,6 +264,7 @@ export default defineCommand({
       // A Worker has only its own broker.
       isBrokerNamed: targetStore.kv.live !== undefined ||
         (commandLine.options.broker ?? commandLine.options.brokerAddress) !== undefined,
+      isFile: targetStore.kv.name === "sqlite",
     });
     const restoreResult = await restore(
       selectedSource,

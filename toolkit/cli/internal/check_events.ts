@@ -197,7 +197,8 @@ function* outboxFindings(
     const {
       name: outboxName,
       lanes,
-      refused: refusedCount,
+      refused,
+      misdirected = [],
       problem: problemText,
       stranded: strandedTables = [],
     } of outboxes
@@ -216,6 +217,16 @@ function* outboxFindings(
         next: "move its rows to the table of the outbox, unless another program publishes them",
       };
     }
+    for (const { broker, events } of misdirected) {
+      yield {
+        what: `the outbox ${outboxName} has ${
+          countText(events, "event")
+        } for the broker ${broker}, whose queues are on another broker`,
+        next: "give the publisher and its subscribers the same broker, and run with that --broker: " +
+          shell`muon events --reassign ${broker}`,
+      };
+    }
+    const refusedCount = misdirected.reduce((count, { events }) => count - events, refused);
     if (refusedCount > 0) {
       yield {
         what: `the outbox ${outboxName} has ${countText(refusedCount, "event")} that cannot be published`,

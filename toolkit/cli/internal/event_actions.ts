@@ -88,17 +88,17 @@ export const reassignAction: EventAction<{ readonly from: string; readonly to: s
   if (targetBrokerName === NO_BROKER) {
     throw wrongUse("The events need a broker", "choose it with --broker or --to");
   }
-  if (targetBrokerName === options.from) {
-    throw wrongUse(
-      `${targetBrokerName} is the broker that would get the events`,
-      "choose another with --broker or --to",
-    );
-  }
   const { moved: movedCount, unread: unreadNodes } = await reassignEvents(commandLine, {
     ...options,
     to: targetBrokerName,
   });
   reportUnreadNodes(io, unreadNodes);
+  if (movedCount === 0 && targetBrokerName === options.from) {
+    throw wrongUse(
+      `${targetBrokerName} is the broker that would get the events`,
+      "choose another with --broker or --to",
+    );
+  }
   if (movedCount === 0) {
     throw new CommandError(`No outbox has events for ${options.from}`, { next: "muon events" });
   }

@@ -1,0 +1,121 @@
+/** A topic and an id name one timer, whether the broker or the outbox holds it. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Broker, Message } from "../../../runtime/broker/broker.ts";
+import { text } from "../../../runtime/base/util/bytes.ts";
+import { type CreateStorage, DAY, down, start } from "./world.ts";
+
+const TIMER = { id: "visit", delay: 100 * DAY };
+
+/** Two processes that share an outbox, and a broker that holds timers. */
+async function startTwo(create: CreateStorage) {
+  const world = await start(create);
+  const inBroker = new Map<string, Message>();
+  const hooks: { beforeFind?(): unknown; beforeCancel?(): unknown } = {};
+  const published: string[] = [];
+  const broker: Broker = {
+    name: "redis",
+    address: "a",
+    can: {
+      ordered: true,
+      durable: false,
+      ack: false,
+      replay: false,
+      delay: false,
+      wildcard: false,
+      schedule: true,
+    },
+    publish(topic, message, options) {
+      if (options?.at === undefined) published.push(topic);
+      else inBroker.set(`${topic} ${message.id}`, message);
+      return Promise.resolve({ id: message.id, accepted: 1 });
+    },
+    async findScheduled({ topic, id }) {
+      await hooks.beforeFind?.();
+      const message = inBroker.get(`${topic} ${id}`);
+      return message === undefined ? [] : [{ topic: topic!, at: 0, message }];
+    },
+    async cancel(topic, id, occurrence) {
+      if (occurrence !== undefined) await hooks.beforeCancel?.();
+      const found = inBroker.get(`${topic} ${id}`)?.header["muon-occurrence"];
+      return (occurrence ?? found) === found && inBroker.delete(`${topic} ${id}`);
+    },
+    subscribe: () => Promise.reject(new Error("This broker has no subscribers")),
+    [Symbol.asyncDispose]: () => Promise.resolve(),
+  };
+  const processes = [
+    await world.process("a", undefined, { broker }),
+    await world.process("a", undefined, { broker }),
+  ];
+  const [shop, desk] = processes.map((process) => ({
+    publish: (word: string) => process.mesh.publish("a", word, TIMER),
+    write: (word: string) => process.write("a", word, TIMER),
+    cancelEvent: () => process.mesh.cancelEvent("a", TIMER.id),
+    cancelWithWrite: () => process.cancel("a", TIMER.id),
+  }));
+  /** Returns the words of all timers, once the relays are idle. */
+  async function timers(): Promise<string[]> {
+    let steps = 0;
+    await world.until(async () =>
+      ++steps > 30 && (await processes[0]!.state()).lanes.every(({ waiting }) => waiting === 0)
+    );
+    const inOutbox = await processes[0]!.later().findScheduled({ limit: 10 });
+    return [...inBroker.values(), ...inOutbox.map(({ message }) => message)].map(({ body }) =>
+      JSON.parse(text(body))
+    );
+  }
+  return { ...world, shop: shop!, desk: desk!, processes, hooks, published, timers };
+}
+
+/** Adds the tests for one kind of storage. */
+export function timerTests(create: CreateStorage): void {
+  test("each way to replace or cancel a timer applies to each way to set it", async () => {
+    await using world = await startTwo(create);
+    const { shop, desk } = world;
+    for (const waits of [false, true]) {
+      for (const set of ["publish", "write"] as const) {
+        for (const change of ["publish", "write", "cancelEvent", "cancelWithWrite"] as const) {
+          await shop[set]("old");
+          if (waits) await world.timers();
+          await desk[change]("new");
+          const expected = change.startsWith("cancel") ? [] : ["new"];
+          assert.deepEqual(await world.timers(), expected, `${set}, then ${change}`);
+        }
+      }
+    }
+    assert.deepEqual(world.published, []);
+  });
+
+  test("a write spares the broker's timers of other ids and topics", async () => {
+    await using world = await startTwo(create);
+    await world.processes[0]!.mesh.publish("b", "other topic", TIMER);
+    await world.processes[0]!.mesh.publish("a", "other id", { ...TIMER, id: "other" });
+    await world.desk.write("new");
+    assert.deepEqual(await world.timers(), ["other topic", "other id", "new"]);
+  });
+
+  test("a write during an outage of the broker replaces its timer afterwards", async () => {
+    await using world = await startTwo(create);
+    await world.shop.publish("old");
+    let failures = 0;
+    world.hooks.beforeFind = () => ++failures <= 3 && Promise.reject(down());
+    await world.desk.write("new");
+    await world.until(() => failures > 3);
+    assert.deepEqual(await world.timers(), ["new"]);
+  });
+
+  for (const moment of ["beforeFind", "beforeCancel"] as const) {
+    test(`a slow relay deletes no timer that was published after the write: ${moment}`, async () => {
+      await using world = await startTwo(create);
+      await world.shop.publish("oldest");
+      const { promise, resolve } = Promise.withResolvers<void>();
+      let isWaiting = false;
+      world.hooks[moment] = () => (isWaiting = true, promise);
+      await world.desk.write("old");
+      await world.until(() => isWaiting, 10);
+      await world.shop.publish("new");
+      resolve();
+      assert.deepEqual(await world.timers(), ["new"]);
+    });
+  }
+}
