@@ -9,7 +9,7 @@ import type { Cluster } from "node:cluster";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { supportTransactions } from "../../runtime/base/model/open_transaction.ts";
+import { supportTransactions } from "../../runtime/base/model/repeated_function.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import type { Clock } from "../../runtime/base/system/clock.ts";
 import type { Entropy } from "../../runtime/base/system/entropy.ts";

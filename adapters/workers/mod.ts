@@ -7,7 +7,7 @@
 
 import { seededBy } from "../../runtime/base/system/random.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import { type AsyncVariable, supportTransactions } from "../../runtime/base/model/open_transaction.ts";
+import { type AsyncVariable, supportTransactions } from "../../runtime/base/model/repeated_function.ts";
 import type { Platform, RunInContext, System } from "../../runtime/base/system/platform.ts";
 import { webEntropy } from "./random.ts";
 import { webClock } from "./clock.ts";

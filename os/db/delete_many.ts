@@ -6,7 +6,7 @@
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import { openTransaction } from "../../runtime/base/model/open_transaction.ts";
+import { refuseRepeatedEffect } from "../../runtime/base/model/repeated_function.ts";
 import { type BucketCore, bucketCoreOf } from "../kv/bucket.ts";
 import type { Bucket } from "../kv/bucket_types.ts";
 import {
@@ -67,12 +67,7 @@ export async function deleteMany(
   bucket: unknown,
   which: { readonly where?: object; readonly prefix?: string },
 ): Promise<number> {
-  if (openTransaction()?.hasEnded === false) {
-    throw new TypeError(
-      "deleteMany cannot be a part of a transaction, because it commits in batches. " +
-        "Call deleteMany(ctx.use(bucket), …) after the transaction, or delete each key with tx.use(bucket).delete(key)",
-    );
-  }
+  refuseRepeatedEffect("call deleteMany", "Call it afterwards, or delete each key with tx.use(bucket)");
   const core = bucketCoreOf(bucket, "deleteMany(ctx.use(bucket), { prefix })");
   const { where, prefix } = checkedSelection(which);
   const deleter = new Deleter(core);

@@ -147,7 +147,7 @@ test("deleteMany is refused in a transaction, and says when to call it", async (
   for (const tableOf of [(tx) => tx.use(orders), () => world.table]) {
     await assert.rejects(transaction(world.mesh, (tx) => deleteMany(tableOf(tx), { prefix: "1/" })), {
       name: "TypeError",
-      message: /^deleteMany cannot be a part of a transaction.* after the transaction/,
+      message: /^The function of a transaction cannot call deleteMany.* Call it afterwards/,
     });
   }
   assert.equal(await world.table.count(), 2);

@@ -6,7 +6,7 @@
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import { refuseInTransaction } from "../../runtime/base/model/open_transaction.ts";
+import { callRepeatedFunction, refuseRepeatedEffect } from "../../runtime/base/model/repeated_function.ts";
 import { text, utf8 } from "../../runtime/base/util/bytes.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type BucketCore, bucketCoreOf, parseEntryValue } from "../kv/bucket.ts";
@@ -94,7 +94,7 @@ export async function rewrite<Stored = Record<string, unknown>>(
       "The second argument of rewrite must be a function. Without one, write rewrite(bucket, undefined, options)",
     );
   }
-  refuseInTransaction("call rewrite", "Call it after the transaction");
+  refuseRepeatedEffect("call rewrite");
   const rewriter = new Rewriter(
     bucketCoreOf(bucket, "rewrite(mesh.use(bucket))"),
     convert,
@@ -290,7 +290,7 @@ class Rewriter {
     key: string,
     stored: unknown,
   ): Promise<{ readonly value: unknown; readonly json: string }> {
-    const value = await this.#convert!(stored as never);
+    const value = await callRepeatedFunction("rewrite", () => this.#convert!(stored as never));
     const json = await toStoredJson(this.#options.schema, value, key);
     if (json === undefined) throw new TypeError(`The function of rewrite has returned no value for ${key}`);
     return { value, json };

@@ -344,6 +344,7 @@ export class TableCore extends BucketCore {
     query: AnyQuery,
     { isSorted = true }: { readonly isSorted?: boolean } = {},
   ): Promise<TableSearch> {
+    this.checkMayRead();
     const [table, { pages }] = [this.#sharedState, this];
     const { where, order, ...others } = compileQuery(table.name, query, dateFieldsOf(table.schema));
     if (!table.indexed) await this.#indexes.indexBeforeFirstQuery();

@@ -11,7 +11,11 @@ import type { Topic } from "../../runtime/base/model/context.ts";
 import { checkEventId } from "../../runtime/base/model/event.ts";
 import { declareBucket } from "../../runtime/base/schema/declared_buckets.ts";
 import { MuonError, textOf, withOrigin } from "../../runtime/base/model/errors.ts";
-import { refuseInTransaction } from "../../runtime/base/model/open_transaction.ts";
+import {
+  callRepeatedFunction,
+  refuseRepeatedEffect,
+  refuseUnprotectedRead,
+} from "../../runtime/base/model/repeated_function.ts";
 import { takeOptions } from "../../runtime/base/model/passed_value.ts";
 import type {
   AnyResource,
@@ -41,10 +45,17 @@ import {
   type ScanOptions,
   type WriteOptions,
 } from "./bucket_types.ts";
-import { type BucketOptions, commitWrite, fencesFor, isRevisionConflict } from "./bucket_writes.ts";
+import {
+  type BucketOptions,
+  checkUpdateIsMeant,
+  commitWrite,
+  fencesFor,
+  isRevisionConflict,
+} from "./bucket_writes.ts";
+import { watchBucket } from "./internal/bucket_watch.ts";
 import type { Draft } from "./draft.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
-import { bucketOf, type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
+import { type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, fullKeyOf } from "../store/names.ts";
 import { bytesErrorHintOf, checkInvalidDates, invalidDatePathsOf, toStoredJson } from "./message_values.ts";
 import { checkReadsBack, type StoredValue, toStoredValue } from "./stored_value.ts";
@@ -176,7 +187,13 @@ export class BucketCore implements Bucket<unknown> {
     return storedEntry && this.decode(storedEntry);
   }
 
+  /** @throws {TypeError} If a read would bypass the transaction whose function is running. */
+  checkMayRead(): void {
+    refuseUnprotectedRead(this.#options.name, this.#draft?.transaction);
+  }
+
   #readEntry(key: string, withExpiry = false): Promise<KvEntry | undefined> {
+    this.checkMayRead();
     const storeKey = this.#storeKeyOf(key);
     if (this.#draft !== undefined) {
       return withExpiry ? this.#draft.readWithExpiry(storeKey) : this.#draft.read(storeKey);
@@ -215,12 +232,11 @@ export class BucketCore implements Bucket<unknown> {
    */
   #startWrite<T>(options: WriteOptions, start: (write: CapturedWriteOptions) => Promise<T>): Promise<T> {
     try {
-      if (this.#draft === undefined) {
-        refuseInTransaction(
-          `write to ${this.#options.name}`,
-          "Write through tx.use(bucket), or after the transaction",
-        );
-      }
+      refuseRepeatedEffect(
+        `write to ${this.#options.name}`,
+        "Write afterwards, or make all writes with tx.use(bucket) in one transaction, which transaction(tx, …) joins",
+        this.#draft?.transaction,
+      );
       if (options.publish === undefined) return start(takeOptions(options) as CapturedWriteOptions);
       const { ttl, keepTtl, revision, lease } = options;
       const capturedEvent = this.#options.store.take(options.publish);
@@ -255,7 +271,7 @@ export class BucketCore implements Bucket<unknown> {
         // read.
         event?.lend();
         const { ttl, keepTtl } = given;
-        const changeResult = change(oldEntry?.value as never);
+        const changeResult = callRepeatedFunction("update", () => change(oldEntry?.value as never));
         if (isPromise(changeResult)) onWaiting();
         const value = isPromise(changeResult) ? await changeResult : changeResult;
         event?.takeBack();
@@ -402,6 +418,7 @@ export class BucketCore implements Bucket<unknown> {
     } = {},
   ): AsyncGenerator<Entry<unknown>, void> {
     checkOptionNames(options, { names: ["prefix", "after", "onInvalid"], of: "bucket.list" });
+    this.checkMayRead();
     const { prefix = "", after, onInvalid } = options;
     const { name, store } = this.#options;
     const listOptions = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
@@ -416,47 +433,10 @@ export class BucketCore implements Bucket<unknown> {
     options: ScanOptions & { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Change<unknown>, void> {
     checkOptionNames(options, { names: ["signal", "onInvalid"], of: "bucket.watch" });
-    const { signal: watchSignal, onInvalid } = options;
-    const { store } = this.#options;
-    const exactKey = typeof which === "string" ? this.#storeKeyOf(which) : undefined;
-    const prefix = typeof which === "string" ? exactKey! : this.#storePrefixOf(which?.prefix);
-    const signals = [watchSignal, this.#call?.signal].filter((signal) => signal !== undefined);
-    // When one key is watched, filter out the longer keys that have it as their prefix.
-    const isWatched = (key: string) => exactKey === undefined || key === exactKey;
-    const wasClosed = store.closed;
-    try {
-      const kv = await store.use((kv) => Promise.resolve(kv), this.#call);
-      const signal = signals.length === 0 ? undefined : AbortSignal.any(signals);
-      for await (const change of kv.watch(prefix, { signal, exact: exactKey !== undefined })) {
-        const decodedChange = await this.#decodeChange(change, isWatched, onInvalid);
-        if (decodedChange !== undefined) yield decodedChange;
-      }
-    } catch (error) {
-      // Ignore the error if the store was closed while the watch was starting. Closing ends a running watch without an
-      // error, so it should end this one in the same way.
-      if (wasClosed || !store.closed) throw error;
-    }
-  }
-
-  async #decodeChange(
-    change: KvChange,
-    isWatched: (key: string) => boolean,
-    onInvalid: ScanOptions["onInvalid"],
-  ): Promise<Change<unknown> | undefined> {
-    const { name, store } = this.#options;
-    if (change.type === "sync") {
-      const entries: Entry<unknown>[] = [];
-      for (const storedEntry of change.entries.filter(({ key }) => isWatched(key))) {
-        const entry = await this.decodeOrSkip(storedEntry, onInvalid);
-        if (entry !== undefined) entries.push(entry);
-        await store.loop.next();
-      }
-      return { type: "sync", entries };
-    }
-    if (!isWatched(change.type === "set" ? change.entry.key : change.key)) return undefined;
-    if (change.type === "delete") return { type: "delete", key: change.key.slice(name.length + 1) };
-    const entry = await this.decodeOrSkip(change.entry, onInvalid);
-    return entry && { type: "set", entry };
+    this.checkMayRead();
+    const isExact = typeof which === "string";
+    const prefix = isExact ? this.#storeKeyOf(which) : this.#storePrefixOf(which?.prefix);
+    yield* watchBucket(this, { ...options, prefix, isExact });
   }
 
   /**
@@ -532,28 +512,6 @@ export class BucketCore implements Bucket<unknown> {
   #storeKeyOf(key: string): string {
     return fullKeyOf(this.#options.name, key);
   }
-}
-
-/**
- * Refuses an `update` of an existing entry that would delete it, or remove its expiry, without saying so. The errors name
- * the bucket and not the key, which may be a secret.
- */
-function checkUpdateIsMeant(
-  { key, isExpiring }: KvEntry,
-  value: unknown,
-  { ttl, keepTtl }: CapturedWriteOptions,
-): void {
-  if (value === undefined) {
-    throw new TypeError(
-      `The function of update has returned nothing for an existing entry of ${bucketOf(key)}. ` +
-        'Return the value to keep the entry, or DELETE_ENTRY of "@muon/muon/os" to delete it',
-    );
-  }
-  if (!isExpiring || value === DELETE_ENTRY || ttl !== undefined || keepTtl !== undefined) return;
-  throw new TypeError(
-    `This entry of ${bucketOf(key)} expires, so update needs an option: ` +
-      "{ keepTtl: true } to keep its expiry, { ttl } for a new one, or { keepTtl: false } to remove it",
-  );
 }
 
 /** Returns the parsed value of an entry, or `undefined` if it is not JSON. */

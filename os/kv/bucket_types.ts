@@ -93,7 +93,7 @@ export interface Bucket<T> {
    * What the function leaves alone stays as it is stored, including the fields that the schema does not know.
    *
    * @param change Receives the current value, and returns the new one, or `DELETE_ENTRY` to delete the entry. For a
-   *   missing entry, it may return `undefined`. May be called several times. If it throws, `update` writes nothing, and
+   *   missing entry, it may return `undefined`. May be called several times, so a write, an event or a change of a run in it throws. If it throws, `update` writes nothing, and
    *   rejects with that error.
    * @throws {TypeError} If `change` returns nothing for an existing entry, or if the entry expires and there is neither
    *   `ttl` nor `keepTtl`.

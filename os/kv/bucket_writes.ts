@@ -12,7 +12,8 @@ import type { Parent } from "../../runtime/server/server_call.ts";
 import type { CapturedEvent } from "../outbox/waiting_event.ts";
 import { checkStoreCanHold, fullFeaturedStoreNames } from "../store/abilities.ts";
 import { type Fence, fenceConditionOf, fencesOf, LOCKS_BUCKET } from "../store/fence.ts";
-import type { Kv, KvOptions, KvStep } from "../store/kv.ts";
+import { bucketOf, type Kv, type KvEntry, type KvOptions, type KvStep } from "../store/kv.ts";
+import { DELETE_ENTRY, type WriteOptions } from "./bucket_types.ts";
 import type { Store, StoreCall } from "./stores.ts";
 
 /** The type of the error detail that marks a revision conflict, so that `update` can distinguish it from other errors. */
@@ -163,5 +164,27 @@ export function fencesFor(
     } is in the store ${locks.url}, so it cannot protect ${name} in ${store.url}. ` +
       `Choose one store for ${LOCKS_BUCKET} and ${name}`,
     { id: "muon.sync" },
+  );
+}
+
+/**
+ * Refuses an `update` of an existing entry that would delete it, or remove its expiry, without saying so. The errors name
+ * the bucket and not the key, which may be a secret.
+ */
+export function checkUpdateIsMeant(
+  { key, isExpiring }: KvEntry,
+  value: unknown,
+  { ttl, keepTtl }: Pick<WriteOptions, "ttl" | "keepTtl">,
+): void {
+  if (value === undefined) {
+    throw new TypeError(
+      `The function of update has returned nothing for an existing entry of ${bucketOf(key)}. ` +
+        'Return the value to keep the entry, or DELETE_ENTRY of "@muon/muon/os" to delete it',
+    );
+  }
+  if (!isExpiring || value === DELETE_ENTRY || ttl !== undefined || keepTtl !== undefined) return;
+  throw new TypeError(
+    `This entry of ${bucketOf(key)} expires, so update needs an option: ` +
+      "{ keepTtl: true } to keep its expiry, { ttl } for a new one, or { keepTtl: false } to remove it",
   );
 }

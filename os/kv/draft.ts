@@ -6,6 +6,7 @@
  */
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
+import type { RepeatedFunction } from "../../runtime/base/model/repeated_function.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { orderStepsForCommit } from "../outbox/outbox_entries.ts";
 import { missingAbilityError, storeWeaknessOf } from "../store/abilities.ts";
@@ -29,6 +30,8 @@ import { CONFLICT, type UpdateAttempt } from "./key_mutexes.ts";
 export class Draft {
   readonly store: Store;
   readonly call: StoreCall | undefined;
+  /** The run of the transaction's function that fills this draft. */
+  readonly transaction: RepeatedFunction;
   /** Whether the commit has been sent. If an error occurs after that, the commit's outcome may be unknown. */
   isSent = false;
   readonly #bucketNames = new Set<string>();
@@ -42,7 +45,8 @@ export class Draft {
    */
   readonly #writtenByKey = new Map<string, { readonly step: KvStep; readonly revision: number }>();
 
-  constructor(store: Store, call: StoreCall | undefined) {
+  constructor(store: Store, call: StoreCall | undefined, transaction: RepeatedFunction) {
+    this.transaction = transaction;
     this.store = store;
     this.call = call;
   }

@@ -9,11 +9,9 @@ import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
 import {
   ignoreAfterFailure,
-  type OpenTransaction,
-  openTransaction,
-  refuseInTransaction,
-  withinTransaction,
-} from "../../runtime/base/model/open_transaction.ts";
+  type RepeatedFunction,
+  withinRepeatedFunction,
+} from "../../runtime/base/model/repeated_function.ts";
 import type { Resource } from "../../runtime/base/model/resource.ts";
 import { bucketOf } from "../store/kv.ts";
 import { type BucketCore, bucketCoreOf } from "./bucket.ts";
@@ -44,13 +42,6 @@ export interface Transaction {
 
 type TransactionWork<R> = (tx: Transaction) => R | Promise<R>;
 
-/** The state that all attempts of a transaction share. */
-interface SharedByAttempts {
-  readonly caller: Pick<Context, "use">;
-  /** The enclosing transaction, if its function has started this transaction without passing `tx`. */
-  readonly outer: OpenTransaction | undefined;
-}
-
 /** A transaction warns after `conflicts` conflicts, and at most once in `pause` ms for each bucket. */
 const CONFLICT_WARNING = { conflicts: 5, pause: 60_000 } as const;
 
@@ -64,7 +55,7 @@ const attemptsByTx = new WeakMap<object, TransactionAttempt>();
  * that transaction.
  * @param work Runs again if an entry that it has read has changed, until the deadline of the call. If it throws, or one of
  * its operations fails, nothing is written.
- * @throws {TypeError} If `work` writes to a bucket, or publishes an event, without `tx`.
+ * @throws {TypeError} If `work` reads or writes a bucket without `tx`, publishes an event, or changes a run.
  * @throws {MuonError} `failed_precondition` for buckets of two stores; `unimplemented`, if the store has no
  *   transactions; `resource_exhausted` for too many keys and events. After `unavailable`, the commit may still have
  *   happened.
@@ -91,8 +82,7 @@ export function transaction<R>(
 }
 
 async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: TransactionWork<R>): Promise<R> {
-  const sharedByAttempts = { caller, outer: openTransaction() };
-  const firstAttempt = new TransactionAttempt(sharedByAttempts);
+  const firstAttempt = new TransactionAttempt(caller);
   const result = await firstAttempt.run(work, { holdsMutexes: false });
   if (result !== CONFLICT) return result;
   const { store, call } = firstAttempt.draft!;
@@ -101,7 +91,7 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Transact
     const outcome = await store.keyMutexes.retry([...contendedKeys], async () => {
       await store.loop.next();
       call?.signal.throwIfAborted();
-      const attempt = new TransactionAttempt(sharedByAttempts);
+      const attempt = new TransactionAttempt(caller);
       const result = await attempt.run(work, { holdsMutexes: true });
       if (result !== CONFLICT) return { result };
       const previousCount = contendedKeys.size;
@@ -139,11 +129,12 @@ function warnOfConflicts(store: Store, keys: ReadonlySet<string>, conflicts: num
 }
 
 /** One attempt of a transaction: one run of the user's function. */
-class TransactionAttempt implements OpenTransaction {
+class TransactionAttempt implements RepeatedFunction {
+  readonly caller = "a transaction";
   /** What the function has read and written; `undefined` until it uses a bucket. */
   draft: Draft | undefined;
   hasEnded = false;
-  readonly #sharedByAttempts: SharedByAttempts;
+  readonly #context: Pick<Context, "use">;
   readonly #buckets = new Map<unknown, BucketCore>();
   /**
    * The errors of operations that failed while the function ran. Their unhandled rejections are ignored, and each error
@@ -154,8 +145,8 @@ class TransactionAttempt implements OpenTransaction {
   #failure: { readonly error: unknown } | undefined;
   #hasFailed = false;
 
-  constructor(sharedByAttempts: SharedByAttempts) {
-    this.#sharedByAttempts = sharedByAttempts;
+  constructor(context: Pick<Context, "use">) {
+    this.#context = context;
   }
 
   async run<R>(
@@ -165,7 +156,7 @@ class TransactionAttempt implements OpenTransaction {
     try {
       const tx: Transaction = { use: (resource) => this.#useBucket(resource) as never };
       attemptsByTx.set(tx, this);
-      const result = await withinTransaction(this, () => work(tx));
+      const result = await withinRepeatedFunction(this, () => work(tx));
       this.hasEnded = true;
       // Fail the attempt if any operation has failed. The program may not have seen the error, and the other writes
       // must not be committed without that operation.
@@ -199,25 +190,11 @@ class TransactionAttempt implements OpenTransaction {
     return {
       get: (key) => this.#performOperation(resource, (bucket) => bucket.get(key)),
       set: (key, value, options) =>
-        this.#performWrite(resource, async (bucket) => void await bucket.set(key, value, options)),
+        this.#performOperation(resource, async (bucket) => void await bucket.set(key, value, options)),
       update: (key, change, options) =>
-        this.#performWrite(resource, (bucket) => bucket.update(key, change, options)),
-      delete: (key, options) => this.#performWrite(resource, (bucket) => bucket.delete(key, options)),
+        this.#performOperation(resource, (bucket) => bucket.update(key, change, options)),
+      delete: (key, options) => this.#performOperation(resource, (bucket) => bucket.delete(key, options)),
     };
-  }
-
-  #performWrite<T>(resource: Resource<unknown>, write: (bucket: BucketCore) => Promise<T>): Promise<T> {
-    const { outer } = this.#sharedByAttempts;
-    return this.#performOperation(resource, (bucket) => {
-      if (outer !== undefined) {
-        refuseInTransaction(
-          "write in a further transaction",
-          "Join the outer one with transaction(tx, …)",
-          outer,
-        );
-      }
-      return write(bucket);
-    });
   }
 
   #performOperation<T>(
@@ -257,11 +234,11 @@ class TransactionAttempt implements OpenTransaction {
 
   #joinBucket(resource: Resource<unknown>): BucketCore {
     const plainBucket = bucketCoreOf(
-      this.#sharedByAttempts.caller.use(resource),
+      this.#context.use(resource),
       "transaction(ctx, (tx) => tx.use(bucket)…)",
     );
     const { options, call } = plainBucket.binding();
-    (this.draft ??= new Draft(options.store, call)).add(options);
+    (this.draft ??= new Draft(options.store, call, this)).add(options);
     const bucket = plainBucket.within(call, this.draft);
     this.#buckets.set(resource, bucket);
     return bucket;

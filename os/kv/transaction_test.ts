@@ -7,7 +7,7 @@ import { createVirtualSystem, fakeContext, inMemory, simulate, VirtualClock } fr
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { duplicateField, event, kv, kvDefinition, kvService, lock, table, transaction } from "../mod.ts";
 import { stores } from "./stores.ts";
-import { outsideOfTransaction } from "../../runtime/base/model/open_transaction.ts";
+import { outsideOfRepeatedFunction } from "../../runtime/base/model/repeated_function.ts";
 import { DELETE_ENTRY } from "./bucket_types.ts";
 
 const cents = kv("cents", z.int());
@@ -42,7 +42,7 @@ test("a transaction reads its own writes, which others see only after the commit
     await Promise.all([1, 2, 3].map((n) => own.update("a", async (old) => old + await n)));
     await own.delete("old", { revision });
     await tx.use(users).set("1", { email: "Ann" });
-    assert.deepEqual(await w.stored(), { old: 1 });
+    assert.deepEqual(await outsideOfRepeatedFunction(() => w.stored()), { old: 1 });
     return [await own.get("a"), await own.get("old"), await tx.use(users).get("1")];
   });
   assert.deepEqual(result, [7, undefined, { email: "ann" }]);
@@ -59,7 +59,7 @@ test("only a change of what was read repeats the function, also of a missing key
     await w.run(async (own) => {
       const before = [await own.get("read"), await own.get("missing")];
       await own.set("written", 7);
-      if (++runs < 3) await outsideOfTransaction(() => w.outside.set(changed, runs));
+      if (++runs < 3) await outsideOfRepeatedFunction(() => w.outside.set(changed, runs));
       await own.set("same", Number(`${before}` === `${[await own.get("read"), await own.get("missing")]}`));
     });
     assert.deepEqual([runs, await w.outside.get("written"), await w.outside.get("same")], [expected, 7, 1]);
@@ -78,7 +78,9 @@ for (const [what, goOn] of Object.entries(AFTER_MIXED_READS)) {
     let runs = 0;
     const result = await w.run(async (own) => {
       const a = await own.get("a");
-      if (++runs < 3) { for (const key of "ab") await outsideOfTransaction(() => w.outside.set(key, runs)); }
+      if (++runs < 3) {
+        for (const key of "ab") await outsideOfRepeatedFunction(() => w.outside.set(key, runs));
+      }
       return a === await own.get("b") ? a : await goOn(own);
     });
     assert.equal(result, 2);
@@ -245,7 +247,7 @@ test("only the events of the committed attempt are published, in their order and
     let runs = 0;
     await transaction(service, async (tx) => {
       await tx.use(cents).get("a");
-      if (++runs === 1) await outsideOfTransaction(() => service.use(cents).set("a", 1));
+      if (++runs === 1) await outsideOfRepeatedFunction(() => service.use(cents).set("a", 1));
       for (const one = { n: 0 }; one.n < 12; one.n++) {
         await tx.use(cents).update("a", () => one.n % 2 ? DELETE_ENTRY : 1, {
           publish: event(paid, one, { key: "a" }),
@@ -307,7 +309,7 @@ test("a transaction that always has a conflict ends with its call", async () => 
             (tx) =>
               tx.use(cents).update(
                 "a",
-                async () => (await outsideOfTransaction(() =>
+                async () => (await outsideOfRepeatedFunction(() =>
                   (isWithin ? tx : service).use(cents).set("a", 1)
                 ),
                   2),

@@ -7,6 +7,7 @@ import { PlayedStore } from "../../tests/support/fakes/played_store.ts";
 import { event } from "../outbox/waiting_event.ts";
 import { kv } from "./bucket.ts";
 import { DELETE_ENTRY } from "./bucket_types.ts";
+import { outsideOfRepeatedFunction } from "../../runtime/base/model/repeated_function.ts";
 
 const CENTURY = 3_155_760_000_000;
 const notes = kv("notes", z.string());
@@ -193,7 +194,7 @@ describe("an update", () => {
       if (old !== undefined) await bucket.set("a", old);
       const updated = await bucket.update("a", async (value) => {
         if (value === "theirs") return "theirs and mine";
-        await bucket.set("a", "theirs");
+        await outsideOfRepeatedFunction(() => bucket.set("a", "theirs"));
         return result;
       });
       assert.deepEqual([updated, await bucket.get("a")], ["theirs and mine", "theirs and mine"]);

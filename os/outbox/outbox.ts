@@ -6,7 +6,7 @@
  * @module
  */
 
-import { refuseInTransaction } from "../../runtime/base/model/open_transaction.ts";
+import { refuseRepeatedEffect } from "../../runtime/base/model/repeated_function.ts";
 import { noBrokerError } from "../../runtime/broker/no_broker.ts";
 import { checkEventId, NO_BROKER } from "../../runtime/base/model/event.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
@@ -361,9 +361,9 @@ class DatabaseOutboxImpl {
   }
 
   publishAll(transaction: unknown, events: readonly EventToPublish[]): string[] | Promise<string[]> {
-    refuseInTransaction(
+    refuseRepeatedEffect(
       "publish through an outbox",
-      "Pass { publish: event(topic, value) } to a write through tx",
+      "Pass { publish: event(topic, value) } to the write",
     );
     // This call only validates the transaction. The transaction is validated again below, because it may end while an
     // asynchronous schema is awaited.

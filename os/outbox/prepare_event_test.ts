@@ -8,6 +8,7 @@ import { createService, jsonLogger, topic } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { event, kv, outbox, transaction } from "../mod.ts";
+import { outsideOfRepeatedFunction } from "../../runtime/base/model/repeated_function.ts";
 
 const sql = { name: "sql", open: () => new DatabaseSync(":memory:") };
 const [events, orders] = [outbox(sql), kv("orders", z.number())];
@@ -131,7 +132,7 @@ test("an update that is repeated runs the interceptors once", async () => {
   await using shop = await startShop((next) => (call) => next({ ...call, input: call.input + 1 }));
   let runs = 0;
   await shop.use(orders).update("1", async () => {
-    if (runs++ === 0) await shop.use(orders).set("1", 5);
+    if (runs++ === 0) await outsideOfRepeatedFunction(() => shop.use(orders).set("1", 5));
     return 1;
   }, { publish: event("placed", 1) });
   assert.deepEqual([runs, (await shop.firstHeard()).value], [2, 2]);

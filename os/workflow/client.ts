@@ -14,6 +14,7 @@ import type { ServiceContract } from "../../runtime/base/model/endpoint.ts";
 import { MuonError, ofCall, valueText } from "../../runtime/base/model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/base/model/idempotency.ts";
 import { Metadata } from "../../runtime/base/model/metadata.ts";
+import { refuseRepeatedEffect } from "../../runtime/base/model/repeated_function.ts";
 import type { Returned, Sendable } from "../../runtime/base/schema/input.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
@@ -262,11 +263,13 @@ export function workflows<T>(
       operation: WorkflowOperation,
       fields: object,
       options?: CallOptions,
-    ): Promise<never> =>
-      await endpoints[operationMemberName(workflow, operation)]!(
+    ): Promise<never> => {
+      if (operation !== "status" && operation !== "result") refuseChangeOfRuns(operation, workflow);
+      return await endpoints[operationMemberName(workflow, operation)]!(
         { id, ...fields },
         withAccount(account, options),
       );
+    };
     // Restores the bytes and bigints of a protobuf message, which JSON has converted to other types.
     const outputType = typeOf(definition?.isContract ? definition.workflows?.[workflow]?.output : undefined);
     const restoreOutput = (output: unknown): unknown => outputType?.restore?.(output) ?? output;
@@ -275,6 +278,7 @@ export function workflows<T>(
       options?: Pick<CallOptions, "signal" | "timeout">,
     ): Promise<void> => {
       checkOptionNames(options, { names: ["signal", "timeout"], of: request.action });
+      refuseChangeOfRuns(request.action, workflow);
       const { changeAsOperator } = await loadOperatorCalls(caller);
       const name = typeof service === "string" ? service : service.name;
       await changeAsOperator(caller, { ...request, service: name, workflow, id, account }, options);
@@ -357,7 +361,15 @@ async function changePause(
   if (typeof options?.service !== "string" || typeof options.workflow !== "string") {
     throw new TypeError('Name the workflow to pause or resume: { service: "orders", workflow: "fulfil" }');
   }
+  refuseChangeOfRuns(action, options.workflow);
   await (await loadOperatorCalls(caller)).pauseAsOperator(caller, action, options);
+}
+
+function refuseChangeOfRuns(operation: string, workflow: string): void {
+  refuseRepeatedEffect(
+    `call ${operation} of the workflow ${workflow}`,
+    "Do that afterwards, or in a subscriber of an event that the write publishes",
+  );
 }
 
 function loadOperatorCalls(caller: Caller): Promise<typeof import("./inspect/operator_call.ts")> {

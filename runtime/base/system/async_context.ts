@@ -6,7 +6,7 @@
  * @module
  */
 
-import { outsideOfTransaction } from "../model/open_transaction.ts";
+import { outsideOfRepeatedFunction } from "../model/repeated_function.ts";
 import { type Clock, outsideOfTime } from "./clock.ts";
 import type { Platform, RunInContext, System } from "./platform.ts";
 
@@ -27,7 +27,7 @@ export type { RunInContext };
 export function captureContext(platform: Pick<Platform, "captureContext" | "endsContexts">): RunInContext {
   // Skip the capture where the platform isolates contexts. On workerd, the first capture loads `node:process`, which
   // costs an isolate more CPU than its first request.
-  if (platform.endsContexts) return RUN_OUTSIDE_OF_TRANSACTION;
+  if (platform.endsContexts) return RUN_OUTSIDE_OF_REPEATED_FUNCTION;
   return platform.captureContext?.() ?? RUN_DIRECTLY;
 }
 
@@ -57,9 +57,9 @@ export function clockInContext(
 
 const RUN_DIRECTLY: RunInContext = (callback, ...args) => callback(...args);
 
-/** Without a captured context, a handler would count as a part of the transaction whose function has called it. */
-const RUN_OUTSIDE_OF_TRANSACTION: RunInContext = (callback, ...args) =>
-  outsideOfTransaction(() => callback(...args));
+/** Without a captured context, a handler would count as a part of the repeated function that has called it. */
+const RUN_OUTSIDE_OF_REPEATED_FUNCTION: RunInContext = (callback, ...args) =>
+  outsideOfRepeatedFunction(() => callback(...args));
 
 let runInImportContext: RunInContext = RUN_DIRECTLY;
 

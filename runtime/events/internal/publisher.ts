@@ -21,7 +21,7 @@ import { endedContext } from "../../base/model/ended_context.ts";
 import { MuonError, ofCall, valueText } from "../../base/model/errors.ts";
 import { untilAborted } from "../../base/util/async.ts";
 import type { Handler, Interceptor, Invocation } from "../../base/model/interceptor.ts";
-import { refuseInTransaction } from "../../base/model/open_transaction.ts";
+import { refuseRepeatedEffect } from "../../base/model/repeated_function.ts";
 import { takeOptions } from "../../base/model/passed_value.ts";
 import { FENCE, Metadata } from "../../base/model/metadata.ts";
 import type { Logger } from "../../base/log/log.ts";
@@ -215,9 +215,9 @@ export class Publisher {
     // Let muon's own events through. They report a write that has happened, and on workerd an outbox relays in the async
     // context that has opened its store.
     if (!vouched?.relayed && !name.startsWith("muon.")) {
-      refuseInTransaction(
+      refuseRepeatedEffect(
         `publish on ${name}`,
-        "Pass { publish: event(topic, value) } to a write through tx",
+        "Pass { publish: event(topic, value) } to the write",
       );
     }
     const occurrence = at === undefined ? vouched?.occurrence : occurrenceOf(at, uuid(system.entropy));
@@ -274,7 +274,7 @@ export class Publisher {
     const name = typeof topic === "string" ? topic : topic?.name;
     checkTopicName(name);
     checkEventId(id, "The id of an event");
-    refuseInTransaction(`cancel an event on ${name}`, "Cancel it after the transaction");
+    refuseRepeatedEffect(`cancel an event on ${name}`);
     const broker = brokerOf(this.#options.broker, name);
     const inOutboxes = (await this.#options.outboxes?.())?.cancel(name, id) ?? [];
     const inBroker = broker.cancel?.(name, id) ?? Promise.reject(this.#noSchedule(name));
