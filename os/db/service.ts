@@ -158,7 +158,7 @@ export const dbService: DbMethods = {
     const name = checkedTableName(input);
     return await ctx.use(databases).of(name).keyMutexes.run(`${name}/${checkedKey(input)}`, async () => {
       const { key, revision } = await dbService.read(input, ctx);
-      const options = { revision, ...checkedWriteOptions(input) };
+      const options = { revision, keepTtl: false, ...checkedWriteOptions(input) };
       return await tableOf(input, ctx).set(key, input.value ?? null, options).catch(
         (error): typeof CONFLICT => {
           if (input.revision === undefined && isRevisionConflict(error)) return CONFLICT;

@@ -47,6 +47,7 @@ import {
 } from "./bucket_types.ts";
 import {
   type BucketOptions,
+  checkExpiryIsMeant,
   checkUpdateIsMeant,
   commitWrite,
   fencesFor,
@@ -137,9 +138,9 @@ interface NewValue {
   readonly key: string;
   readonly value: unknown;
   readonly isUpdate: boolean;
-  /** The entry that an `update` has read. @default {none} */
+  /** The entry that the write changes. @default {none} */
   readonly before?: KvEntry | undefined;
-  /** What an `update` must keep of the stored value. @default {nothing} */
+  /** What the write must keep of the stored value. @default {nothing} */
   readonly unchangedParts?: UnchangedParts | undefined;
 }
 
@@ -322,7 +323,7 @@ export class BucketCore implements Bucket<unknown> {
   /**
    * Throws if a value may not be stored, although it fits the schema. A table overrides this.
    *
-   * @param _before The entry that an `update` changes.
+   * @param _before The entry that an `update`, or a `set` with a revision, changes.
    */
   checkValue(_key: string, _value: StoredValue, _before?: KvEntry): void {}
 
@@ -364,8 +365,12 @@ export class BucketCore implements Bucket<unknown> {
       checkInvalidDates(invalidDatePaths, checkedValue.read, storeKey);
       if (isUpdate) checkReadsBack(json, checkedValue, storeKey);
       row = checkedValue.isInput ? await this.storedInput(key, checkedValue) : checkedValue;
+      if (!isUpdate && Number.isSafeInteger(options.revision) && options.revision! > 0) {
+        ({ before, unchangedParts } = await this.#readChangedEntry(key, options));
+      }
       if (unchangedParts !== undefined) {
-        row = await unchangedParts.restoreIn(row, { returned: value, schema: this.#options.schema });
+        const { schema } = this.#options;
+        row = await unchangedParts.restoreIn(row, { returned: value, schema, takesRebuiltItems: !isUpdate });
       }
       this.checkValue(key, row, before);
     } catch (error) {
@@ -392,6 +397,24 @@ export class BucketCore implements Bucket<unknown> {
     };
     const writtenValue = checkedValue.json === json ? value : checkedValue.read;
     return { key, value: writtenValue, revision: await this.#commitStep(step, options) };
+  }
+
+  /**
+   * Returns what a `set` with a revision must keep of its entry. If the entry has another revision, the commit reports
+   * the conflict.
+   */
+  async #readChangedEntry(
+    key: string,
+    options: CapturedWriteOptions,
+  ): Promise<Pick<NewValue, "before" | "unchangedParts">> {
+    const before = await this.#readEntry(key, true);
+    if (before === undefined || before.revision !== options.revision) return {};
+    checkExpiryIsMeant(before, options, "set with a revision");
+    // Keep nothing of a value that does not fit the schema, because this write is its repair.
+    const entry = await this.decodeOrSkip(before, () => {});
+    const unchangedParts = entry &&
+      UnchangedParts.of(before.key, { json: text(before.value), read: entry.value });
+    return { before, unchangedParts };
   }
 
   async delete(key: string, options: Omit<WriteOptions, "ttl"> = {}): Promise<void> {

@@ -43,7 +43,7 @@ export interface WriteOptions {
   readonly ttl?: number;
   /**
    * If the entry already exists, its expiry time stays unchanged. `ttl` then applies only to a new entry.
-   * @default {false; but `update` of an entry that expires needs `ttl` or `keepTtl`}
+   * @default {false; but for an entry that expires, `update` and `set` with a revision need `ttl` or `keepTtl`}
    */
   readonly keepTtl?: boolean;
   /** Writes only if the entry has this revision. With 0, writes only if the entry does not exist. @default {any} */
@@ -82,8 +82,10 @@ export interface Bucket<T> {
   /** Returns a value with its revision, or `undefined` if there is none. */
   entry(key: string): Promise<Entry<T> | undefined>;
   /**
-   * Writes a value.
+   * Writes a value. With a `revision` above 0, it changes the entry as `update` does: it keeps the stored fields that
+   * the schema does not know. Otherwise it replaces the entry.
    *
+   * @throws {TypeError} If it has the revision of an entry that expires, and neither `ttl` nor `keepTtl`.
    * @throws {MuonError} `aborted`, if `revision` or `lease` does not allow it; `invalid_argument`, if the value does not
    * fit the schema, or JSON would change it so that it no longer fits.
    */

@@ -19,6 +19,8 @@ import type { Store, StoreCall } from "./stores.ts";
 /** The type of the error detail that marks a revision conflict, so that `update` can distinguish it from other errors. */
 const CONFLICT_DETAIL_TYPE = "muon.kv.Changed";
 
+type ExpiryOptions = Pick<WriteOptions, "ttl" | "keepTtl">;
+
 /** The name, the schema and the stores of an open bucket. */
 export interface BucketOptions {
   /** Name of the bucket. */
@@ -171,20 +173,25 @@ export function fencesFor(
  * Refuses an `update` of an existing entry that would delete it, or remove its expiry, without saying so. The errors name
  * the bucket and not the key, which may be a secret.
  */
-export function checkUpdateIsMeant(
-  { key, isExpiring }: KvEntry,
-  value: unknown,
-  { ttl, keepTtl }: Pick<WriteOptions, "ttl" | "keepTtl">,
-): void {
+export function checkUpdateIsMeant(entry: KvEntry, value: unknown, options: ExpiryOptions): void {
   if (value === undefined) {
     throw new TypeError(
-      `The function of update has returned nothing for an existing entry of ${bucketOf(key)}. ` +
+      `The function of update has returned nothing for an existing entry of ${bucketOf(entry.key)}. ` +
         'Return the value to keep the entry, or DELETE_ENTRY of "@muon/muon/os" to delete it',
     );
   }
-  if (!isExpiring || value === DELETE_ENTRY || ttl !== undefined || keepTtl !== undefined) return;
+  if (value !== DELETE_ENTRY) checkExpiryIsMeant(entry, options, "update");
+}
+
+/** @throws {TypeError} If a write that changes an entry would remove its expiry without saying so. */
+export function checkExpiryIsMeant(
+  { key, isExpiring }: KvEntry,
+  { ttl, keepTtl }: ExpiryOptions,
+  operation: string,
+): void {
+  if (!isExpiring || ttl !== undefined || keepTtl !== undefined) return;
   throw new TypeError(
-    `This entry of ${bucketOf(key)} expires, so update needs an option: ` +
+    `This entry of ${bucketOf(key)} expires, so ${operation} needs an option: ` +
       "{ keepTtl: true } to keep its expiry, { ttl } for a new one, or { keepTtl: false } to remove it",
   );
 }

@@ -111,6 +111,15 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
       assert.equal(await b.use(accountsBucket).update("expires", () => 4), 4);
     });
 
+    run("a set with a revision refuses to remove an expiry unasked", async ({ a, b, can }) => {
+      if (can.conditional === false) notApplicable("the store cannot check a revision");
+      const { revision } = await a.use(accountsBucket).set("expires", 1, { ttl: 600_000 });
+      await assert.rejects(b.use(accountsBucket).set("expires", 2, { revision }), /needs an option/);
+      const lasting = await b.use(accountsBucket).set("expires", 3, { revision, keepTtl: false });
+      await b.use(accountsBucket).set("expires", 4, { revision: lasting.revision });
+      assert.equal(await a.use(accountsBucket).get("expires"), 4);
+    });
+
     run("a rewrite keeps expiries, or refuses the store", async ({ a, b, can, advance }) => {
       const timeUnitMs = Math.max(100, ttl, can.minTtl);
       await a.use(accountsBucket).set("stays", -1);

@@ -134,31 +134,41 @@ test("a condition never holds with NaN, which SQLite binds as NULL", async () =>
   assert.equal(await store.commit([{ key: "a", value: new Uint8Array(1), revision: NaN }]), undefined);
 });
 
-test("a write is confirmed only after a sync, which concurrent writes share, unless data loss is accepted", async () => {
-  const { system } = manualWall();
-  const [hasBegun, mayEnd] = [Promise.withResolvers(), Promise.withResolvers()];
-  let [syncs, confirmed] = [0, 0];
-  const openDatabase = async (path) => ({
-    ...await system.platform.openDatabase(path),
-    sync: () => (syncs++, hasBegun.resolve(), mayEnd.promise),
-  });
-  const open = (name, acceptDataLoss) =>
-    sqlite.create({
-      address: join(folder, name),
-      system: { ...system, platform: { ...system.platform, openDatabase } },
-      acceptDataLoss,
+const WRITES = {
+  "a set": { value: new Uint8Array(1) },
+  "a delete": { value: null },
+  "a renewal": { ttl: 60_000 },
+};
+for (const [what, step] of Object.entries(WRITES)) {
+  test(`${what} is confirmed only after a sync, which concurrent writes share, unless data loss is accepted`, async () => {
+    const { system } = manualWall();
+    const [hasBegun, mayEnd] = [Promise.withResolvers(), Promise.withResolvers()];
+    let [syncs, confirmed] = [0, 0];
+    const openDatabase = async (path) => ({
+      ...await system.platform.openDatabase(path),
+      sync: () => (syncs++, hasBegun.resolve(), mayEnd.promise),
     });
-  const write = (store, n) => store.commit([{ key: `${n}`, value: new Uint8Array(1) }]);
-  await using unsynced = await open("unsynced.db", true);
-  await write(unsynced, 0);
-  await using store = await open("synced.db", undefined);
-  await store.commit([{ key: "0", revision: 0 }]);
-  assert.equal(syncs, 0);
-  const writes = Array.from({ length: 50 }, (_, n) => write(store, n).then(() => confirmed++));
-  await Promise.race([hasBegun.promise, ...writes]);
-  await new Promise(system.platform.endOfTurn);
-  const confirmedEarly = confirmed;
-  mayEnd.resolve();
-  await Promise.all(writes);
-  assert.deepEqual([confirmedEarly, syncs], [0, 1]);
-});
+    const open = (name, acceptDataLoss) =>
+      sqlite.create({
+        address: join(folder, `${what} ${name}`),
+        system: { ...system, platform: { ...system.platform, openDatabase } },
+        acceptDataLoss,
+      });
+    const write = (store, n) => store.commit([{ key: `${n}`, ...step }]);
+    await using unsynced = await open("store.db", true);
+    await unsynced.commit(
+      Array.from({ length: 51 }, (_, n) => ({ key: `${n}`, value: new Uint8Array(1), ttl: 60_000 })),
+    );
+    await write(unsynced, 50);
+    await using store = await open("store.db", undefined);
+    await store.commit([{ key: "missing", revision: 0 }]);
+    assert.equal(syncs, 0);
+    const writes = Array.from({ length: 50 }, (_, n) => write(store, n).then(() => confirmed++));
+    await Promise.race([hasBegun.promise, ...writes]);
+    await new Promise(system.platform.endOfTurn);
+    const confirmedEarly = confirmed;
+    mayEnd.resolve();
+    await Promise.all(writes);
+    assert.deepEqual([confirmedEarly, syncs], [0, 1]);
+  });
+}

@@ -1,7 +1,7 @@
 /**
  * Lets `update` change only what its function has changed. The function sees the schema's view of a value, which lacks
  * unknown fields and has fallbacks in place of invalid ones. So the parts that it has left alone are taken from the
- * stored JSON, and not from its result.
+ * stored JSON, and not from its result. A `set` with a revision is treated in the same way, with its value as the result.
  *
  * @module
  */
@@ -36,6 +36,15 @@ interface NewPart {
   readonly path: string;
 }
 
+/** Options of {@link UnchangedParts.restoreIn}. */
+interface RestoreOptions {
+  /** The value as the program has passed it. */
+  readonly returned: unknown;
+  readonly schema: StandardSchemaV1;
+  /** Whether a list's item that only resembles a stored one counts as a new item, instead of being refused. */
+  readonly takesRebuiltItems: boolean;
+}
+
 /** Remembers how a value is stored, and what the function of `update` has seen of it. */
 export class UnchangedParts {
   readonly #key: string;
@@ -47,6 +56,7 @@ export class UnchangedParts {
    * tells a changed copy from a new item with some equal values.
    */
   readonly #originKey = Symbol("stored item");
+  #takesRebuiltItems = false;
 
   /**
    * Returns `undefined` if the schema shows the value as it is stored. Call this before the function runs.
@@ -71,10 +81,8 @@ export class UnchangedParts {
    *
    * @throws {MuonError} `failed_precondition`, if a list's item with unknown fields may be either changed or replaced.
    */
-  restoreIn(
-    row: StoredValue,
-    { returned, schema }: { readonly returned: unknown; readonly schema: StandardSchemaV1 },
-  ): Promise<StoredValue> {
+  restoreIn(row: StoredValue, { returned, schema, takesRebuiltItems }: RestoreOptions): Promise<StoredValue> {
+    this.#takesRebuiltItems = takesRebuiltItems;
     const result = { returned, written: row.stored, path: "" };
     return withAlternatives(schema, row, (takes) => this.#merge(this.#root, result, takes));
   }
@@ -153,13 +161,16 @@ export class UnchangedParts {
     );
     for (const at of pairs) if (at !== undefined) takenIndexes.add(at);
     return items.map((item, index) => {
-      const oldItem = keptParts[index] ?? oldItems[pairs[index] ?? -1];
+      let oldItem = keptParts[index] ?? oldItems[pairs[index] ?? -1];
       if (keptParts[index] === undefined) {
         const isInFreePlace = items.length === oldItems.length && !takenIndexes.has(index);
         const lookalike = isInFreePlace && hasOneSameField(oldItems[index]!, item)
           ? oldItems[index]
           : undefined;
-        this.#refuseGuess(oldItem ?? lookalike, { item, path });
+        if (onlyResembles(item, oldItem ?? lookalike)) {
+          if (!this.#takesRebuiltItems) throw guessError(this.#key, path);
+          oldItem = undefined;
+        }
       }
       return this.#merge(
         oldItem,
@@ -168,24 +179,24 @@ export class UnchangedParts {
       );
     });
   }
+}
 
-  /**
-   * An item that the function has built anew, and that only resembles an old one, may be a change of it or another item.
-   * Refuse to guess whether the unknown fields belong to it.
-   */
-  #refuseGuess(
-    old: OldPart | undefined,
-    { item, path }: { readonly item: unknown; readonly path: string },
-  ): void {
-    if (old === undefined || isSameValue(old.seen, item) || !hasUnknownFields(old)) return;
-    throw new MuonError(
-      "failed_precondition",
-      `${this.#key} was not updated: an item of value${path} has stored fields that the schema does not know, and ` +
-        "may have been changed or replaced. To keep them, change the item in place, or copy it with a spread. To drop " +
-        "them, use set",
-      { id: "muon.kv" },
-    );
-  }
+/**
+ * Whether an item that was built anew differs from an old one that has unknown fields. It may be a change of that item or
+ * another item, so nobody knows whether these fields belong to it.
+ */
+function onlyResembles(item: unknown, old: OldPart | undefined): boolean {
+  return old !== undefined && !isSameValue(old.seen, item) && hasUnknownFields(old);
+}
+
+function guessError(key: string, path: string): MuonError {
+  return new MuonError(
+    "failed_precondition",
+    `${key} was not updated: an item of value${path} has stored fields that the schema does not know, and ` +
+      "may have been changed or replaced. To keep them, change the item in place, or copy it with a spread. To drop " +
+      "them, use set",
+    { id: "muon.kv" },
+  );
 }
 
 /** Whether the schema knows only one field of an item, so that a changed item shares no value with it. */

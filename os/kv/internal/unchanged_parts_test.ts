@@ -120,6 +120,27 @@ const UPDATES = {
     eachItem((all) => all.map((item) => ({ ...item, count: 2 })).reverse()),
     { items: [{ ...jam, count: 2 }, { ...tea, count: 2 }] },
   ],
+  "the fields that are nested in an item that is copied and changed": [
+    row({
+      items: z.array(Item.extend({ box: row({ size: z.int() }), parts: z.array(row({ id: z.int() })) })),
+    }),
+    {
+      items: [
+        { sku: "tea", count: 1, box: { size: 1, colour: "green" }, parts: [] },
+        { sku: "jam", count: 2, box: { size: 2 }, parts: [{ id: 1, colour: "red" }] },
+      ],
+    },
+    eachItem(([a, b]) => [
+      { ...b, sku: "b", count: 4, box: { size: 4 }, parts: [{ id: 1 }, { id: 2 }] },
+      { ...a, sku: "a", count: 3, box: { ...a.box, size: 3 }, parts: [{ id: 3 }] },
+    ]),
+    {
+      items: [
+        { sku: "b", count: 4, box: { size: 4 }, parts: [{ id: 1, colour: "red" }, { id: 2 }] },
+        { sku: "a", count: 3, box: { size: 3, colour: "green" }, parts: [{ id: 3 }] },
+      ],
+    },
+  ],
   "the fields of items that only their places tell apart": [
     Items,
     { items: [tea, { ...tea, note: "black" }] },
@@ -217,3 +238,47 @@ test("update refuses an item that is built anew, and shares a value with a missi
   await assert.rejects(rows.update("1", eachItem(() => [{ sku: "new", count: 1 }])), /changed or replaced/);
   assert.deepEqual(await raw.get("1"), { items: [tea] });
 });
+
+const Price = row({ price: z.int().transform((euros) => euros * 100) });
+
+/** The schema, the stored value, the value of the `set`, and what is stored afterwards. */
+const SETS = {
+  "keeps unknown fields at any depth": [
+    row({ to: row({ city: text }), note: text.optional() }),
+    { to: { city: "Bonn", floor: 3 }, note: "removed", a: 1 },
+    { to: { city: "Ulm" } },
+    { to: { city: "Ulm", floor: 3 }, a: 1 },
+  ],
+  "keeps the fields of unchanged items, and takes the others as new": [
+    Items,
+    { items, a: 1 },
+    { items: [{ sku: "jam", count: 1 }, { sku: "tea", count: 2 }] },
+    { items: [jam, { sku: "tea", count: 2 }], a: 1 },
+  ],
+  "takes the input of a transform": [Price, { price: 2, a: 1 }, { price: 3 }, { price: 3, a: 1 }],
+  "takes an input that equals the old output": [Price, { price: 2, a: 1 }, { price: 200 }, {
+    price: 200,
+    a: 1,
+  }],
+  "replaces a value that does not fit": [row({ n: z.int() }), { n: "x", a: 1 }, { n: 1 }, { n: 1 }],
+};
+
+for (const [what, [schema, stored, value, expected]] of Object.entries(SETS)) {
+  test(`set with a revision ${what}`, async () => {
+    await using mesh = await connect(inMemory({ isolated: true }));
+    const raw = mesh.use(kv("rows", z.any()));
+    for (const rows of [kv("rows", schema), table("rows", schema)]) {
+      const sets = [
+        (options) => mesh.use(rows).set("1", value, options),
+        (options) => transaction(mesh, (tx) => tx.use(rows).set("1", value, options)),
+      ];
+      for (const set of sets) {
+        const { revision } = await raw.set("1", stored, { ttl: 600_000 });
+        await assert.rejects(set({ revision }), /TypeError.*set with a revision needs an option/);
+        await assert.rejects(set({ revision: revision - 1 }), { status: "aborted" });
+        await set({ revision, keepTtl: true });
+        assert.deepEqual(await raw.get("1"), expected);
+      }
+    }
+  });
+}
