@@ -4,6 +4,7 @@
  * @module
  */
 
+import { supportTransactions } from "../runtime/base/model/repeated_function.ts";
 import type { Clock } from "../runtime/base/system/clock.ts";
 import type { Entropy } from "../runtime/base/system/entropy.ts";
 import type { ByteSocket, Host, HostOptions, MessageSocket } from "../runtime/base/http/host.ts";
@@ -69,6 +70,9 @@ export function createVirtualSystem(options: VirtualSystemOptions = {}): Virtual
     of: "createVirtualSystem",
     takesMore: true,
   });
+  // Let a test refuse the same effects in the function of a transaction or an update as a real process does.
+  const hooks = globalThis.process?.getBuiltinModule?.("node:async_hooks");
+  if (hooks !== undefined) supportTransactions({ createVariable: () => new hooks.AsyncLocalStorage() });
   const { clock = new VirtualClock(), seed = 1 } = options;
   return {
     clock,

@@ -171,7 +171,7 @@ class Deleter {
       const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
       const matches = entry !== undefined && await this.#search?.matches(entry) !== false;
       return matches ? await this.#tryDelete(entry) : undefined;
-    }, this.call?.signal);
+    }, this.call);
   }
 
   async #tryDelete(entry: KeyAndRevision): Promise<typeof CONFLICT | undefined> {

@@ -189,11 +189,11 @@ class Rewriter {
     const batch: KvEntry[] = [];
     let bytes = 0;
     for await (const entry of store.list(`${name}/`, { call: this.call })) {
+      if (batch.length === 0) this.call?.signal.throwIfAborted();
       bytes += entry.value.length;
       if (batch.push(entry) < CONCURRENT_WRITES && bytes < PAGE_BYTES) continue;
       yield batch.splice(0);
       bytes = 0;
-      this.call?.signal.throwIfAborted();
     }
     yield batch;
   }
@@ -225,7 +225,7 @@ class Rewriter {
     return await store.keyMutexes.retry([listed.key], async () => {
       const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
       return entry === undefined ? "skipped" : await this.#tryRewrite(kv, entry);
-    }, this.call?.signal);
+    }, this.call);
   }
 
   async #tryRewrite(kv: Kv, entry: KvEntry): Promise<"written" | "skipped" | InvalidEntry | typeof CONFLICT> {

@@ -165,7 +165,7 @@ export const dbService: DbMethods = {
           throw error;
         },
       );
-    }, ctx.signal);
+    }, ctx);
   },
   delete: (input, ctx) =>
     tableOf(input, ctx).delete(checkedKey(input), checkedWriteOptions({ revision: input.revision })),

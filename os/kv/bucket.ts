@@ -303,7 +303,7 @@ export class BucketCore implements Bucket<unknown> {
           throw error;
         }
       },
-      this.#call?.signal,
+      this.#call,
     );
   }
 

@@ -26,6 +26,7 @@ import { table } from "../db/table.ts";
 import { type InvalidEntry, kv } from "./bucket.ts";
 import { stores } from "./stores.ts";
 import { DELETE_ENTRY } from "./bucket_types.ts";
+import { outsideOfRepeatedFunction } from "../../runtime/base/model/repeated_function.ts";
 
 const Order = z.object({ cents: z.number(), note: z.string().default("") });
 const orders = kv("orders", Order);
@@ -102,7 +103,8 @@ describe("a bucket", () => {
       Array.from({ length: 100 }, () => stock.update("tea", (old) => Promise.resolve(add(old)))),
     );
     assert.ok(tries <= 320 && await stock.get("tea") === 200, `${tries} tries`);
-    const nested = async (old = 0) => old > 200 ? old : await stock.update("tea", add);
+    const nested = async (old = 0) =>
+      old > 200 ? old : await outsideOfRepeatedFunction(() => stock.update("tea", add));
     assert.equal(await stock.update("tea", nested), 201);
     const failing = stock.update("tea", () => assert.fail("refused"));
     assert.equal((await Promise.all([assert.rejects(failing, /refused/), stock.update("tea", add)]))[1], 202);

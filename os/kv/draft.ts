@@ -5,6 +5,7 @@
  * @module
  */
 
+import { endedContext } from "../../runtime/base/model/ended_context.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import type { RepeatedFunction } from "../../runtime/base/model/repeated_function.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -21,7 +22,7 @@ import {
   revisionConflictError,
 } from "./bucket_writes.ts";
 import type { Store, StoreCall } from "./stores.ts";
-import { CONFLICT, type UpdateAttempt } from "./key_mutexes.ts";
+import { CONFLICT, type UpdateAttempt, type WaitingCall } from "./key_mutexes.ts";
 
 /**
  * The reads and writes of one attempt of a transaction. Within a transaction, buckets use the draft instead of their
@@ -124,11 +125,12 @@ export class Draft {
    * Runs an `update`, and repeats it if another operation of the same transaction wrote the key between its read and
    * its write.
    */
-  async run<T>(_key: string, attempt: UpdateAttempt<T>, signal?: AbortSignal): Promise<T> {
-    for (;; signal?.throwIfAborted()) {
+  async run<T>(_key: string, attempt: UpdateAttempt<T>, call?: WaitingCall): Promise<T> {
+    for (;;) {
       const result = await attempt(() => {});
       if (result !== CONFLICT) return result;
       await this.store.loop.next();
+      if (call?.remaining() === 0) throw endedContext(undefined, "muon.kv");
     }
   }
 

@@ -5,10 +5,12 @@
  * @module
  */
 
+import type { Context } from "../../runtime/base/model/context.ts";
+import { endedContext } from "../../runtime/base/model/ended_context.ts";
+import type { MuonError } from "../../runtime/base/model/errors.ts";
 import type { Isolate } from "../../runtime/base/model/resource.ts";
-import { sleep, type Timer } from "../../runtime/base/system/clock.ts";
+import { MAX_DELAY, rejectAfter, sleep, type Timer } from "../../runtime/base/system/clock.ts";
 import type { System } from "../../runtime/base/system/platform.ts";
-import { untilAborted } from "../../runtime/base/util/async.ts";
 import { backoff } from "../../runtime/base/util/backoff.ts";
 import { isUnavailable } from "../store/kv.ts";
 
@@ -19,6 +21,12 @@ export const CONFLICT: unique symbol = Symbol("conflict");
 const MAX_HOLD_TIME = 1_000;
 /** `after`: the number of conflicts before the first backoff delay. `longest`: the longest delay, in ms. */
 const BACKOFF = { after: 2, first: 2, longest: 32 } as const;
+
+/**
+ * The call for which an entry is changed. Only its deadline ends a wait. If a cancellation did, a write that succeeds
+ * alone would fail whenever others update the same key.
+ */
+export type WaitingCall = Pick<Context, "remaining">;
 
 /**
  * One attempt to read, modify and write an entry.
@@ -58,11 +66,11 @@ export class KeyMutexes {
   }
 
   /**
-   * Runs an attempt under the key's mutex, and repeats it until it has no conflict. If the signal is aborted, rejects
-   * with its reason.
+   * Runs an attempt under the key's mutex, and repeats it until it has no conflict. Rejects when the deadline of
+   * `call` has passed.
    */
-  run<T>(key: string, attempt: UpdateAttempt<T>, signal?: AbortSignal): Promise<T> {
-    return this.#repeatAttempt(key, attempt, { signal, conflicts: 0 });
+  run<T>(key: string, attempt: UpdateAttempt<T>, call?: WaitingCall): Promise<T> {
+    return this.#repeatAttempt(key, attempt, { call, conflicts: 0 });
   }
 
   /**
@@ -72,10 +80,10 @@ export class KeyMutexes {
   retry<T>(
     keys: readonly string[],
     attempt: () => Promise<T | typeof CONFLICT>,
-    signal?: AbortSignal,
+    call?: WaitingCall,
   ): Promise<T> {
     const [firstKey = "", ...otherKeys] = keys.toSorted();
-    const repeatOptions = { signal, conflicts: 1 };
+    const repeatOptions = { call, conflicts: 1 };
     const acquiringFrom = (index: number): UpdateAttempt<T> => async (waiting) => {
       // This `await` also prevents a stack overflow when there are thousands of keys.
       await waiting();
@@ -97,9 +105,9 @@ export class KeyMutexes {
   async #repeatAttempt<T>(
     key: string,
     attempt: UpdateAttempt<T>,
-    { signal, conflicts }: { readonly signal: AbortSignal | undefined; readonly conflicts: number },
+    { call, conflicts }: { readonly call: WaitingCall | undefined; readonly conflicts: number },
   ): Promise<T> {
-    const { clock, random } = this.#system;
+    const { clock } = this.#system;
     for (;; conflicts++) {
       const previousRelease = this.#lastRelease.get(key);
       const releaseSignal = Promise.withResolvers<boolean>();
@@ -115,11 +123,11 @@ export class KeyMutexes {
       };
       let timer: Timer | undefined;
       try {
-        if (previousRelease !== undefined) await untilAborted(previousRelease, signal);
+        if (previousRelease !== undefined) await this.#untilDeadline(previousRelease, call);
         if (conflicts >= BACKOFF.after && this.#isShared()) {
-          await sleep(clock, random.next() * backoff(BACKOFF, conflicts), { signal });
+          await this.#pause(conflicts, call);
         }
-        if (this.#isolateLocks !== undefined) isolateLock = await this.#lockInIsolate(key, signal);
+        if (this.#isolateLocks !== undefined) isolateLock = await this.#lockInIsolate(key, call);
         const result = await attempt(() =>
           conflicts === 0 ? release() : timer = clock.after(MAX_HOLD_TIME, release)
         );
@@ -134,14 +142,25 @@ export class KeyMutexes {
     }
   }
 
+  #pause(count: number, call: WaitingCall | undefined): Promise<unknown> {
+    const { clock, random } = this.#system;
+    return this.#untilDeadline(sleep(clock, random.next() * backoff(BACKOFF, count)), call);
+  }
+
+  #untilDeadline(wait: Promise<unknown>, call: WaitingCall | undefined): Promise<unknown> {
+    const remaining = call?.remaining() ?? Infinity;
+    const late = (): MuonError => endedContext(undefined, "muon.kv");
+    return remaining > MAX_DELAY ? wait : rejectAfter(this.#system.clock, remaining, wait, late);
+  }
+
   /**
    * Locks a key against the other requests of the isolate. It polls instead of awaiting a promise, because workerd
    * drops the promises of a request that has ended.
    */
-  async #lockInIsolate(key: string, signal: AbortSignal | undefined): Promise<object> {
-    const { clock, random } = this.#system;
+  async #lockInIsolate(key: string, call: WaitingCall | undefined): Promise<object> {
+    const { clock } = this.#system;
     for (let pollCount = 1; (this.#isolateLocks!.get(key)?.until ?? 0) > clock.now(); pollCount++) {
-      await sleep(clock, random.next() * backoff(BACKOFF, pollCount), { signal });
+      await this.#pause(pollCount, call);
     }
     const isolateLock = { until: clock.now() + MAX_HOLD_TIME };
     this.#isolateLocks!.set(key, isolateLock);

@@ -98,7 +98,7 @@ describe("the updates of a process", () => {
     });
   }
 
-  test("end with their call, also while they wait or pause", async () => {
+  test("end at the deadline of their call, also while they wait or pause", async () => {
     const store = new PlayedStore({ durable: true });
     const connection = store.connection();
     const updates = [];
@@ -116,13 +116,12 @@ describe("the updates of a process", () => {
     const service = createService(connection.options).handle(Counter);
     await service.start();
     connection.beforeCommit = () => connection.commits.length < 20 && overwrite(store);
-    const patience = new AbortController();
-    track(service.client("counter").count(undefined, { signal: patience.signal }));
+    track(service.client("counter").count(undefined, { timeout: 10 }));
     await begun.promise;
+    await store.clock.advance(9);
+    assert.deepEqual(updates.map(({ state }) => state), ["pending", "pending"]);
     await store.clock.advance(1);
-    patience.abort();
-    await store.clock.advance(0);
-    assert.deepEqual(updates.map(({ error }) => error?.status), ["canceled", "canceled"]);
+    assert.deepEqual(updates.map(({ error }) => error?.status), ["deadline_exceeded", "deadline_exceeded"]);
   });
 });
 
@@ -172,13 +171,13 @@ describe("the updates of requests on the edge", () => {
     assert.deepEqual(commits, [0, 1_000]);
   });
 
-  test("stop polling when their caller has gone", async () => {
+  test("still write when their caller has gone", async () => {
     const { clock, request } = isolate([500]);
     await request();
     const patience = new AbortController();
     const update = await request(patience.signal);
     patience.abort();
-    await clock.advance(0);
-    assert.equal(update.state, "rejected");
+    await clock.advance(600);
+    assert.equal(update.value, 2);
   });
 });

@@ -90,7 +90,6 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Transact
   for (let conflictCount = 1;;) {
     const outcome = await store.keyMutexes.retry([...contendedKeys], async () => {
       await store.loop.next();
-      call?.signal.throwIfAborted();
       const attempt = new TransactionAttempt(caller);
       const result = await attempt.run(work, { holdsMutexes: true });
       if (result !== CONFLICT) return { result };
@@ -100,7 +99,7 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Transact
       // If another key has become contended, leave this retry loop, and start a new one that also holds that key's
       // mutex.
       return contendedKeys.size === previousCount ? CONFLICT : undefined;
-    }, call?.signal).catch((error) => {
+    }, call).catch((error) => {
       // Also warn at the deadline, because a slow function may not reach the number of conflicts before then.
       if (call?.signal.aborted || call?.remaining() === 0) {
         warnOfConflicts(store, contendedKeys, conflictCount);

@@ -1,5 +1,6 @@
 /** What a function that muon repeats may not do, what a transaction says about conflicts, and how another transaction joins it. */
 // test: every runtime
+// test: own process
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -92,6 +93,20 @@ const REPEATED = {
   "update of a table": (mesh, work) => mesh.use(rows).update("a", async () => (await work(), { n: 1 })),
   rewrite: (mesh, work) => rewrite(mesh.use(cents), async () => (await 0, await work(), 2)),
 };
+
+// This is the first test, so that no real system has prepared the process.
+test("a virtual system refuses the same, and lets a called method write", async () => {
+  const system = createVirtualSystem();
+  await using service = createService({ ...logged().options, system }).handle(shopWith({}), {
+    run: (_, ctx) => ctx.use(quiet).update("calls", (n = 0) => n + 1),
+  });
+  await service.start();
+  for (const within of [REPEATED.update, REPEATED.transaction]) {
+    await assert.rejects(within(service, () => service.use(quiet).set("a", 1)), /cannot write to quiet/);
+    await within(service, () => service.call("shop", "Shop.Run", 1));
+  }
+  assert.equal(await service.use(quiet).get("calls"), 2);
+});
 
 for (const [caller, within] of Object.entries(REPEATED)) {
   for (const [name, [escape, message]] of Object.entries({ ...ESCAPES, ...CHANGES_OF_RUNS })) {

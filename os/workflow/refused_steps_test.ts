@@ -5,7 +5,7 @@ import { z } from "zod";
 import { Method, MuonError, Service } from "../../mod.ts";
 import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { DELETE_ENTRY, kv, transaction } from "../mod.ts";
+import { DELETE_ENTRY, deleteMany, event, kv, rewrite, transaction } from "../mod.ts";
 
 describe("permission_denied", () => {
   const deny = () => Promise.reject(new MuonError("permission_denied", "This key may not book parcels"));
@@ -96,6 +96,8 @@ describe("a canceled step", () => {
         set,
         (_, bucket) => bucket.delete("a"),
         (ctx) => transaction(ctx, (tx) => tx.use(notes).set("a", "late")),
+        (_, bucket) => deleteMany(bucket, { prefix: "a" }),
+        (_, bucket) => rewrite(bucket, () => "late"),
       ]
     ) assert.deepEqual(await lateWrite(write), ["canceled", "newer"]);
     assert.deepEqual(await lateWrite(set, (node) => node.cut()), ["canceled", "newer"]);
@@ -116,4 +118,32 @@ describe("a canceled step", () => {
       undefined,
     ]);
   });
+
+  const append = (text) => (old) => `${old} ${text}`;
+  const CONDITIONAL_WRITES = {
+    update: (ctx) => ctx.use(notes).update("a", append("late")),
+    "update with an async function": (ctx) =>
+      ctx.use(notes).update("a", (old) => Promise.resolve(append("late")(old))),
+    "update with an event": (ctx) =>
+      ctx.use(notes).update("a", append("late"), { publish: event("ended", 1) }),
+    transaction: (ctx) => transaction(ctx, (tx) => tx.use(notes).update("a", append("late"))),
+    "transaction with updates side by side": (ctx) =>
+      transaction(
+        ctx,
+        (tx) => Promise.all(["la", "te"].map((text) => tx.use(notes).update("a", append(text)))),
+      ),
+  };
+  for (const [what, write] of Object.entries(CONDITIONAL_WRITES)) {
+    test(`can write with ${what} while others update the key`, async () => {
+      const [status, value] = await lateWrite(async (ctx) => {
+        const others = Array.from({ length: 5 }, () => ctx.detach().use(notes).update("a", append("other")));
+        await Promise.all([write(ctx), ...others]);
+      });
+      assert.deepEqual([status, value.replaceAll(/other| /g, ""), value.match(/other/g).length], [
+        "ok",
+        "newerlate",
+        5,
+      ]);
+    });
+  }
 });

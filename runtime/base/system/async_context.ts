@@ -28,7 +28,7 @@ export function captureContext(platform: Pick<Platform, "captureContext" | "ends
   // Skip the capture where the platform isolates contexts. On workerd, the first capture loads `node:process`, which
   // costs an isolate more CPU than its first request.
   if (platform.endsContexts) return RUN_OUTSIDE_OF_REPEATED_FUNCTION;
-  return platform.captureContext?.() ?? RUN_DIRECTLY;
+  return platform.captureContext?.() ?? RUN_OUTSIDE_OF_REPEATED_FUNCTION;
 }
 
 /** Starts what outlives its caller, such as a service, without the caller's values: the caller may be a request. */
