@@ -12,6 +12,7 @@ import type { ReadFrom, ReadOptions, ScheduledQuery } from "../base/model/event.
 import type { RetryPolicy } from "../base/model/policy.ts";
 import type { Protocol } from "../base/http/host.ts";
 import type { QueueControl } from "./queue_control.ts";
+import type { QueueOwners } from "./queue_records.ts";
 import type { UnsharedFiles } from "../base/system/unshared_files.ts";
 
 export type { Receipt } from "../base/model/call.ts";
@@ -217,9 +218,11 @@ export interface SubscribeOptions {
   readonly retry?: Partial<RetryPolicy> | undefined;
   /**
    * Where a new queue, or a subscription without a queue, starts to read. Needs `can.replay`.
-   * @default {"new", but ten minutes back for the first queue of a topic}
+   * @default {"new", but ten minutes before a topic's first queue for the queues of its first ten minutes}
    */
   readonly from?: ReadFrom | undefined;
+  /** @internal The service that claims the queue. It is refused if another owns it. @default {the queue is shared} */
+  readonly owner?: string | undefined;
   /** Whether the handler relies on postponing messages. Needs `can.postpone`. @default {false} */
   readonly postpones?: boolean;
 }
@@ -411,6 +414,8 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
    * @throws {MuonError} `failed_precondition`, if it has members, or its topic is external.
    */
   deleteQueue?(topic: string, queue: string): Promise<boolean>;
+  /** @internal The services that own the queues. @default {the broker stores no owners} */
+  readonly owners?: Pick<QueueOwners, "get" | "release">;
   /** Returns the operations that pause, list and purge a queue, or `undefined` if there is no such queue. */
   controlQueue?(topic: string, queue: string): Promise<QueueControl | undefined>;
   /**

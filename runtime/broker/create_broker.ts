@@ -46,6 +46,7 @@ import { Inbox } from "./inbox.ts";
 import type { InternalMember } from "./internal/member.ts";
 import { fitHeaders } from "./native.ts";
 import type { QueueControl } from "./queue_control.ts";
+import { defaultStartOf, foreignQueueError } from "./queue_records.ts";
 import { DriverOpening } from "./internal/opening.ts";
 import { Scheduler } from "./internal/scheduler.ts";
 import { PublishSequence } from "./internal/sequence.ts";
@@ -82,11 +83,6 @@ export { parseStoredHeader } from "./internal/stored_header.ts";
 
 /** The latest time that a `Date` can have, in ms since the epoch. */
 const MAX_DATE_TIME = 8.64e15;
-/**
- * How far back the first queue of a topic begins, in ms. The publisher of a new topic may be up before its subscriber,
- * and no other queue has the events that it has published meanwhile.
- */
-const FIRST_QUEUE_HISTORY = 600_000;
 /** How long closing waits for messages that are being published, in ms. */
 const FLUSH_TIMEOUT = 2_000;
 /** The member of a driver that implements an ability. */
@@ -148,6 +144,16 @@ interface SubscribeRequest {
   readonly join: JoinOptions;
 }
 
+/** @throws {MuonError} `failed_precondition`, if another service owns the subscription's queue. */
+async function claimQueue(
+  { owners }: QueueDriver,
+  { topic, subscribe: { queue, owner: service } }: Pick<SubscribeRequest, "topic" | "subscribe">,
+): Promise<void> {
+  if (owners === undefined || queue === undefined || service === undefined) return;
+  const owner = await owners.claim(topic, queue, service);
+  if (owner !== service) throw foreignQueueError({ topic, queue, service, owner });
+}
+
 class DriverBroker implements Broker {
   readonly name: string;
   readonly can: BrokerAbilities;
@@ -164,6 +170,7 @@ class DriverBroker implements Broker {
   declare readonly queues?: () => Promise<readonly QueueState[]>;
   declare readonly deleteQueue?: NonNullable<Broker["deleteQueue"]>;
   declare readonly storedId?: NonNullable<Broker["storedId"]>;
+  declare readonly owners?: NonNullable<Broker["owners"]>;
   readonly #driver: BrokerDriver;
   readonly #opening: DriverOpening;
   readonly #context: BrokerContext;
@@ -204,6 +211,13 @@ class DriverBroker implements Broker {
     }
     if (driver.storedId !== undefined) {
       this.storedId = () => this.#runIfOpen("storedId", () => driver.storedId!());
+    }
+    const { owners } = driver as QueueDriver;
+    if (owners !== undefined) {
+      this.owners = {
+        get: (topic, queue) => this.#runIfOpen("owners", () => owners.get(topic, queue)),
+        release: (topic, queue) => this.#runIfOpen("owners", () => owners.release(topic, queue)),
+      };
     }
     if (schedule === undefined) return;
     if (schedule.release !== undefined) {
@@ -318,6 +332,9 @@ class DriverBroker implements Broker {
         { id: "muon.broker" },
       );
     }
+    // End the topic's first ten minutes, or a queue of the same name would get the deleted events again.
+    const { firstQueues } = this.#driver as QueueDriver;
+    if (await firstQueues?.timeOf(topic)) await firstQueues!.record(topic, 0);
     await this.#driver.deleteQueue!(topic, queue);
     return true;
   }
@@ -358,10 +375,7 @@ class DriverBroker implements Broker {
   ): Promise<Subscription> {
     const { system, retry } = this.#context;
     const log = this.#log;
-    const queueMember: InternalMember = join.queue !== undefined && subscribe.from === undefined &&
-        await driver.isFirstQueue?.(topic, join.queue)
-      ? await this.#joinFirstQueue(driver, topic, join)
-      : await driver.join(topic, join);
+    const queueMember = await this.#joinAtStart(driver, { topic, subscribe, join });
     const leaveQueue = async (): Promise<void> => {
       try {
         const events = await queueMember.leave();
@@ -377,6 +391,11 @@ class DriverBroker implements Broker {
         log.warn("subscription not removed, it expires by itself", { topic, queue: join.queue, error });
       }
     };
+    // Claim the queue before the consumer exists, so that a refused service takes no event.
+    await claimQueue(driver, { topic, subscribe }).catch(async (error) => {
+      await leaveQueue();
+      throw error;
+    });
     const consumerOptions: InternalConsumerOptions = {
       topic,
       handle,
@@ -398,10 +417,17 @@ class DriverBroker implements Broker {
     return new Consumer(consumerOptions);
   }
 
-  async #joinFirstQueue(driver: QueueDriver, topic: string, join: JoinOptions): Promise<InternalMember> {
-    const time = Math.max(0, Math.floor(this.#context.system.clock.wall()) - FIRST_QUEUE_HISTORY);
+  async #joinAtStart(
+    driver: QueueDriver,
+    { topic, subscribe, join }: Omit<SubscribeRequest, "handle">,
+  ): Promise<InternalMember> {
+    const [{ queue }, now] = [join, Math.floor(this.#context.system.clock.wall())];
+    const from = queue === undefined || driver.firstQueues === undefined
+      ? undefined
+      : await defaultStartOf(driver.firstQueues, { topic, queue, now });
+    if (from === undefined || subscribe.from !== undefined) return await driver.join(topic, join);
     try {
-      return await driver.join(topic, { ...join, from: { time } });
+      return await driver.join(topic, { ...join, from });
     } catch (error) {
       if (MuonError.from(error).status !== "out_of_range") throw error;
       // Retention has deleted an event since that time, so all events that are left are recent enough.

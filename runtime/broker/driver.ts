@@ -9,6 +9,7 @@ import type { BrokerAbilities, Message, QueueState, ReadFrom, ReadOptions, Store
 import type { Inbox, InboxOptions, MemoryDeadLetters } from "./inbox.ts";
 import type { Member } from "./internal/member.ts";
 import type { QueueControl } from "./queue_control.ts";
+import type { FirstQueues, QueueOwners } from "./queue_records.ts";
 import type { ScheduleStore } from "./internal/scheduler.ts";
 import type { LetterStore } from "./internal/stored_letters.ts";
 
@@ -122,10 +123,12 @@ export interface QueueDriver extends DriverBase {
    */
   join(topic: string, options: JoinOptions): Promise<Member>;
   /**
-   * Whether `queue` would be the first queue that the topic has ever had. Such a queue also gets the events of the last
-   * ten minutes, unless its subscriber has set `from`. Needs `can.replay`. @default {every queue begins with new events}
+   * @internal Lets the queues that are deployed with a topic's first queue begin together. Needs `can.replay`.
+   * @default {every queue begins with new events}
    */
-  isFirstQueue?(topic: string, queue: string): Promise<boolean>;
+  readonly firstQueues?: FirstQueues | undefined;
+  /** @internal The services that own the queues. @default {only running services are known to have a queue} */
+  readonly owners?: QueueOwners;
   /** The store of the dead letters. @default {none that a process can read} */
   readonly letters?: LetterStore;
 }

@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { BrokerAbilities } from "../../runtime/broker/broker.ts";
 import { type BrokerSuite, testBroker } from "../../testing/conformance/broker.ts";
-import { testFirstQueue } from "./first_queue.ts";
+import { testFirstQueue, testQueueOwners } from "./first_queue.ts";
 import { testRetryShare } from "./retry_share.ts";
 
 /** The flags of a broker's suite and harness that excuse it from a guarantee. Without a flag, it has the guarantee. */
@@ -313,5 +313,6 @@ export function testBuiltInBroker(suite: BrokerSuite): void {
   }
   if (CHOOSE_NEXT_EVENT.includes(suite.name)) testRetryShare(suite);
   if (BROKER_PINS[suite.name]!.can.replay) testFirstQueue(suite);
+  if (BROKER_PINS[suite.name]!.can.list) testQueueOwners(suite);
   testBroker(suite);
 }

@@ -251,6 +251,10 @@ function createKafkaDriver(
     return redriveTopic === undefined ? [eventTopic] : [eventTopic, redriveTopic];
   }
 
+  async function eventTopicOf(topic: string): Promise<KafkaTopic> {
+    return (await cluster.withRetries(() => topicsOf(topic, undefined)))[0]!;
+  }
+
   async function joinQueue(
     topic: string,
     { queue, from, asksForNew }: InternalJoinOptions,
@@ -334,11 +338,15 @@ function createKafkaDriver(
       // A server that does not support topic ids returns an id of only zeros.
       return id !== undefined && /[^0-]/.test(id) ? id : undefined;
     },
-    async isFirstQueue(topic, queue) {
-      if (names.isExternal) return false;
-      const [eventTopic] = await cluster.withRetries(() => topicsOf(topic, undefined));
+    firstQueues: names.isExternal ? undefined : {
       // A group that another client has created is no new queue, although it has no origin.
-      return !await queueOrigins.hasHadQueue(eventTopic!) && !await queues.has({ topic, queue });
+      isFirst: async (topic, queue) =>
+        !await queueOrigins.hasHadQueue(await eventTopicOf(topic)) && !await queues.has({ topic, queue }),
+      async timeOf(topic) {
+        const eventTopic = await cluster.withRetries(() => cluster.find(names.topic(topic), { fresh: true }));
+        return eventTopic && await queueOrigins.firstQueueTimeOf(eventTopic);
+      },
+      record: async (topic, time) => await queueOrigins.recordFirstQueue(await eventTopicOf(topic), time),
     },
     queues: () => listQueues(cluster, names, queueOrigins),
     deleteQueue: (topic, queue) => queues.delete({ topic, queue }),

@@ -115,6 +115,18 @@ export class QueueOrigins {
     return keys?.some((key) => key === deletedQueueKeyOf(topic) || key.startsWith(keyOf("", topic))) ?? true;
   }
 
+  /** Returns when a topic's first queue was created, in ms since the epoch, if the account can read a record of that. */
+  async firstQueueTimeOf(topic: KafkaTopic): Promise<number | undefined> {
+    const record = await this.#table.get(firstQueueKeyOf(topic)).catch(ignoreAccessDenied);
+    return record ? Number(text(record.value!)) : undefined;
+  }
+
+  /** Records when a topic's first queue is created. */
+  recordFirstQueue(topic: KafkaTopic, time: number): Promise<void> {
+    return this.#table.put({ key: firstQueueKeyOf(topic), header: {}, body: utf8(`${time}`) })
+      .catch(this.#warnIfRefused);
+  }
+
   /** Returns each queue that has a stored origin, with the name and id of its topic. */
   async list(): Promise<{ readonly queue: string; readonly name: string; readonly id: string }[]> {
     const keys = await this.#table.keys().catch(ignoreAccessDenied) ?? [];
@@ -148,6 +160,11 @@ export class QueueOrigins {
 /** Returns the key that records that a queue of a topic was deleted. It has no space, unlike the key of an origin. */
 function deletedQueueKeyOf({ name, id }: KafkaTopic): string {
   return `${name}/${id}`;
+}
+
+/** Returns the key that has the time of a topic's first queue. It has no space, unlike the key of an origin. */
+function firstQueueKeyOf({ name, id }: KafkaTopic): string {
+  return `${name}/${id}/first`;
 }
 
 /** Returns the key that records a takeover. It has no space, unlike the key of an origin, and begins unlike a topic. */

@@ -28,6 +28,7 @@ import {
   RETENTION_FLAG,
 } from "../../../runtime/broker/create_broker.ts";
 import { readTopic } from "./history.ts";
+import { postgresQueueRecords } from "./queue_records.ts";
 import { postgresSchedule } from "./delayed_events.ts";
 import { PostgresDeadLetters } from "./dead_letters.ts";
 import { joinQueue } from "./consumer.ts";
@@ -244,14 +245,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
         [topic, queue, deletedQueueRowOf(topic)],
       );
     },
-    async isFirstQueue(topic) {
-      const rows = await brokerDatabase.query(
-        `SELECT 1 FROM muon_broker_queue WHERE topic = $1 AND name IS NOT NULL
-        UNION ALL SELECT 1 FROM muon_broker_topic WHERE name = $2`,
-        [topic, deletedQueueRowOf(topic)],
-      );
-      return rows.length === 0;
-    },
+    ...postgresQueueRecords(brokerDatabase),
 
     async [Symbol.asyncDispose]() {
       sweeper[Symbol.dispose]();

@@ -36,7 +36,7 @@ import {
  * The revision of the SQL functions, which increases with each change within one format. A process of any revision can
  * use the functions of any other revision.
  */
-const FUNCTIONS_REVISION = 4;
+const FUNCTIONS_REVISION = 5;
 /** The first revision that has `muon_broker_catch_up`. */
 const CATCH_UP_REVISION = 2;
 /** The relations that only other programs use. Dropping them loses no event. */

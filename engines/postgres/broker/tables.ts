@@ -56,6 +56,7 @@ export function functionSettingsSql(schema: string): string {
  * - topic: each topic's retention in ms, and the last event that retention has deleted.
  * - queue: the queues. `next` is the last event that the queue has started processing. A queue without a name belongs to
  *   a single subscription. While a queue is `paused`, `muon_broker_take` returns none of its events.
+ *   `service` owns the queue.
  * - member: the subscriptions. A row expires when its process stops renewing it.
  * - work: the events that a queue has started processing, but has not handled yet.
  *   - `lane` is the hash of the event's key.
@@ -103,9 +104,10 @@ CREATE INDEX ON muon_broker_later(at, number);`,
 CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL, key text, body jsonb NOT NULL);`,
 };
 
-/** The columns that the tables of 0.1.0 lack, in the order in which the functions lock their tables. */
+/** The columns that older tables lack, in the order in which the functions lock their tables. */
 const ADDED_COLUMNS = [
   { table: "muon_broker_queue", column: "paused", type: "bool NOT NULL DEFAULT false" },
+  { table: "muon_broker_queue", column: "service", type: "text" },
   { table: "muon_broker_work", column: "last_error", type: "text" },
 ] as const;
 

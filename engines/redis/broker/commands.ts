@@ -133,14 +133,6 @@ export class RedisStore implements LetterStore {
         ) === 1;
   }
 
-  /** Whether a topic has a named queue, or had one. */
-  async hasHadQueue(topic: string): Promise<boolean> {
-    const keyspace = this.#keyspace;
-    const queues = await keyspace.connection.run((client) => client.hgetall(keyspace.key("queues", topic)));
-    return Object.keys(queues).length > 0 ||
-      await keyspace.connection.run((client) => client.sismember(keyspace.key("had-queue"), topic)) === 1;
-  }
-
   /** Records that a topic has had a queue. Call this before deleting a queue. */
   async recordHadQueue(topic: string): Promise<void> {
     await this.#keyspace.connection.run((client) => client.sadd(this.#keyspace.key("had-queue"), topic));

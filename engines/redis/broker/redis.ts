@@ -34,6 +34,7 @@ import { redisSchedule } from "./delayed_events.ts";
 import { FALLBACK_POLL_INTERVAL, joinRedisQueue } from "./consumer.ts";
 import { Notifications } from "./notifications.ts";
 import { createTopicPublisher } from "./outgoing.ts";
+import { redisQueueRecords } from "./queue_records.ts";
 import { BROKER_SCRIPTS } from "./scripts.ts";
 import { checkServer, EvictionPolicy, storedIdOf } from "./server.ts";
 import { RedisStore } from "./commands.ts";
@@ -294,7 +295,7 @@ function redisDriver(
       const { controlRedisQueue } = await importApart(() => import("./queue_control.ts"));
       return await controlRedisQueue(keyspace, { topic, queue, store });
     },
-    isFirstQueue: async (topic) => !await store.hasHadQueue(topic),
+    ...redisQueueRecords(keyspace),
 
     async [Symbol.asyncDispose]() {
       sweeper.stop();

@@ -16,7 +16,7 @@
  * | `muon:busy:TOPIC:QUEUE` | hash | ordering key with an unhandled event → the position of that event |
  * | `muon:blocked:TOPIC:QUEUE` | sorted set | events that wait for an earlier event with the same key |
  * | `muon:interrupted:TOPIC:QUEUE` | set | events whose last delivery ended without a result |
- * | `muon:notes:TOPIC:QUEUE` | hash | `paused` → 1; position of an event → why its last failed attempt has failed |
+ * | `muon:notes:TOPIC:QUEUE` | hash | `paused` → 1; `owner` → its service; position of an event → why its last failed attempt has failed |
  * | `muon:later` | sorted set | topics with delayed events, by the time when their first event is due |
  * | `muon:later-times:TOPIC` | sorted set | the sequence number and id of each delayed event, by due time |
  * | `muon:later-events:TOPIC` | hash | `=ID` → the delayed event; `count` → the last sequence number |
@@ -25,6 +25,7 @@
  * | `muon:dead` | stream | dead letters, with a copy of the event |
  * | `muon:topics` | set | all topics |
  * | `muon:had-queue` | set | topics of which a queue was deleted |
+ * | `muon:first-queue` | hash | topic → when its first queue was created |
  * | `muon:deleted` | hash | topic → position of the last event that was deleted |
  *
  * @module
@@ -34,6 +35,7 @@ import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { CONTROL_SCRIPTS } from "./control_scripts.ts";
 import { DELAYED_EVENT_SCRIPTS } from "./delayed_events.ts";
+import { QUEUE_RECORD_SCRIPTS } from "./queue_records.ts";
 import { QUEUE_SCRIPTS, RUN_EVEN_IF_FULL_LUA, SIZE_OF_LUA } from "./queue_scripts.ts";
 import { requirePermissions } from "./rights.ts";
 
@@ -59,6 +61,7 @@ export const BROKER_SCRIPTS: Readonly<Record<string, RedisScript>> = {
   ...QUEUE_SCRIPTS,
   ...CONTROL_SCRIPTS,
   ...DELAYED_EVENT_SCRIPTS,
+  ...QUEUE_RECORD_SCRIPTS,
 
   /**
    * Stores the retention of a topic. KEYS: retention. ARGV: topic, retention in ms. The value 0, which means the

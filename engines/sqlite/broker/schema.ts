@@ -71,10 +71,12 @@ CREATE INDEX IF NOT EXISTS later_at ON later(at);`;
  * Columns that a file of this version may lack. Releases that do not know these columns ignore them.
  *
  * queue.paused: 1 while an operator has paused the queue.
+ * queue.service: the service that owns the queue.
  * work.last_error: why the last failed attempt has failed.
  */
 const ADDED_COLUMNS = [
   { table: "queue", column: "paused", type: "INTEGER NOT NULL DEFAULT 0" },
+  { table: "queue", column: "service", type: "TEXT" },
   { table: "work", column: "last_error", type: "TEXT" },
 ] as const;
 

@@ -23,6 +23,7 @@ import {
 } from "../../../runtime/broker/create_broker.ts";
 import { queuesOf } from "./backlog.ts";
 import { EventsFile } from "./file.ts";
+import { sqliteQueueRecords } from "./queue_records.ts";
 import { sqliteSchedule } from "./delayed_events.ts";
 import { SqliteDeadLetters } from "./dead_letters.ts";
 import { subscribeInEventsFile } from "./member.ts";
@@ -121,10 +122,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
       return subscribeInEventsFile(file, { ...options, topic, lease, system, log });
     },
 
-    async isFirstQueue(topic) {
-      const { store } = await file.open();
-      return !file.repairAndRead(() => store.hasHadQueue(topic));
-    },
+    ...sqliteQueueRecords(file),
 
     async *read(topic, { from = "first", follow = false, signal }) {
       checkSequencePosition(from, "sqlite");

@@ -151,6 +151,31 @@ describe("sqlite broker", () => {
     }
   });
 
+  test("a queue begins with the first for ten minutes, and later with new events, also if that is deleted", async () => {
+    using at = directory();
+    const clock = fileClock();
+    await using broker = open(at.path, clock);
+    const idsFor = async (queue) => {
+      const ids = [];
+      const subscription = await broker.subscribe("t", ({ message }) => void ids.push(message.id), { queue });
+      await broker.publish("t", messageOf(queue));
+      while (!ids.includes(queue)) await clock.advance(10);
+      await subscription.drain();
+      return ids.join(" ");
+    };
+    for (const [id, minutes] of [["old", 2], ["recent", 9]]) {
+      await broker.publish("t", messageOf(id));
+      await clock.advance(minutes * 60_000);
+    }
+    assert.equal(await idsFor("a"), "recent a");
+    await clock.advance(9 * 60_000);
+    assert.equal(await idsFor("b"), "recent a b");
+    await clock.advance(2 * 60_000);
+    assert.equal(await idsFor("c"), "c");
+    for (const queue of ["a", "b", "c"]) assert.equal(await broker.deleteQueue("t", queue), true);
+    assert.equal(await idsFor("d"), "d");
+  });
+
   test("retention belongs to the topic: its publishers set it, and others can only lengthen it", async () => {
     using at = directory();
     const clock = fileClock();

@@ -111,11 +111,6 @@ export class EventStore {
     return queue !== undefined && this.#statements.queue.get(topic, queue) !== undefined;
   }
 
-  /** Whether a topic has a named queue, or had one. */
-  hasHadQueue(topic: string): boolean {
-    return this.#statements.anyQueue.get(topic, deletedQueueRowOf(topic)) !== undefined;
-  }
-
   /** Deletes a queue. Its rows in the table `work` may be many, so they are left to the next retention sweep. */
   deleteQueue(topic: string, queue: string): void {
     this.#receiverCount = undefined;
@@ -423,9 +418,6 @@ function prepareStatements(sql: StatementCache) {
     ),
 
     queue: sql("SELECT * FROM queue WHERE topic=? AND name=?"),
-    anyQueue: sql(
-      "SELECT 1 FROM queue WHERE topic=? AND name IS NOT NULL UNION ALL SELECT 1 FROM topic WHERE name=?",
-    ),
     addTopic: sql("INSERT OR IGNORE INTO topic(name, retention) VALUES(?, ?)"),
     byId: sql("SELECT id, name, next, paused FROM queue WHERE id=?"),
     // Queue ids are derived from the clock, so that a new queue never gets the id of a queue that was lost together

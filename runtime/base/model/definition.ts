@@ -87,7 +87,7 @@ export interface SubscriptionDefinition extends RecordOptions {
    * without a queue starts at this position each time the service starts. This option needs a broker that retains
    * events.
    *
-   * @default {"new", but ten minutes back for the first queue that a topic has ever had}
+   * @default {"new", but ten minutes before a topic's first queue for the queues of its first ten minutes}
    */
   readonly from?: ReadFrom;
   /**

@@ -107,7 +107,7 @@ export function createMemoryDriver(options: MemoryBrokerOptions): InProcessDrive
 /** Returns what the driver has only if it stores events. */
 function storingMembersOf(
   events: StoredEvents,
-): Pick<InProcessDriver, "can" | "read" | "isFirstQueue" | "controlQueue"> {
+): Pick<InProcessDriver, "can" | "read" | "firstQueues" | "owners" | "controlQueue"> {
   return {
     can: {
       ...BROKER_ABILITIES.memory!,
@@ -128,7 +128,16 @@ function storingMembersOf(
         if (follow) await topic.changeNotifier.after(seenChangeCount, { signal });
       }
     },
-    isFirstQueue: (topic) => Promise.resolve(!events.topic(topic).hasHadQueue),
+    firstQueues: {
+      isFirst: (topic) => Promise.resolve(events.topic(topic).firstQueueTime === undefined),
+      timeOf: (topic) => Promise.resolve(events.topic(topic).firstQueueTime),
+      record: (topic, time) => Promise.resolve(void (events.topic(topic).firstQueueTime = time)),
+    },
+    owners: {
+      get: (topic, queue) => Promise.resolve(events.topic(topic).queue(queue)?.owner),
+      claim: (topic, queue, service) => Promise.resolve(events.topic(topic).queue(queue)!.owner ??= service),
+      release: (topic, queue) => Promise.resolve(void delete events.topic(topic).queue(queue)?.owner),
+    },
     controlQueue(name, queueName) {
       const topic = events.topic(name);
       const queue = topic.queue(queueName);
@@ -160,7 +169,6 @@ function join(
     for (const storedMessage of topic.messagesAfter(topic.start(joinOptions.from))) queue.add(storedMessage);
     topic.queues.add(queue);
   }
-  topic.hasHadQueue ||= queue.name !== undefined;
   queue.consumerCount++;
   // From now on, a virtual clock lets a handler run to its end, however many microtasks that takes.
   void clock.nextTurn?.();

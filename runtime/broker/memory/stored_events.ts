@@ -22,8 +22,8 @@ export class StoredMemoryTopic {
   readonly queues: Set<StoredMemoryQueue> = new Set();
   /** Reports each new message. */
   readonly changeNotifier: ChangeNotifier;
-  /** Whether the topic has a named queue, or had one. */
-  hasHadQueue = false;
+  /** When the topic's first named queue was created, in ms since the epoch. */
+  firstQueueTime: number | undefined;
   readonly #name: string;
   readonly #clock: Clock;
   readonly #history: StoredMessage[] = [];

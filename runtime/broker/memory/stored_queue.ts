@@ -41,6 +41,8 @@ interface Offer extends HeapTimer {
 export class StoredMemoryQueue {
   /** The name of the queue. If `undefined`, the queue belongs to one subscription and ends with that subscription. */
   readonly name: string | undefined;
+  /** The service that owns the queue. */
+  owner?: string;
   /** Reports that a message may have become due. */
   readonly changeNotifier: ChangeNotifier;
   /** Number of consumers of the queue. */

@@ -126,6 +126,7 @@ const PASSED_THROUGH_MEMBERS = [
   "deliverNow",
   "deleteQueue",
   "controlQueue",
+  "owners",
   Symbol.asyncDispose,
 ] as const satisfies readonly (keyof Broker)[];
 

@@ -117,7 +117,7 @@ function createQueueCheck(
   const covers = (patterns: readonly string[] | undefined, topic: string): boolean =>
     patterns?.some((pattern) => patternCovers(pattern, topic)) ?? true;
   return async (topic) => {
-    if (!broker.can.durable && !broker.can.keepsQueues) return false;
+    if (!broker.can.durable && !broker.can.simulatesDurable) return false;
     const known = await topics;
     // Listing the queues counts their events, so a queue that has been found is not looked up again.
     if (known !== undefined && covers(known, topic) || clock.now() - readAt <= QUEUES_MAX_AGE) {

@@ -4,6 +4,9 @@
  * @module
  */
 
+import { foreignQueueError } from "../../broker/queue_records.ts";
+import { brokerOf } from "../../broker/routes.ts";
+import { until } from "../../base/system/phases.ts";
 import { brokerNameOf } from "../../events/operator.ts";
 import { DURABLE_BROKER_KEY } from "../../events/events.ts";
 import type { Components } from "../../mesh/components.ts";
@@ -29,24 +32,67 @@ export function ownQueueMetadata({ queue, sharedQueue }: SubscriptionDefinition)
   return queue === undefined || sharedQueue ? {} : { [OWN_QUEUE_KEY]: queue };
 }
 
+type CheckComponents = Pick<Components, "broker" | "brokerName" | "registry" | "system" | "log">;
+
 /**
- * Checks that no two services have a topic's queue, in this process or in the registry. A subscription with
- * `sharedQueue` conflicts with none. If the registry cannot be read, only the services of this process are compared.
+ * Checks the queues whose broker stores their owners. The owner always passes. A queue without an owner is compared with
+ * the running services.
  *
  * @throws {StartError} If another service has one of the queues.
  */
-export async function checkQueueOwners(
+export async function checkStoredOwners(
   services: readonly ServiceDefinition[],
-  components: Pick<Components, "broker" | "brokerName" | "registry" | "system" | "log">,
+  components: CheckComponents,
   signal: AbortSignal,
 ): Promise<void> {
-  const ownQueues = services.flatMap(({ name: service, subscriptions }) =>
-    subscriptions.flatMap(({ topic, queue, sharedQueue }): OwnQueue[] =>
-      queue === undefined || sharedQueue ? [] : [{ service, topic, queue }]
-    )
+  const unownedQueues: OwnQueue[] = [];
+  for (const ownQueue of declaredQueuesOf(services)) {
+    const { owners } = brokerOf(components.broker, ownQueue.topic);
+    if (owners === undefined) continue;
+    const owner = await until(signal, owners.get(ownQueue.topic, ownQueue.queue));
+    if (owner === undefined) unownedQueues.push(ownQueue);
+    else if (owner !== ownQueue.service) {
+      throw new StartError(foreignQueueError({ ...ownQueue, owner }).detail);
+    }
+  }
+  await compareWithRegistry(unownedQueues, components, signal);
+}
+
+/**
+ * Checks that no two services of this process have a topic's queue, and no service in the registry, as far as that can be
+ * read. A subscription with `sharedQueue` conflicts with none.
+ *
+ * @param options With `all`, the registry also counts for the queues that {@link checkStoredOwners} decides.
+ * @throws {StartError} If another service has one of the queues.
+ */
+export async function checkRunningOwners(
+  services: readonly ServiceDefinition[],
+  components: CheckComponents,
+  { signal, all = false }: { readonly signal: AbortSignal; readonly all?: boolean },
+): Promise<void> {
+  const ownQueues = declaredQueuesOf(services);
+  compare(ownQueues, ownQueues, components);
+  await compareWithRegistry(
+    ownQueues.filter(({ topic }) => all || brokerOf(components.broker, topic).owners === undefined),
+    components,
+    signal,
   );
+}
+
+async function compareWithRegistry(
+  ownQueues: readonly OwnQueue[],
+  components: CheckComponents,
+  signal: AbortSignal,
+): Promise<void> {
   if (ownQueues.length === 0) return;
-  const otherQueues = [...ownQueues, ...(await registeredServices(components, signal)).flatMap(ownQueuesOf)];
+  compare(ownQueues, (await registeredServices(components, signal)).flatMap(ownQueuesOf), components);
+}
+
+function compare(
+  ownQueues: readonly OwnQueue[],
+  otherQueues: readonly OwnQueue[],
+  components: CheckComponents,
+): void {
   for (const { service, topic, queue } of ownQueues) {
     const other = otherQueues.find((candidate) =>
       candidate.service !== service && candidate.topic === topic && candidate.queue === queue &&
@@ -59,6 +105,14 @@ export async function checkQueueOwners(
         "service is renamed, add sharedQueue: true to the subscription",
     );
   }
+}
+
+function declaredQueuesOf(services: readonly ServiceDefinition[]): OwnQueue[] {
+  return services.flatMap(({ name: service, subscriptions }) =>
+    subscriptions.flatMap(({ topic, queue, sharedQueue }): OwnQueue[] =>
+      queue === undefined || sharedQueue ? [] : [{ service, topic, queue }]
+    )
+  );
 }
 
 function ownQueuesOf({ name: service, endpoints = [] }: ServiceRecord): OwnQueue[] {

@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createService, Service, SILENT, Subscribe } from "../../../mod.ts";
+import { connect, createService, Service, SILENT, Subscribe } from "../../../mod.ts";
 import { inMemory } from "../../../testing.ts";
 
 const CONFLICT = /"billing" and "mailer" both have the queue "orders" of "placed".*sharedQueue: true/;
 
-function services() {
-  const shared = { ...inMemory({ isolated: true }), log: SILENT };
+const FOREIGN = /queue "orders" of "placed" belongs to the service "mailer".*--release orders --topic placed/;
+
+function services(options) {
+  const shared = { ...inMemory({ isolated: true }), log: SILENT, ...options };
   const create = (name, options, { topic = "placed", ...more } = {}) =>
     createService({ ...shared, name, ...more }).subscribe(topic, () => {}, { queue: "orders", ...options });
   return { shared, create };
@@ -17,7 +19,7 @@ test("a service does not start with a queue that another service has", async () 
   await using mailer = create("mailer");
   await mailer.start();
   await using billing = create("billing");
-  await assert.rejects(billing.start(), CONFLICT);
+  await assert.rejects(billing.start(), FOREIGN);
   for (const args of [["mailer"], ["billing", { queue: "bills" }], ["stock", {}, { topic: "paid" }]]) {
     await using other = create(...args);
     await other.start();
@@ -32,8 +34,52 @@ test("of two services with one queue that start together, at most one runs", asy
   const starts = await Promise.allSettled([mailer.start(), billing.start()]);
   assert.match(
     starts.find(({ status }) => status === "rejected")?.reason.message,
-    /both have the queue "orders"/,
+    /queue "orders" of "placed" belongs to/,
   );
+  assert.equal(starts.filter(({ status }) => status === "fulfilled").length, 1);
+});
+
+/** Registers a node of another service whose one method has these queues of "placed". */
+function registerNode({ registry }, id, ...queues) {
+  const endpoints = queues.map((own_queue) => (
+    {
+      name: "Stock.Count",
+      request: null,
+      response: null,
+      metadata: { subscriber: "true", topic: "placed", own_queue },
+    }
+  ));
+  const nodes = [{ id, address: `stock:${id}`, metadata: {} }];
+  return registry.register({ name: "stock", version: "1", metadata: {}, endpoints, nodes }, { ttl: 60_000 });
+}
+
+test("a stopped service keeps its queue, and starts again whoever else runs", async () => {
+  const { create, shared } = services();
+  await using mesh = await connect(shared);
+  {
+    await using mailer = create("mailer");
+    await mailer.start();
+  }
+  await using billing = create("billing").subscribe("paid", () => {}, { queue: "bills" });
+  await assert.rejects(billing.start(), FOREIGN);
+  assert.equal((await mesh.publish("paid", 1)).accepted, 0, "a refused service creates no queue");
+  await registerNode(mesh, "1", "orders");
+  await using mailer = create("mailer");
+  await mailer.start();
+});
+
+test("a queue without an owner is refused while any node of another service has it", async () => {
+  for (const broker of [{}, { broker: "http" }]) {
+    for (
+      const nodes of [[["orders"]], [["a"], ["orders"]], [["a", "orders"], ["a"]], [["a", "a"], ["orders"]]]
+    ) {
+      const { create, shared } = services(broker);
+      await using mesh = await connect(shared);
+      for (const [index, queues] of nodes.entries()) await registerNode(mesh, `${index + 1}`, ...queues);
+      await using billing = create("billing", { durable: !("broker" in broker) });
+      await assert.rejects(billing.start(), /"billing" and "stock" both have the queue "orders"/, `${nodes}`);
+    }
+  }
 });
 
 test("sharedQueue in one of two services lets them start in any order", async () => {

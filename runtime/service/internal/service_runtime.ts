@@ -34,7 +34,7 @@ import type { ServiceParts } from "./service_parts.ts";
 import { serviceMetrics } from "./service_metrics.ts";
 import type { FetchDoor } from "./fetch_entry_point.ts";
 import { Ports } from "./ports.ts";
-import { checkQueueOwners } from "./queue_owners.ts";
+import { checkRunningOwners } from "./queue_owners.ts";
 import { Readiness } from "./readiness.ts";
 import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
 import { StoredQueues } from "./stored_queues.ts";
@@ -252,7 +252,7 @@ export class ServiceRuntime implements ServiceParts {
     signal.throwIfAborted();
     if (problems.isEmpty && !this.components.isOffline) return;
     // The start will not get to its queues and its ports, so look at them now.
-    await problems.passes(checkQueueOwners(definitions, this.components, signal));
+    await problems.passes(checkRunningOwners(definitions, this.components, { signal, all: true }));
     if (!this.components.isOffline) await this.ports.probe(problems);
   }
 
@@ -301,7 +301,9 @@ export class ServiceRuntime implements ServiceParts {
       }, signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
     // Look again, because a service that starts at the same time had no record before the subscriptions.
-    await checkQueueOwners(this.how.handled.map(({ definition }) => definition), this.components, signal);
+    await checkRunningOwners(this.how.handled.map(({ definition }) => definition), this.components, {
+      signal,
+    });
     // The platform sends a request as soon as the site listens, and an event of that request needs its queues.
     if (this.how.onlySite !== undefined) await this.ports.listenPublic(signal);
     this.ports.started();

@@ -25,7 +25,7 @@ import {
 } from "../../events/events.ts";
 import { otherVersionsOf } from "./other_versions.ts";
 import { postponeWhileUnready } from "./outage_retries.ts";
-import { checkQueueOwners } from "./queue_owners.ts";
+import { checkRunningOwners, checkStoredOwners } from "./queue_owners.ts";
 import { drainAll, until } from "../../base/system/phases.ts";
 
 import type { Outgoing } from "../../server/server_call.ts";
@@ -53,8 +53,8 @@ interface OpenSubscription {
   loggedWarnings?: readonly string[];
 }
 
-/** Joins a queue. The signal cancels the wait. */
-type QueueJoiner = (signal: AbortSignal) => Promise<OpenSubscription>;
+/** Joins a queue. The signal cancels the wait. `ownersChecked` settles when the stored owners have been compared. */
+type QueueJoiner = (signal: AbortSignal, ownersChecked: Promise<void>) => Promise<OpenSubscription>;
 
 /** Options of {@link Subscriptions}. */
 export interface SubscriptionsOptions {
@@ -201,8 +201,12 @@ export class Subscriptions {
           return scoped(components.inScope, handler);
         });
         const combinedHandler = combineHandlers(handlers, run);
-        const { can } = brokerOf(broker, topic);
-        const deliveryOptions = deliveryOptionsOf(sharedOptions, options.eventRetry);
+        const { can, owners } = brokerOf(broker, topic);
+        const claims = owners !== undefined && methods.some(({ subscription }) => !subscription.sharedQueue);
+        const deliveryOptions = {
+          ...deliveryOptionsOf(sharedOptions, options.eventRetry),
+          ...claims && { owner: definition.name },
+        };
         const handleDelivery = !can.postpone
           ? withoutPostponing(combinedHandler, log)
           : readiness.hasChecks
@@ -223,7 +227,9 @@ export class Subscriptions {
         const sharedWork = isStored
           ? queueWork({ service: definition.name, topic, queue }, components)
           : undefined;
-        return async (signal) => {
+        return async (signal, ownersChecked) => {
+          // A service that is refused one queue must not create or claim its others.
+          if (owners !== undefined) await ownersChecked;
           const pendingSubscription = sharedWork !== undefined && readiness.hasChecks
             ? storedQueues.add({ work: sharedWork, labels: stats.labels }, subscribe)
             : subscribe();
@@ -233,7 +239,7 @@ export class Subscriptions {
         };
       },
     );
-    await checkQueueOwners(handled.map(({ definition }) => definition), components, signal);
+    await checkRunningOwners(handled.map(({ definition }) => definition), components, { signal });
     this.#missingQueues = new Set(queueJoiners);
   }
 
@@ -243,8 +249,11 @@ export class Subscriptions {
    * @throws The error of a queue. It says that a server is down only if no queue has another error.
    */
   async joinMissing(signal: AbortSignal): Promise<void> {
+    const { handled, components } = this.#options.how;
+    const ownersChecked = checkStoredOwners(handled.map(({ definition }) => definition), components, signal);
+    ownersChecked.catch(() => {});
     const results = await Promise.allSettled(Array.from(this.#missingQueues, async (join) => {
-      this.#watchSubscription(await join(signal));
+      this.#watchSubscription(await join(signal, ownersChecked));
       this.#missingQueues.delete(join);
     }));
     const errors = results.flatMap((result) => result.status === "rejected" ? [result.reason] : []);

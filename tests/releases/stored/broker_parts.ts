@@ -248,3 +248,19 @@ export const FOR_LATER: Part = {
     assert.deepEqual(received, [[order(6), "soon", "beta"]]);
   },
 };
+
+/** A queue whose owner is stopped. */
+export const OWNED_QUEUE: Part = {
+  since: "next",
+  async write(muon, options) {
+    await using service = muon.createService({ ...options, name: "owner" })
+      .subscribe("owned", () => {}, { queue: "owned" });
+    await service.start();
+    return {};
+  },
+  async check(muon, options) {
+    await using service = muon.createService({ ...options, name: "newcomer" })
+      .subscribe("owned", () => {}, { queue: "owned" });
+    await assert.rejects(service.start(), /belongs to the service "owner"/);
+  },
+};

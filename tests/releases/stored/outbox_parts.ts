@@ -258,7 +258,30 @@ async function stateOf(muon: Release, mesh: Pick<Mesh, "use">): Promise<OutboxSt
   return (await mesh.use(muon.outboxes).states())[0]!;
 }
 
-/** An event that the broker has refused. It must be the first part: events that wait would delay its turn by seconds. */
+/** An event whose queue is on another broker. It comes before {@link REFUSED}, which counts the refused events. */
+export const MISDIRECTED: Part = {
+  since: "next",
+  async write(muon, options) {
+    await using mesh = await muon.connect({ ...options, broker: namedBroker(muon, options) });
+    const metadata = { subscriber: "true", topic: "shipped", durable_on: "redis://elsewhere.invalid" };
+    const endpoints = [{ name: "Shipping.Ship", request: null, response: null, metadata }];
+    const nodes = [{ id: "1", address: "shipping:1", metadata: {} }];
+    const record = { name: "shipping", version: "1", metadata: {}, endpoints, nodes };
+    await mesh.registry.register(record, { ttl: DAY });
+    await (await openOutbox(muon, mesh, options.settings!.sql)).add("shipped", order(1), {});
+    await until(async () => (await stateOf(muon, mesh)).misdirected !== undefined, { what: "the refusal" });
+    await mesh.registry.deregister(record);
+    return {};
+  },
+  async check(muon, options) {
+    await using mesh = await muon.connect({ ...options, broker: failingBroker(muon, options) });
+    await openOutbox(muon, mesh, options.settings!.sql);
+    const { misdirected = [] } = await stateOf(muon, mesh);
+    assert.ok(misdirected.some(({ broker, events }) => broker.includes("events.invalid") && events === 1));
+  },
+};
+
+/** An event that the broker has refused. It must precede the parts whose events wait: they would delay its turn by seconds. */
 export const REFUSED: Part = {
   since: "7c65f33",
   async write(muon, options) {

@@ -5,7 +5,7 @@
  */
 
 import type { MeshOptions } from "../../../mod.ts";
-import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./broker_parts.ts";
+import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, OWNED_QUEUE, QUEUE, RETRY } from "./broker_parts.ts";
 import { DATES, DATES_IN_ROWS, DEFAULT_DATES } from "./date_parts.ts";
 import { CHANGE_LOG, LEFT_TICKET } from "./deno_parts.ts";
 import type { ENGINES } from "./engines.ts";
@@ -20,6 +20,7 @@ import {
   HANDLED_FOR_ALL,
   HANDLED_IN_TOPIC,
   LANES,
+  MISDIRECTED,
   RECORDS,
   REFUSED,
   TRANSACTION_EVENTS,
@@ -68,6 +69,7 @@ export function broker(parts: readonly Part[]): Sample {
 
 /** The sample of a store without tables. */
 export const STORE: Sample = store([
+  MISDIRECTED,
   REFUSED,
   ENTRIES,
   LOCK,
@@ -125,12 +127,14 @@ export const BROKER: Sample = broker([
   BLOCKED_KEY,
   FOR_LATER,
   PAUSED_QUEUE,
+  OWNED_QUEUE,
 ]);
 
 /** The sample of an outbox in a program's own database. */
 export const OUTBOX: Sample = {
   options: (url) => ({ settings: { sql: url } }),
   parts: [
+    MISDIRECTED,
     REFUSED,
     HANDLED,
     HANDLED_FOR_ALL,

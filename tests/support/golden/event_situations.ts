@@ -10,6 +10,7 @@ import { MuonError, topic } from "../../../mod.ts";
 import { event, kv } from "../../../os/mod.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory/memory.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
+import type { Backlog } from "../../../os/outbox/outbox_store.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import type { Run } from "./run.ts";
 
@@ -84,6 +85,14 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
     startSeller(run, { stalled: "the broker does not take the events of order.placed: connection refused" }),
   "events are stranded": (run) =>
     startSeller(run, { stranded: [{ table: "tenant1.muon_outbox", events: 3 }] }),
+  "events are misdirected": (run) =>
+    startSeller(run, { refused: 3, misdirected: [{ broker: "sqlite:/srv/events.db", events: 2 }] }),
+  "a queue has an owner": (run) =>
+    useStoringBroker(run, {
+      queues:
+        () => [{ topic: "order.placed", queue: "old-mailer", members: 0, waiting: 3, oldest: undefined }],
+      owners: { get: () => "mailer", release() {} },
+    }),
   async "an outbox is stuck"({ shop }) {
     const orders = kv("orders", z.number());
     const placed = topic("order.placed", z.string());
@@ -103,7 +112,7 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
 };
 
 /** Starts a service whose outbox reports some trouble. */
-async function startSeller({ shop }: Run, { stalled, ...state }: { stalled?: string; stranded?: object[] }) {
+async function startSeller({ shop }: Run, { stalled, ...state }: { stalled?: string } & Partial<Backlog>) {
   const seller = await shop.start((service) => service, { name: "shop.seller" });
   const backlog = () => Promise.resolve({ lanes: [], refused: 0, ...state });
   seller.use(outboxes).add({ name: "sql", stalled: () => stalled, backlog } as never);

@@ -34,9 +34,10 @@ const ACTION_FLAGS = [
   "pause",
   "resume",
   "purge",
+  "release",
 ] as const;
 /** The flags whose value is the name of a queue. */
-const QUEUE_FLAGS = ["pause", "resume", "waiting", "purge", "delete_queue"] as const;
+const QUEUE_FLAGS = ["pause", "resume", "waiting", "purge", "release", "delete_queue"] as const;
 /** The flags that filter the stored events of a topic. */
 const FILTER_FLAGS = ["since", "after", "trace", "follow", "first"] as const;
 
@@ -64,6 +65,7 @@ export default defineCommand({
     waiting: { type: "string", help: "List the events that wait in this queue" },
     purge: { type: "string", help: "Delete the events that wait in this queue" },
     yes: { type: "boolean", help: "With --purge: do not ask" },
+    release: { type: "string", help: "Let another service have this queue, with its events" },
     delete_queue: { type: "string", help: "Delete a queue without members, and its events" },
     later: { type: "boolean", help: "List the events for later, in the broker and in outboxes" },
     id: { type: "string", help: "With --later: only the events with this id" },

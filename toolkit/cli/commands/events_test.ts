@@ -93,6 +93,14 @@ test("muon events shows a queue without members, also after a move to another br
   );
   assert.match(await muon("events --broker http"), /Left in .*events\.db.*\n.*\nplaced +old-mailer +0 +2 /);
   assert.match(await muon("doctor --broker http"), /events\.db still has 2 events for old-mailer/);
+  const renamed = () =>
+    createService({ ...code, broker: "sqlite", name: "post", logLevel: "error" })
+      .subscribe("placed", () => {}, { queue: "old-mailer" });
+  await assert.rejects(renamed().start(), /belongs to the service "mailer"/);
+  assert.match(await muon("events --broker http --release old-mailer"), /stores no owner/);
+  assert.match(await muon("events --broker sqlite --release other"), /keeps no queue other/);
+  assert.match(await muon("events --broker sqlite --release old-mailer"), /Released .* from mailer/);
+  assert.match(await muon("events --broker sqlite --release old-mailer"), /has no owner/);
   assert.match(await muon("events --broker sqlite --delete_queue old-mailer"), /with 2 events/);
   assert.doesNotMatch(await muon("events --broker http"), /old-mailer/);
 });

@@ -1,12 +1,12 @@
 /**
- * The flags of `muon events` that pause, resume, list, purge and delete a queue.
+ * The flags of `muon events` that pause, resume, list, purge, release and delete a queue.
  *
  * @module
  */
 
 import { countText } from "../view/count.ts";
 import type { QueueState } from "../../../runtime/broker/broker.ts";
-import { brokersForTopic } from "../../../runtime/broker/routes.ts";
+import { brokerOf, brokersForTopic } from "../../../runtime/broker/routes.ts";
 import { checkQueueAbility, QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { shell } from "../../shell.ts";
@@ -19,7 +19,7 @@ import { sanitize } from "../view/style.ts";
 import { formatTable } from "../view/table.ts";
 
 /** The flags whose value is the name of a queue. */
-export type QueueFlag = "pause" | "resume" | "waiting" | "purge" | "delete_queue";
+export type QueueFlag = "pause" | "resume" | "waiting" | "purge" | "release" | "delete_queue";
 
 /** What to do with which queue, and the other flags of the command. */
 export interface QueueRequest {
@@ -44,6 +44,7 @@ const WAITING_COLUMNS = [
 export async function runQueueAction(io: Io, commandLine: CommandLine, request: QueueRequest): Promise<void> {
   const { flag, queue: name } = request;
   if (flag === "delete_queue") return await deleteQueue(io, commandLine, request);
+  if (flag === "release") return await releaseQueue(io, commandLine, request);
   const broker = await commandLine.broker();
   const topic = request.topic ?? (await findQueue(commandLine, request)).topic;
   const queue = new QueueOperator(broker, { topic, name });
@@ -115,6 +116,28 @@ async function printWaiting(
   if (next === undefined) return;
   const command = shell`muon events --waiting ${queue.name} --topic ${queue.topic} --after ${next}`;
   io.out(`\nThe next page:  ${sanitize(command)}${first === undefined ? "" : ` --first ${first}`}\n`);
+}
+
+async function releaseQueue(io: Io, commandLine: CommandLine, request: QueueRequest): Promise<void> {
+  const broker = await commandLine.broker();
+  const noOwnersError = new CommandError("This broker stores no owner of a queue", {
+    status: "unimplemented",
+    next: "stop the service that has the queue; another can then have it",
+  });
+  if (broker.owners === undefined) throw noOwnersError;
+  const { topic, queue } = await findQueue(commandLine, request);
+  const { owners } = brokerOf(broker, topic);
+  if (owners === undefined) throw noOwnersError;
+  const owner = await owners.get(topic, queue);
+  await owners.release(topic, queue);
+  const queueText = `queue ${queue} of ${topic}`;
+  printResult(
+    io,
+    { released: { topic, queue, owner } },
+    owner === undefined
+      ? `The ${queueText} has no owner`
+      : `Released the ${queueText} from ${owner}. It keeps its events for the next service that starts with it`,
+  );
 }
 
 async function deleteQueue(io: Io, commandLine: CommandLine, request: QueueRequest): Promise<void> {

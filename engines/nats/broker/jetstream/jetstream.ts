@@ -47,9 +47,12 @@ import {
   consumerLocationOf,
   deleteConsumers,
   deletedQueueSubjectOf,
+  firstQueueSubjectOf,
+  firstQueueTimeOf,
   isFirstQueue,
   listQueueStates,
 } from "./queues.ts";
+import { utf8 } from "../../../../runtime/base/util/bytes.ts";
 import { readStream, storedTimeOf } from "./read.ts";
 import { StreamSettingsChecker } from "./settings.ts";
 import { readStored, readStoredExternal } from "./stored_message.ts";
@@ -272,9 +275,12 @@ function createJetStreamDriver(
 
   async function deleteQueue(topic: string, queue: string): Promise<void> {
     await deleteConsumers(jetstream, await locationOf(topic, queue));
-    // An account may lack the stream of event metadata. The topic's next queue then counts as its first.
-    const record = { subject: deletedQueueSubjectOf(topic), data: new Uint8Array(0) };
-    await streams.send(jetstream.layout.eventMetadata, record).catch((error) => {
+    await writeNote(deletedQueueSubjectOf(topic), "");
+  }
+
+  /** Stores a note about a topic's queues, unless the account lacks the stream of event metadata. */
+  async function writeNote(subject: string, note: string): Promise<void> {
+    await streams.send(jetstream.layout.eventMetadata, { subject, data: utf8(note) }).catch((error) => {
       if (!isRefusal(error)) throw error;
     });
   }
@@ -381,11 +387,15 @@ function createJetStreamDriver(
         throw nats.error("find the queue", error);
       }
     },
-    async isFirstQueue(topic, queue) {
-      if (isExternal) return false;
-      checkNameLength(prefix + topic, queue);
-      return await locationOf(topic, queue).then((location) => isFirstQueue(jetstream, topic, location))
-        .catch(throwAsFailureOf("subscribe"));
+    firstQueues: isExternal ? undefined : {
+      async isFirst(topic, queue) {
+        checkNameLength(prefix + topic, queue);
+        return await locationOf(topic, queue).then((location) => isFirstQueue(jetstream, topic, location))
+          .catch(throwAsFailureOf("subscribe"));
+      },
+      timeOf: (topic) => firstQueueTimeOf(jetstream, topic).catch(throwAsFailureOf("subscribe")),
+      record: (topic, time) =>
+        writeNote(firstQueueSubjectOf(topic), `${time}`).catch(throwAsFailureOf("subscribe")),
     },
 
     async [Symbol.asyncDispose]() {

@@ -153,7 +153,7 @@ describe("jetstream broker", () => {
       await until(() => got.length === 2);
       assert.deepEqual(got, ["1", "2"]);
       const names = await Array.fromAsync(manager.streams.names());
-      assert.deepEqual(names.toSorted(), ["ORDERS", "muon_dead_letters", "muon_redelivery"]);
+      assert.deepEqual(names.toSorted(), ["ORDERS", "muon_dead_letters", "muon_notes", "muon_redelivery"]);
     },
   );
 

@@ -219,6 +219,26 @@ export function deletedQueueSubjectOf(topic: string): string {
   return `had-queue.${encodeJetStreamName(topic)}`;
 }
 
+/** Returns the subject, within the stream of event metadata, that has the time of a topic's first queue. */
+export function firstQueueSubjectOf(topic: string): string {
+  return `first-queue.${encodeJetStreamName(topic)}`;
+}
+
+/** Returns when a topic's first queue was created, in ms since the epoch, if the account can read a record of that. */
+export async function firstQueueTimeOf(
+  { manager: { streams }, layout: { eventMetadata } }: JetStream,
+  topic: string,
+): Promise<number | undefined> {
+  const last_by_subj = eventMetadata.prefix + firstQueueSubjectOf(topic);
+  try {
+    const note = await streams.getMessage(eventMetadata.name, { last_by_subj }).catch(nullIfMissing);
+    return note ? Number(note.string()) : undefined;
+  } catch (error) {
+    if (isRefusal(error)) return undefined;
+    throw error;
+  }
+}
+
 /**
  * Whether a topic has never had a queue. `false` if the account may not find that out.
  *

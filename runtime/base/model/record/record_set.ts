@@ -53,20 +53,25 @@ function mergeNodes(parts: readonly ServiceRecord[]): ServiceRecord {
   if (lists.size === 1) return { ...first, nodes: parts.map(({ nodes }) => nodes[0]!) };
   const all = new Map<string, EndpointRecord>();
   for (const list of lists) {
-    for (const endpoint of list) if (!all.has(endpoint.name)) all.set(endpoint.name, endpoint);
+    for (const endpoint of list) all.getOrInsert(identityOf(endpoint), endpoint);
   }
+  const completeLists = new Set([...lists].filter((list) => new Set(list.map(identityOf)).size === all.size));
+  const isComplete = (list: readonly EndpointRecord[]): boolean => completeLists.has(list);
   const methods = [...all.values()].filter(({ metadata }) => metadata.subscriber !== "true");
   const nodes = parts.map(({ endpoints, nodes: [node] }) => {
-    if (endpoints.length === all.size && node!.metadata[LACKS] === undefined) return node!;
+    if (isComplete(endpoints) && node!.metadata[LACKS] === undefined) return node!;
     const own = new Set(endpoints.map(({ name }) => name));
     const lacking = methods.map(({ name }) => name).filter((name) => !own.has(name) || lacks(node!, name));
     return withLacking(node!, lacking.join());
   });
   // Reuse the array of the first node if it is complete: comparing an array with itself is cheap.
-  const endpoints = all.size === first.endpoints.length
-    ? first.endpoints
-    : withUniqueMembers([...all.values()]);
+  const endpoints = isComplete(first.endpoints) ? first.endpoints : withUniqueMembers([...all.values()]);
   return { ...first, endpoints, nodes };
+}
+
+/** Tells endpoints apart. One name can have several subscriptions, in one node and in different nodes. */
+function identityOf({ name, metadata }: EndpointRecord): string {
+  return metadata.subscriber === "true" ? JSON.stringify([name, Object.entries(metadata).sort()]) : name;
 }
 
 /** Gives members that two handlers have the names that they would have in one process. */
