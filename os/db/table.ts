@@ -300,13 +300,12 @@ export class TableCore extends BucketCore {
     const search = await this.search(query);
     const { query: compiledQuery, sortDefault } = search;
     let { limit } = compiledQuery;
-    // Remember the keys of a sorted query, because a write may move a row behind the cursor, so that it is read again.
-    const seenKeys = compiledQuery.order && new Set<string>();
+    const { name, store } = this.#sharedState;
+    using loop = store.openLoops.open(`${name}/`, { isSorted: compiledQuery.order !== undefined });
     for await (const entries of search.find({ rowsNeeded: () => limit, warnsIfSlow: true })) {
       for (const entry of entries) {
         if (limit === 0) return;
-        if (seenKeys?.has(entry.key)) continue;
-        seenKeys?.add(entry.key);
+        if (!loop.advanceTo(entry.key)) continue;
         const storedValue = tryParseEntryValue(entry);
         const position = entry.sortValue === undefined
           ? cursorPositionOf(entry, compiledQuery, storedValue)
@@ -325,7 +324,7 @@ export class TableCore extends BucketCore {
           revision: row.revision,
           cursor: cursorOf(position, compiledQuery, sortDefault),
         };
-        const pendingPause = this.#sharedState.store.loop.next();
+        const pendingPause = store.loop.next();
         if (pendingPause !== undefined) await pendingPause;
       }
     }

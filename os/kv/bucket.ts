@@ -445,7 +445,10 @@ export class BucketCore implements Bucket<unknown> {
     const { prefix = "", after, onInvalid } = options;
     const { name, store } = this.#options;
     const listOptions = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
-    for await (const entry of store.list(this.#storePrefixOf(prefix), listOptions)) {
+    const storePrefix = this.#storePrefixOf(prefix);
+    using loop = store.openLoops.open(storePrefix);
+    for await (const entry of store.list(storePrefix, listOptions)) {
+      if (!loop.advanceTo(entry.key)) continue;
       const decodedEntry = await this.decodeOrSkip(entry, onInvalid);
       if (decodedEntry !== undefined) yield decodedEntry;
     }

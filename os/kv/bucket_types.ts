@@ -120,7 +120,10 @@ export interface Bucket<T> {
   delete(key: string, options?: Omit<WriteOptions, "ttl" | "keepTtl">): Promise<void>;
   /** Cancels a delayed event, as `ctx.cancelEvent` does. Returns `false` if the event is already published, or unknown. */
   cancelEvent(topic: Pick<Topic, "name"> | string, id: string): Promise<boolean>;
-  /** Returns the entries in the order of their keys. With `after`, it begins after that key. */
+  /**
+   * Returns the entries in the order of their keys, except those that this process creates meanwhile. With `after`, it
+   * begins after that key.
+   */
   list(
     options?: ScanOptions & { readonly prefix?: string; readonly after?: string },
   ): AsyncIterable<Entry<T>>;

@@ -53,6 +53,8 @@ export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Pr
   return store.use(
     async (kv, options) => {
       checkStoreSupportsWrite(kv, write);
+      const pendingHiding = store.openLoops.hideCreated(kv, [step], options);
+      if (pendingHiding !== undefined) await pendingHiding;
       checkCallMayWrite(call, write);
       const steps = [step, ...fences.map(fenceConditionOf)];
       if (publish !== undefined) steps.push(store.publication(publish, call as Parent | undefined));

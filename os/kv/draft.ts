@@ -142,6 +142,9 @@ export class Draft {
       const writesByFence = new Map<string, BucketWrite>();
       const eventSteps: KvStep[] = [];
       this.#checkSupported(kv, this.#writtenByKey.size);
+      const entrySteps = this.#buildSteps();
+      const pendingHiding = store.openLoops.hideCreated(kv, entrySteps, options);
+      if (pendingHiding !== undefined) await pendingHiding;
       for (const write of this.#writes) {
         checkStoreSupportsWrite(kv, write);
         // A transaction that has read an entry is conditional as a whole.
@@ -154,7 +157,7 @@ export class Draft {
         }
       }
       const events = orderStepsForCommit(eventSteps);
-      const steps = this.#buildSteps().concat(events);
+      const steps = entrySteps.concat(events);
       for (const { fences } of writesByFence.values()) steps.push(fenceConditionOf(fences[0]!));
       this.#checkSupported(kv, steps.length);
       this.isSent = true;

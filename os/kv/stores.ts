@@ -15,7 +15,7 @@ import { losesDefaultFiles, unnamedStoreError } from "../../runtime/base/system/
 import { localStore } from "../../runtime/service/local_store.ts";
 import { captureContext, type RunInContext } from "../../runtime/base/system/async_context.ts";
 import { redactCredentials } from "../../runtime/base/log/redact.ts";
-import { TimerWheel, WheelTimer } from "../../runtime/base/util/timer_wheel.ts";
+import { TimerWheel } from "../../runtime/base/util/timer_wheel.ts";
 import type { Context } from "../../runtime/base/model/context.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { Closing } from "../../runtime/base/util/closing.ts";
@@ -34,117 +34,21 @@ import {
 } from "../store/kv.ts";
 import { StoreOriginCheck, type WithOrigin } from "../store/driver.ts";
 import { IsolateCopies } from "./internal/isolate_copies.ts";
+import { OPERATION_TIMEOUT, TimedOperation, type TimeoutState } from "./internal/timed_operation.ts";
 import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
 import type { PreparedEvent } from "../outbox/prepare_event.ts";
 import { StoreOutbox } from "../outbox/store_outbox.ts";
 import { KeyMutexes } from "./key_mutexes.ts";
+import { OpenLoops } from "./open_loops.ts";
 import { isMissingFile, parseStoreUrls } from "./urls.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 
-/** How long an operation waits for a silent store, in ms, unless its call has an earlier deadline. */
-const OPERATION_TIMEOUT = 5_000;
-/** Matches the names of the operations that write no entry. */
-const READ_OPERATION_NAMES = /^(get|list|find|count|index) /;
 /** Matches the URLs of the stores that bill each call from an isolate. */
 const BILLED_STORE_URLS = /^cloudflare(:|$)/;
 
-/**
- * An operation that takes at least this many ms to succeed is assumed to have waited in a queue. Other operations count
- * as queued too, if they began no more than this many ms before it, or later.
- */
-const QUEUED_THRESHOLD = 1_000;
-
 /** The context of the call whose handler uses a store. */
 export type StoreCall = Context & Partial<Parent>;
-
-/** The timeout state that all operations of one store share. */
-interface TimeoutState {
-  readonly url: string;
-  readonly wheel: TimerWheel;
-  readonly now: () => number;
-  /** The start and end times of the last operation that succeeded after waiting in a queue. */
-  lastQueuedSuccess: { readonly began: number; readonly ended: number } | undefined;
-  /** Tracks the packages that are loaded while the store opens. Loading them extends the timeout. */
-  loads?: PackageLoads;
-}
-
-/**
- * One running operation, with its timeout. The timeout is extended while the store completes earlier operations,
- * because operations queue for connections.
- */
-class TimedOperation extends WheelTimer implements KvOptions {
-  #controller: AbortController | undefined;
-  readonly #timeoutState: TimeoutState;
-  readonly #startedAt: number;
-  readonly #remainingTime: number;
-  readonly #onTimeout: (error: MuonError) => void;
-  #progressedAt = -Infinity;
-  /** The name of the operation, as passed to {@link Store.use}. */
-  name: string | undefined;
-
-  /** @param time `remaining`: the time until the deadline of the operation's call, in ms. */
-  constructor(
-    timeoutState: TimeoutState,
-    time: Readonly<Record<"now" | "remaining", number>>,
-    onTimeout: (error: MuonError) => void,
-  ) {
-    super();
-    this.#timeoutState = timeoutState;
-    this.#startedAt = time.now;
-    this.#remainingTime = time.remaining;
-    this.#onTimeout = onTimeout;
-  }
-
-  succeeded(now: number): void {
-    this.#timeoutState.wheel.cancel(this);
-    if (now - this.#startedAt >= QUEUED_THRESHOLD) {
-      this.#timeoutState.lastQueuedSuccess = { began: this.#startedAt, ended: now };
-    }
-  }
-
-  /**
-   * The signal that aborts the operation at its timeout. It is created lazily, because a signal costs as much as a read
-   * from a local store.
-   */
-  get signal(): AbortSignal {
-    return (this.#controller ??= new AbortController()).signal;
-  }
-
-  get aborted(): boolean {
-    return this.#controller?.signal.aborted === true;
-  }
-
-  get progressed(): () => void {
-    return () => void (this.#progressedAt = this.#timeoutState.now());
-  }
-
-  fire(): void {
-    const { url, wheel, lastQueuedSuccess, loads } = this.#timeoutState;
-    // If the operation waits in a queue, restart its timeout with each response to an earlier operation.
-    const isQueued = lastQueuedSuccess !== undefined &&
-      lastQueuedSuccess.began <= this.#startedAt + QUEUED_THRESHOLD;
-    const lastActivityAt = Math.max(
-      this.#progressedAt,
-      isQueued ? lastQueuedSuccess.ended : -Infinity,
-      loads?.lastActive ?? -Infinity,
-    );
-    const extendedDeadline = Math.min(
-      lastActivityAt + OPERATION_TIMEOUT,
-      this.#startedAt + this.#remainingTime,
-    );
-    if (extendedDeadline > this.at) return wheel.set(this, extendedDeadline);
-    const writeHint = READ_OPERATION_NAMES.test(this.name ?? "")
-      ? ""
-      : ". If this was a write, it may still happen";
-    const message = `The store ${url} has not responded within ${
-      Math.round(this.at - this.#startedAt)
-    } ms${writeHint}`;
-    const error = new MuonError("unavailable", message, { id: "muon.kv" });
-    this.#onTimeout(error);
-    (this.#controller ??= new AbortController()).abort(error);
-  }
-}
 
 /** Options of {@link Store}. */
 interface StoreOptions {
@@ -162,6 +66,8 @@ export class Store {
   readonly url: string;
   /** Per-key mutexes that serialize this process's read-modify-write loops. */
   readonly keyMutexes: KeyMutexes;
+  /** The running loops of `list` and `find`, from which the writes of buckets hide their new entries. */
+  readonly openLoops: OpenLoops;
   /** Yields to the event loop. Call `next` for each entry of a long loop, so that timers and other calls run meanwhile. */
   readonly loop: FairLoop;
   /** Whether each call to the store is billed, and this store is open for only one request. */
@@ -194,6 +100,7 @@ export class Store {
     this.url = redactCredentials(url);
     this.isBilled = context.isolate !== undefined && BILLED_STORE_URLS.test(url);
     this.keyMutexes = new KeyMutexes(context.system, () => this.#kv?.can.durable === true, context.isolate);
+    this.openLoops = new OpenLoops(context, url);
     this.loop = new FairLoop(context.system.platform);
     this.#timeoutState = {
       url: this.url,

@@ -15,6 +15,7 @@ import { testDbDefaults } from "./db_defaults.ts";
 import { testDbOptions } from "./db_options.ts";
 import type { KvSuite } from "./kv.ts";
 import { anyValueSchema, createTestDefiner, StoreUser, UNIMPLEMENTED_ERROR } from "./store_user.ts";
+import { checkLoopSkipsNewEntries } from "./loops.ts";
 import { notApplicable } from "./not_applicable.ts";
 
 type RowFields = Record<string, string | number | boolean | null | undefined>;
@@ -69,6 +70,15 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
     });
 
     describe(`tables ${index.length > 0 ? "with" : "without"} indexes in the store ${name}`, { skip }, () => {
+      run(
+        "a find never meets the rows that its own process has created meanwhile",
+        async ({ orders, refuses }) => {
+          const query = index.length === 0 ? {} : { order: "cents" } as const;
+          if (refuses(query)) notApplicable("the store cannot sort");
+          await checkLoopSkipsNewEntries(orders as never, () => orders.find(query));
+        },
+      );
+
       run("dates are compared and sorted by their time", async ({ orders, fill, refuses }) => {
         const [a, b, c] = ["2030-10-01", "2030-09-30T23:59:59.999Z", "0999-12-31"].map((text) =>
           new Date(text)

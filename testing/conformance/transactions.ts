@@ -1,5 +1,5 @@
 /**
- * The part of the suite `kv` that tests `transaction` and `rewrite` on a store.
+ * The part of the suite `kv` that tests `transaction`, `rewrite` and the rules of buckets on a store.
  *
  * @module
  */
@@ -11,6 +11,7 @@ import { kv } from "../../os/kv/bucket.ts";
 import { transaction } from "../../os/kv/transaction.ts";
 import { storeWeaknessOf } from "../../os/store/abilities.ts";
 import type { KvAbilities } from "../../os/store/kv.ts";
+import { checkLoopSkipsNewEntries } from "./loops.ts";
 import { notApplicable } from "./not_applicable.ts";
 import {
   anyValueSchema,
@@ -118,6 +119,12 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
       const lasting = await b.use(accountsBucket).set("expires", 3, { revision, keepTtl: false });
       await b.use(accountsBucket).set("expires", 4, { revision: lasting.revision });
       assert.equal(await a.use(accountsBucket).get("expires"), 4);
+    });
+
+    run("a list never meets the entries that its own process has created meanwhile", async ({ a, can }) => {
+      if (can.list === false) notApplicable("the store cannot list");
+      const periods = a.use(kv("periods", anyValueSchema<{ cents: number }>()));
+      await checkLoopSkipsNewEntries(periods, () => periods.list());
     });
 
     run("a rewrite keeps expiries, or refuses the store", async ({ a, b, can, advance }) => {

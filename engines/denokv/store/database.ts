@@ -22,7 +22,6 @@ import type { HeadWithLogPage } from "./change_log.ts";
 import type { DenoKvConnection } from "./connection.ts";
 import { decodeHead, type DenoKvHead, encodeHead } from "./head.ts";
 import { denoKvLimitError, MAX_DENO_KV_KEY_BYTES, VERSION_BYTES } from "./limits.ts";
-import { OpenList, OpenLists } from "./open_lists.ts";
 
 /** The number of keys that one request reads together with the head entry. `getMany` takes ten keys in all. */
 const KEYS_PER_READ = 9;
@@ -59,7 +58,6 @@ export class DenoKvDatabase {
   readonly #root: string;
   readonly #headKey: DenoKvKey;
   readonly #logRoot: string;
-  readonly #openLists = new OpenLists();
   /** The key of this writer's receipt: the entry in which each commit stores its own id. */
   readonly #receiptKey: DenoKvKey;
   readonly #system: Pick<System, "clock" | "entropy">;
@@ -122,17 +120,11 @@ export class DenoKvDatabase {
     }
   }
 
-  /** Whether a running list needs the old value of a key, so that the snapshot must read the key before it is written. */
-  isListing(key: string): boolean {
-    return this.#openLists.all().some((list) => list.needsOriginalOf(key));
-  }
-
   /**
    * Reads the head entry and the versions of some keys. All requests are sent at once: with a second round trip between
    * reading the head entry and committing, a process that writes continuously would always commit first.
    */
   async snapshot(keys: readonly string[]): Promise<VersionSnapshot> {
-    const lists = this.#openLists.all();
     const requests: Promise<DenoKvEntry[]>[] = [];
     for (let index = 0; index === 0 || index < keys.length; index += KEYS_PER_READ) {
       requests.push(this.#readWithHead(keys.slice(index, index + KEYS_PER_READ)));
@@ -142,7 +134,6 @@ export class DenoKvDatabase {
     const oldestHead = responses.map(([head]) => head!)
       .reduce((head, other) => versionedOf(head).version < versionedOf(other).version ? head : other);
     const entries = responses.flatMap((response) => response.slice(1)).map(versionedOf);
-    for (const list of lists) list.saveOriginals(entries);
     return {
       head: decodeHead(versionedOf(oldestHead)),
       versionstamp: oldestHead.versionstamp,
@@ -244,8 +235,7 @@ export class DenoKvDatabase {
   ): AsyncGenerator<Versioned, void> {
     let start = [bounds.start, rangeOf(after)?.start ?? ""].sort(byUtf8)[1]!;
     const end = [bounds.end, rangeOf(before)?.end ?? bounds.end].sort(byUtf8)[0]!;
-    using stack = new DisposableStack();
-    let openList: OpenList | undefined;
+    let previousKey: string | undefined;
     for (let pageSize = Math.min(LIST_PAGE_SIZE.first, limit + 1); byUtf8(start, end) < 0;) {
       const selector = { start: [...parent, start], end: [...parent, end] };
       const page = await this.#connection.use(
@@ -258,13 +248,11 @@ export class DenoKvDatabase {
       );
       progressed?.();
       const lastKey = page[pageSize - 1]?.key;
-      const entries = openList?.restore(page, lastKey) ?? page;
-      if (lastKey === undefined) return yield* entries;
-      if (openList === undefined) stack.use(this.#openLists.add(openList = new OpenList(lastKey, end)));
-      yield* entries;
+      yield* page.filter(({ key }) => key !== previousKey);
+      if (lastKey === undefined) return;
       // Start the next page at the last key itself, so that key is read twice. Its successor cannot be used, because it
       // would be too long if the key has the maximum length.
-      start = lastKey;
+      start = previousKey = lastKey;
       const bytes = page.reduce((sum, { data }) => sum + data!.length, 1);
       pageSize = Math.min(LIST_PAGE_SIZE.most, Math.ceil(PAGE_BYTES * page.length / bytes));
     }

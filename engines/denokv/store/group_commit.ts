@@ -113,19 +113,13 @@ export class GroupCommit {
   async #tryCommitGroup(): Promise<"settled" | "conflict"> {
     let group = firstCommitGroup(this.#pendingWrites);
     try {
-      const keys = new Set(group.flatMap((write) => this.#keysToRead(write)));
+      const keys = new Set(group.flatMap(({ conditions }) => conditions.map(({ key }) => key)));
       const snapshot = await this.#options.database.snapshot([...keys]);
       this.#dropAborted();
       // Let writes that arrived during the read join the group, unless their conditions need a key that was not read.
       group = firstCommitGroup(this.#pendingWrites).filter(({ conditions }) =>
         conditions.every(({ key }) => keys.has(key))
       );
-      // End the group at the first write whose key must still be read for a running list, so that later writes do not
-      // overtake it.
-      const firstUnreadIndex = group.findIndex((write) =>
-        this.#keysToRead(write).some((key) => !keys.has(key))
-      );
-      if (firstUnreadIndex >= 0) group.length = firstUnreadIndex;
       const versionsByWrite = await this.#commitGroup(group, snapshot);
       if (versionsByWrite === undefined) {
         if (this.#isClosing) throw new Error("the store is closed");
@@ -139,13 +133,6 @@ export class GroupCommit {
     }
     for (const write of group) this.#pendingWrites.delete(write);
     return "settled";
-  }
-
-  #keysToRead({ steps }: PendingWrite): string[] {
-    const { database } = this.#options;
-    return steps.filter(({ key, version }) => version !== undefined || database.isListing(key)).map((
-      { key },
-    ) => key);
   }
 
   /** Returns the versions of the writes whose conditions hold, or `undefined` after a conflict. */

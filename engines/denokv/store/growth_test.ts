@@ -59,44 +59,6 @@ test("a page of 100 entries costs one request, and two among expired entries", a
   }
 });
 
-test("a list does not see the seeded writes of its own loop, and costs later writes nothing", async () => {
-  const database = new BilledDenoKv();
-  const kv = await database.openStore();
-  const random = seeded(1);
-  await Promise.all(Array.from({ length: 700 }, (_, n) => kv.commit([{ key: `b/${1_000 + 2 * n}`, value }])));
-  const [before, listed] = [await Array.fromAsync(kv.list("b/")), []];
-  const write = (value) => kv.commit([{ key: `b/${1_000 + below(random, 1_500)}`, value }]);
-  for await (const entry of kv.list("b/")) {
-    listed.push(entry);
-    await Promise.all([write(Uint8Array.of(2)), write(null)]);
-  }
-  assert.deepEqual(listed, before);
-  for await (const _ of kv.list("b/")) break;
-  assert.equal((await database.billOf(() => kv.commit([{ key: "b/last", value }]))).reads, 1);
-});
-
-test("a running list keeps the order of the writes to a key", async () => {
-  const database = new BilledDenoKv();
-  const kv = await database.openStore();
-  await Promise.all(Array.from({ length: 200 }, (_, n) => kv.commit([{ key: `b/${n}`, value }])));
-  for await (const _ of kv.list("b/")) {
-    const writes = [];
-    // They arrive while another commit reads the head.
-    database.before = () => {
-      database.before = () => {};
-      writes.push(
-        kv.commit([{ key: "b/unread", value }, { key: "c/a", value }]),
-        kv.commit([{ key: "c/a", value: null }]),
-      );
-      return database.clock.nextTurn();
-    };
-    await kv.commit([{ key: "c/b", value }]);
-    await Promise.all(writes);
-    assert.equal(await kv.get("c/a"), undefined);
-    break;
-  }
-});
-
 test("seeded ranges have the keys that a filter finds", async () => {
   const kv = await new BilledDenoKv().openStore();
   const random = seeded(1);
