@@ -5,10 +5,10 @@ import { PlayedQueue } from "../../tests/support/fakes/played_queue.ts";
 
 describe("the number of handlers that start in a turn", () => {
   /** A queue with a lease of five seconds. `turn` ends a turn after `ms`, and returns how many handlers it had. */
-  function paced() {
+  function paced(options = {}) {
     const ends = [];
     const platform = { endOfTurn: (work) => ends.push(work) };
-    const queue = new PlayedQueue({ platform, subscribe: { concurrency: 1_000 } });
+    const queue = new PlayedQueue({ platform, subscribe: { concurrency: 1_000 }, ...options });
     async function deliver(count) {
       for (let id = 0; id < count; id++) queue.add(`${id}`);
       await queue.clock.advance(0);
@@ -19,7 +19,7 @@ describe("the number of handlers that start in a turn", () => {
       for (const end of ends.splice(0)) end();
       return started;
     }
-    return { clock: queue.clock, deliver, turn };
+    return { queue, clock: queue.clock, deliver, turn };
   }
 
   test("begins at one, and grows fourfold while handlers are quick", async () => {
@@ -28,14 +28,36 @@ describe("the number of handlers that start in a turn", () => {
     assert.deepEqual([1, 1, 1, 1, 1].map(turn), [1, 4, 16, 64, 15]);
   });
 
-  test("is what fits into a fifth of the lease, but at least one", async () => {
+  test("is what fits into half a second, but at least one", async () => {
     const { deliver, turn } = paced();
     await deliver(100);
-    assert.deepEqual([300, 1_500, 2_000, 1_500, 1].map(turn), [1, 3, 2, 1, 1]);
+    assert.deepEqual([150, 750, 1_000, 750, 1].map(turn), [1, 3, 2, 1, 1]);
+  });
+
+  test("is what fits into a fifth of a short lease", async () => {
+    const { deliver, turn } = paced({ lease: 1_000 });
+    await deliver(100);
+    assert.deepEqual([100, 1].map(turn), [1, 2]);
+  });
+
+  test("is all that is reserved once events have gone back for being late, until handlers are quick again", async () => {
+    const { queue, clock, deliver, turn } = paced({ releasesLateMessages: true });
+    await deliver(10);
+    assert.deepEqual([250, 501, 0].map(turn), [1, 2, 0]);
+    assert.deepEqual(queue.told, [3, 4, 5, 6, 7, 8, 9].map((id) => `release ${id}#1`));
+    await deliver(1);
+    for (let id = 0; id < 2_000; id++) queue.add(`more ${id}`);
+    queue.asked.length = 0;
+    for (const ms of [250, 500, 1, 1, 1, 1, 0, 0]) {
+      turn(ms);
+      await clock.advance(0);
+    }
+    assert.deepEqual(queue.asked.slice(0, 6), [2, 2, 8, 32, 128, 512]);
+    assert.equal(queue.told.length, 7);
   });
 
   test("is kept through a turn with few events, but not through a long pause", async () => {
-    for (const [pause, expected] of [[2_000, 16], [2_001, 1]]) {
+    for (const [pause, expected] of [[1_000, 16], [1_001, 1]]) {
       const { clock, deliver, turn } = paced();
       await deliver(6);
       assert.deepEqual([0, 0, 0].map(turn), [1, 4, 1]);
@@ -65,6 +87,14 @@ describe("an event whose deliveries were interrupted", () => {
     await queue.deliver("c", interrupted(3));
     assert.deepEqual(queue.started, ["a"]);
     assert.match(queue.told.join(), /^giveUp c#3/);
+  });
+
+  test("goes back to its queue if it cannot begin soon", async () => {
+    const queue = new PlayedQueue({ releasesLateMessages: true });
+    for (const id of "ab") await queue.deliver(id, interrupted(3));
+    await queue.clock.advance(1_000);
+    await queue.finish("a");
+    assert.deepEqual([queue.started, queue.told], [["a"], ["release b#3", "done a#3"]]);
   });
 
   test("has its last attempt alone", async () => {

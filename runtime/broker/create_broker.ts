@@ -407,6 +407,7 @@ class DriverBroker implements Broker {
       retiresFromQueue: queueMember.retiresFromQueue,
       pipelined: queueMember.pipelined,
       retryShare: queueMember.retryShare,
+      releasesLateMessages: driver.can.list,
       take: (count, signal) => queueMember.take(count, signal),
       warnings: () => queueMember.warnings,
       ...(queueMember.renew && { renew: queueMember.renew.bind(queueMember) }),

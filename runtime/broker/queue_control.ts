@@ -26,6 +26,12 @@ export interface WaitingMessage {
   readonly due?: number | undefined;
 }
 
+/**
+ * The result of a change of one waiting message. All values but `done` say why nothing has changed: the queue no longer
+ * has the message, a handler has it, an earlier message with its key comes first, or the queue is paused.
+ */
+export type ChangeResult = "done" | "missing" | "running" | "blocked" | "paused";
+
 /** The operations on one queue. A broker has those that its abilities declare. */
 export interface QueueControl {
   /**
@@ -44,13 +50,46 @@ export interface QueueControl {
   list?(page: { readonly after: string | undefined; readonly limit: number }): Promise<WaitingMessage[]>;
   /** Counts the messages that a purge would remove, at most. @default {`waiting` of the queue's state} */
   count?(): Promise<number>;
-  /** Returns the position of the topic's newest message. @default {`purge` takes no position} */
+  /**
+   * Returns a mark behind all messages that the queue has now, such as the position of the topic's newest message. A dead
+   * letter that is delivered again later must be behind the mark, too. @default {`purge` takes no mark}
+   */
   lastPosition?(): Promise<string>;
   /**
-   * Removes the messages up to a position from the queue, except those that a handler has now, and returns their number.
+   * Removes the messages up to a mark from the queue, except those that a handler has now, and returns their number.
    * Needs `can.purge`.
    */
   purge?(through: string | undefined): Promise<number>;
+  /**
+   * Makes the message at a position of `list` due, ahead of the queue's backlog (`run`), or removes it from the queue
+   * (`delete`). A blocked message and a message of a paused queue can only be removed. @default {no message can be changed}
+   */
+  change?(position: string, action: "run" | "delete"): Promise<ChangeResult>;
+}
+
+/**
+ * The mark of a purge in a broker that delivers a dead letter again at its old position. Such a broker numbers these
+ * deliveries for each queue.
+ */
+export interface PurgeMark {
+  /** The position of the topic's newest message. */
+  readonly position: number;
+  /** How many dead letters the queue has got again. */
+  readonly redrives: number;
+}
+
+/** Returns a mark as the text that {@link parsePurgeMark} reads. */
+export function formatPurgeMark({ position, redrives }: PurgeMark): string {
+  return `${position}+${redrives}`;
+}
+
+/** @throws {TypeError} If the text is not from {@link formatPurgeMark}. */
+export function parsePurgeMark(text: string): PurgeMark {
+  const [, position, redrives] = /^(\d{1,16})\+(\d{1,16})$/.exec(text) ?? [];
+  if (redrives === undefined) {
+    throw new TypeError(`"${text}" is not the mark of a purge: count the events again`);
+  }
+  return { position: Number(position), redrives: Number(redrives) };
 }
 
 /**

@@ -1,12 +1,13 @@
 /**
- * Pauses, lists and purges a queue. This implements `mesh.queue`, `muon events` and the dashboard's buttons.
+ * Pauses, lists and purges a queue, and runs or deletes one of its events. This implements `mesh.queue`, `muon events`
+ * and the dashboard's buttons.
  *
  * @module
  */
 
 import { BROKER_ABILITIES, PAGE_BYTES } from "../broker/rules.ts";
 import type { Broker, QueueState } from "../broker/broker.ts";
-import type { QueueControl } from "../broker/queue_control.ts";
+import type { ChangeResult, QueueControl, WaitingMessage } from "../broker/queue_control.ts";
 import { brokerOf, externalBrokerOf } from "../broker/routes.ts";
 import type { Queue, WaitingEvents, WaitingQuery } from "../mesh/queue.ts";
 import { MuonError } from "../base/model/errors.ts";
@@ -16,11 +17,25 @@ import { excerptOf, redactAndShorten } from "./internal/dead_letters.ts";
 /** The default and the maximum number of events on a page. */
 const PAGE_SIZE = { usual: 50, most: 1_000 } as const;
 
+/** The maximum number of events with one id that an error names. */
+const MAX_NAMED_EVENTS = 10;
+/** Why an event was not changed, as the end of a sentence about it. */
+const REFUSALS: Readonly<Record<Exclude<ChangeResult, "done" | "missing">, string>> = {
+  running: "a handler has it now",
+  blocked: "it waits for an earlier event with its key. Run or delete that one first",
+  paused: "the queue is paused. Resume it first",
+};
+
+/** A page of waiting events, with the position of each. */
+export interface PositionedEvents extends WaitingEvents {
+  readonly events: readonly (WaitingEvents["events"][number] & { readonly position: string })[];
+}
+
 /** What a purge would delete. */
 export interface PurgePlan {
   /** Number of waiting events, including those that a handler has now. @default {the broker does not count them} */
   readonly count: number | undefined;
-  /** The position of the last of them. @default {the broker can only purge all events} */
+  /** The mark behind the last of them. @default {the broker can only purge all events} */
   readonly through: string | undefined;
 }
 
@@ -51,6 +66,12 @@ export class QueueOperator implements Queue {
   }
 
   async waiting(query: WaitingQuery = {}): Promise<WaitingEvents> {
+    const { events, ...rest } = await this.waitingWithPositions(query);
+    return { events: events.map(({ position: _, ...event }) => event), ...rest };
+  }
+
+  /** Like {@link waiting}, with the positions that {@link changeEvent} takes. */
+  async waitingWithPositions(query: WaitingQuery): Promise<PositionedEvents> {
     checkOptionNames(query, { names: ["after", "limit"], of: "waiting" });
     const { after, limit = PAGE_SIZE.usual } = query;
     if (!Number.isInteger(limit) || limit < 1 || limit > PAGE_SIZE.most) {
@@ -59,9 +80,9 @@ export class QueueOperator implements Queue {
     // Ask for one more event, to learn whether another page follows.
     const found = await (await this.#open("list")).list!({ after, limit: limit + 1 });
     const page = found.slice(0, limit);
-    const bytes = page.reduce((sum, { message }) => sum + message.body.length, 0);
     return {
-      events: page.map(({ message: { id, key, body }, state, attempts, lastError, due }) => ({
+      events: page.map(({ position, message: { id, key, body }, state, attempts, lastError, due }) => ({
+        position,
         id,
         ...key !== undefined && { key: redactAndShorten(key) },
         state,
@@ -70,7 +91,7 @@ export class QueueOperator implements Queue {
         ...due !== undefined && { due: Math.round(due) },
         event: excerptOf(body),
       })),
-      ...(found.length > limit || bytes >= PAGE_BYTES) && { next: page.at(-1)!.position },
+      ...(found.length > limit || bytesOf(page) >= PAGE_BYTES) && { next: page.at(-1)!.position },
     };
   }
 
@@ -88,6 +109,50 @@ export class QueueOperator implements Queue {
   async purge({ through }: Partial<PurgePlan> = {}): Promise<number> {
     const control = await this.#open("purge");
     return await control.purge!(through ?? await control.lastPosition?.());
+  }
+
+  /**
+   * Runs one waiting event now, ahead of the queue's backlog, or deletes it from this queue.
+   *
+   * @param event Without a position, the whole queue is searched. `id` may then also be `ID@POSITION`, which tells
+   *   events with the same id apart.
+   * @throws {MuonError} `not_found`, if no such event waits. `failed_precondition`, if several do, if a handler has the
+   *   event, or if it cannot run before an earlier event with its key or the end of a pause.
+   */
+  async changeEvent(
+    action: "run" | "delete",
+    event: { readonly id: string; readonly position?: string | undefined },
+  ): Promise<void> {
+    const control = await this.#open("list");
+    if (action === "delete") await this.#open("purge");
+    if (control.change === undefined) {
+      const detail = `The ${this.#broker.name} broker cannot ${action} one event of a queue`;
+      throw new MuonError("unimplemented", detail, { id: "muon.broker" });
+    }
+    const position = event.position ?? await this.#findEvent(control, event.id);
+    const result = position === undefined ? "missing" : await control.change(position, action);
+    if (result === "done") return;
+    const [status, detail] = result === "missing"
+      ? ["not_found", `No event ${event.id} waits in the queue ${this.name} of ${this.topic}`] as const
+      : ["failed_precondition", `Cannot ${action} the event ${event.id}: ${REFUSALS[result]}`] as const;
+    throw new MuonError(status, detail, { id: "muon.broker" });
+  }
+
+  /** Returns the position of the only waiting event that has an id, or `undefined` if none has it. */
+  async #findEvent(control: QueueControl, id: string): Promise<string | undefined> {
+    const positions: string[] = [];
+    for (let after: string | undefined; positions.length < MAX_NAMED_EVENTS;) {
+      const page = await control.list!({ after, limit: PAGE_SIZE.most });
+      for (const { position, message } of page) {
+        if (id === message.id || id === `${message.id}@${position}`) positions.push(position);
+      }
+      if (page.length < PAGE_SIZE.most && bytesOf(page) < PAGE_BYTES) break;
+      after = page.at(-1)!.position;
+    }
+    if (positions.length <= 1) return positions[0];
+    const names = positions.slice(0, MAX_NAMED_EVENTS).map((position) => `${id}@${position}`).join(", ");
+    const detail = `Several waiting events have the id ${id}. Name one of them, the oldest first: ${names}`;
+    throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
   }
 
   async #open(ability: "pause" | "list" | "purge"): Promise<QueueControl> {
@@ -109,6 +174,10 @@ export class QueueOperator implements Queue {
     const detail = `The ${broker.name} broker keeps no queue "${name}" of "${topic}"`;
     throw new MuonError("not_found", detail, { id: "muon.broker" });
   }
+}
+
+function bytesOf(page: readonly WaitingMessage[]): number {
+  return page.reduce((sum, { message }) => sum + message.body.length, 0);
 }
 
 /** @throws {MuonError} `unimplemented`, if the broker lacks the ability. The error names the brokers that have it. */

@@ -15,6 +15,7 @@ import { testIdentity } from "./broker/identity.ts";
 import { testLater } from "./broker/later.ts";
 import { testPostponing } from "./broker/postponing.ts";
 import { testQueueControl } from "./broker/queue_control.ts";
+import { testWaitingEvents } from "./broker/waiting_events.ts";
 import { testQueues } from "./broker/queues.ts";
 import { testRedelivery } from "./broker/redelivery.ts";
 import { testRefusals } from "./broker/refusals.ts";
@@ -91,6 +92,7 @@ export function testBroker(suite: BrokerSuite): void {
     testSequences(run);
     testQueues(run);
     testQueueControl(run);
+    testWaitingEvents(run);
     testCapacity(suite.bounded ?? true ? run : lacking("no limit of waiting messages can be set"), SETTINGS);
     testRefusals(run);
   });

@@ -1,12 +1,18 @@
 /**
- * Pauses, lists and purges a queue of the `postgres` broker.
+ * Pauses, lists and purges a queue of the `postgres` broker, and runs or deletes one of its events.
  *
  * @module
  */
 
 import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import { checkSequencePosition } from "../../../runtime/broker/create_broker.ts";
-import { type QueueControl, waitingStateOf } from "../../../runtime/broker/queue_control.ts";
+import {
+  type ChangeResult,
+  formatPurgeMark,
+  parsePurgeMark,
+  type QueueControl,
+  waitingStateOf,
+} from "../../../runtime/broker/queue_control.ts";
 import { tableCreationAdvice } from "../../../runtime/base/system/server_errors.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { lastPositionSql } from "./queue_sql.ts";
@@ -14,12 +20,15 @@ import { type BrokerDatabase, messageOf, type MessageRow } from "./server.ts";
 import { BATCH_ROWS, epochMsSql, NOTIFY_CHANNEL } from "./tables.ts";
 
 const FIND_QUEUE_SQL = `
-SELECT id, to_jsonb(q) -> 'paused' IS NOT NULL AS "isUpToDate",
+SELECT id, ARRAY(SELECT jsonb_object_keys(to_jsonb(q)))::text AS columns,
   (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = q.tableoid) AS schema
 FROM muon_broker_queue q WHERE topic = $1 AND name = $2`;
 const SET_PAUSED_SQL =
   `WITH changed AS (UPDATE muon_broker_queue SET paused = $2 WHERE id = $1 RETURNING topic)
 SELECT pg_notify('${NOTIFY_CHANNEL}', topic) FROM changed`;
+const MARK_SQL = `SELECT ${
+  lastPositionSql("q.topic")
+} AS last, redrives FROM muon_broker_queue q WHERE id = $1`;
 /** The events that the queue has started on, and then those that it has not read yet, which are due. */
 const PAGE_SQL = `
 WITH page AS (
@@ -55,17 +64,20 @@ export async function controlPostgresQueue(
   database: BrokerDatabase,
   { topic, queue }: { readonly topic: string; readonly queue: string },
 ): Promise<QueueControl | undefined> {
-  const [queueRow] = await database.query<{ id: string; isUpToDate: boolean; schema: string }>(
+  const [queueRow] = await database.query<{ id: string; columns: string; schema: string }>(
     FIND_QUEUE_SQL,
     [topic, queue],
   );
   if (queueRow === undefined) return undefined;
-  const { id, isUpToDate, schema } = queueRow;
-  if (!isUpToDate) {
+  const { id, columns, schema } = queueRow;
+  /** Refuses an operation if the revision that has brought it has not added its column to the table of queues. */
+  function requireColumn(column: "paused" | "redrives"): void {
+    if (columns.split(/[{,}]/).includes(column)) return;
     const advice = tableCreationAdvice("broker", "postgres", schema);
     const detail = `The broker's tables are those of an earlier release. ${advice}`;
     throw new MuonError("failed_precondition", detail, { id: "muon.broker" });
   }
+  requireColumn("paused");
   return {
     async setPaused(isPaused) {
       await database.query(SET_PAUSED_SQL, [id, isPaused]);
@@ -82,15 +94,31 @@ export async function controlPostgresQueue(
       }));
     },
 
-    lastPosition: async () =>
-      (await database.query<{ last: string }>(`SELECT ${lastPositionSql("$1")} AS last`, [topic]))[0]!.last,
+    async lastPosition() {
+      requireColumn("redrives");
+      const [row] = await database.query<{ last: string; redrives: string }>(MARK_SQL, [id]);
+      return formatPurgeMark({ position: Number(row?.last ?? 0), redrives: Number(row?.redrives ?? 0) });
+    },
+
+    async change(position, action) {
+      requireColumn("redrives");
+      checkSequencePosition({ after: position }, "postgres");
+      for (;;) {
+        const [row] = await database.query<{ result: ChangeResult | null }>(
+          "SELECT muon_broker_change($1, $2, $3) AS result",
+          [id, position, action],
+          { writes: true },
+        );
+        if (row!.result !== null) return row!.result;
+      }
+    },
 
     async purge(through) {
-      checkSequencePosition({ after: through! }, "postgres");
+      const { position, redrives } = parsePurgeMark(through!);
       for (let total = 0;;) {
         const [row] = await database.query<{ removed: string }>(
-          "SELECT muon_broker_purge($1, $2) AS removed",
-          [id, through],
+          "SELECT muon_broker_purge($1, $2, $3) AS removed",
+          [id, position, redrives],
           { writes: true },
         );
         total += Number(row!.removed);

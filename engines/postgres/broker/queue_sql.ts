@@ -33,7 +33,11 @@ export function lastPositionSql(topic: string): string {
  *   another consumer holds the event by now.
  * - `muon_broker_purge` skips the unread events up to a position, and removes a batch of the started events that no
  *   handler has. It takes the newest first, because removing an event makes the next event with its key due. It returns
- *   the number of both kinds, and its commit waits for the disk.
+ *   the number of both kinds, and its commit waits for the disk. It spares the dead letters that were delivered again
+ *   after the number `last_redrive`.
+ * - `muon_broker_change` runs or deletes one event, and returns a `ChangeResult`. Only an event that the queue has started
+ *   on can be changed alone, so it first starts on a batch of the unread events up to that one, which stay due or blocked.
+ *   It returns NULL if it must be called again for the next batch.
  *
  * @param schema The quoted name of the functions' schema.
  */
@@ -134,31 +138,74 @@ BEGIN
   RETURN buried;
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_broker_purge(q bigint, through bigint) RETURNS bigint ${functionSettings} AS $$
-DECLARE own muon_broker_queue; skipped bigint; started bigint[]; commit_mode text := current_setting('synchronous_commit');
+CREATE OR REPLACE FUNCTION muon_broker_remove(q bigint, positions bigint[]) RETURNS void ${functionSettings} AS $$
+DECLARE commit_mode text := current_setting('synchronous_commit');
+BEGIN
+  -- A blocked event has not held its lane, so it must make no other event due.
+  DELETE FROM muon_broker_work WHERE queue = q AND position = ANY (positions) AND due IS NULL;
+  PERFORM muon_broker_report(q, 0, positions, '[]');
+  PERFORM set_config('synchronous_commit', commit_mode, true);
+END $$;
+
+DROP FUNCTION IF EXISTS muon_broker_purge(bigint, bigint);
+CREATE OR REPLACE FUNCTION muon_broker_purge(q bigint, through bigint, last_redrive bigint DEFAULT ${Number.MAX_SAFE_INTEGER})
+RETURNS bigint ${functionSettings} AS $$
+DECLARE own muon_broker_queue; skipped bigint; started bigint[];
 BEGIN
   SELECT * INTO own FROM muon_broker_queue WHERE id = q FOR NO KEY UPDATE;
   IF NOT FOUND THEN RETURN 0; END IF;
   SELECT count(*), coalesce(max(position), own.next) INTO skipped, own.next FROM muon_broker_event
     WHERE topic = own.topic AND position > own.next AND position <= through;
   UPDATE muon_broker_queue SET next = own.next WHERE id = q;
-  started := ARRAY(SELECT position FROM muon_broker_work WHERE queue = q AND position <= through
+  started := ARRAY(SELECT position FROM muon_broker_work WHERE queue = q AND position <= through AND redrive <= last_redrive
     AND (owner <= 0 OR due <= clock_timestamp()) ORDER BY position DESC LIMIT ${BATCH_ROWS});
-  PERFORM muon_broker_report(q, 0, started, '[]');
-  PERFORM set_config('synchronous_commit', commit_mode, true), pg_notify('${NOTIFY_CHANNEL}', own.topic);
+  PERFORM muon_broker_remove(q, started), pg_notify('${NOTIFY_CHANNEL}', own.topic);
   RETURN skipped + cardinality(started);
 END $$;
 
+CREATE OR REPLACE FUNCTION muon_broker_change(q bigint, wanted bigint, action text) RETURNS text ${functionSettings} AS $$
+DECLARE own muon_broker_queue; one record; batch int := 0;
+BEGIN
+  SELECT * INTO own FROM muon_broker_queue WHERE id = q FOR NO KEY UPDATE;
+  IF NOT FOUND THEN RETURN 'missing'; END IF;
+  FOR one IN SELECT position, hashtextextended(key, 0) AS lane FROM muon_broker_event
+    WHERE topic = own.topic AND position > own.next AND position <= wanted ORDER BY position LIMIT ${BATCH_ROWS}
+  LOOP
+    INSERT INTO muon_broker_work SELECT q, one.position, one.lane,
+      CASE WHEN one.lane IS NULL OR (SELECT min(position) FROM muon_broker_work WHERE queue = q AND lane = one.lane) IS NULL
+        THEN ${msFromNowSql(-UNBLOCKED_OFFSET)} END, 0, 0 ON CONFLICT DO NOTHING;
+    own.next := one.position;
+    batch := batch + 1;
+  END LOOP;
+  UPDATE muon_broker_queue SET next = own.next WHERE id = q;
+  IF batch = ${BATCH_ROWS} THEN RETURN NULL; END IF;
+
+  SELECT due, owner INTO one FROM muon_broker_work WHERE queue = q AND position = wanted;
+  IF NOT FOUND THEN RETURN 'missing'; END IF;
+  IF one.owner > 0 AND one.due > clock_timestamp() THEN RETURN 'running'; END IF;
+  IF action = 'delete' THEN PERFORM muon_broker_remove(q, ARRAY[wanted]);
+  ELSIF own.paused THEN RETURN 'paused';
+  ELSIF one.due IS NULL THEN RETURN 'blocked';
+  ELSE
+    UPDATE muon_broker_work SET due = to_timestamp(${
+    -UNBLOCKED_OFFSET / 1_000
+  }), tried = 0 WHERE queue = q AND position = wanted;
+  END IF;
+  PERFORM pg_notify('${NOTIFY_CHANNEL}', own.topic);
+  RETURN 'done';
+END $$;
+
 CREATE OR REPLACE FUNCTION muon_broker_redrive(letter bigint) RETURNS text ${functionSettings} AS $$
-DECLARE dead muon_broker_dead; q bigint; hash bigint;
+DECLARE dead muon_broker_dead; q bigint; hash bigint; number bigint;
 BEGIN
   SELECT * INTO dead FROM muon_broker_dead WHERE id = letter FOR UPDATE;
   IF NOT FOUND THEN RETURN 'missing'; END IF;
-  SELECT id INTO q FROM muon_broker_queue WHERE topic = dead.topic AND (name = dead.name OR id = dead.queue) FOR NO KEY UPDATE;
+  UPDATE muon_broker_queue SET redrives = redrives + 1 WHERE topic = dead.topic AND (name = dead.name OR id = dead.queue)
+    RETURNING id, redrives INTO q, number;
   IF NOT FOUND THEN RETURN 'closed'; END IF;
   SELECT hashtextextended(key, 0) INTO hash FROM muon_broker_event WHERE topic = dead.topic AND position = dead.position;
-  INSERT INTO muon_broker_work SELECT q, dead.position, hash,
-    CASE WHEN NOT EXISTS (SELECT FROM muon_broker_work WHERE queue = q AND lane = hash) THEN clock_timestamp() END, 0, 0
+  INSERT INTO muon_broker_work(queue, position, lane, due, attempt, owner, redrive) SELECT q, dead.position, hash,
+    CASE WHEN NOT EXISTS (SELECT FROM muon_broker_work WHERE queue = q AND lane = hash) THEN clock_timestamp() END, 0, 0, number
     FROM muon_broker_queue WHERE id = q AND next >= dead.position ON CONFLICT DO NOTHING;
   DELETE FROM muon_broker_dead WHERE id = letter;
   PERFORM pg_notify('${NOTIFY_CHANNEL}', dead.topic);

@@ -66,6 +66,8 @@ export function functionSettingsSql(schema: string): string {
  *     consumer holds it.
  *   - `tried` is the consumer that gave the event back.
  *   - `last_error` says why the last failed attempt has failed.
+ *   - `redrive` numbers the dead letters that are delivered again, and is 0 for other events. The queue's `redrives` is
+ *     the last number.
  * - dead: the dead letters.
  * - later: the delayed events that are not due yet.
  * - outgoing: the events of `muon_publish`, until their transaction commits.
@@ -108,8 +110,13 @@ CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL
 const ADDED_COLUMNS = [
   { table: "muon_broker_queue", column: "paused", type: "bool NOT NULL DEFAULT false" },
   { table: "muon_broker_queue", column: "service", type: "text" },
+  { table: "muon_broker_queue", column: "redrives", type: "bigint NOT NULL DEFAULT 0" },
   { table: "muon_broker_work", column: "last_error", type: "text" },
+  { table: "muon_broker_work", column: "redrive", type: "bigint NOT NULL DEFAULT 0" },
 ] as const;
+
+/** The condition of the index of postponed events, which have a due time, but have used no attempt. */
+export const IS_POSTPONED_SQL = "attempt = 0 AND due >= 'epoch'";
 
 /** The names of the tables and the view. */
 export const BROKER_RELATIONS: readonly string[] = [...Object.keys(CREATE_TABLE_SQL), "muon_events"];
@@ -160,7 +167,11 @@ export function tablesSql(schema: string): string {
       `ALTER TABLE ${table} ADD ${column} ${type};`,
     )
   );
-  return `${[...tables, ...columns].join("\n")}\n${ADD_ORIGIN_SQL};`;
+  const postponedIndex = conditionalSql(
+    `${relationOidSql(schema, "muon_broker_work_postponed")} IS NULL`,
+    `CREATE INDEX muon_broker_work_postponed ON muon_broker_work(queue, due, position) WHERE ${IS_POSTPONED_SQL};`,
+  );
+  return `${[...tables, ...columns, postponedIndex].join("\n")}\n${ADD_ORIGIN_SQL};`;
 }
 
 /**

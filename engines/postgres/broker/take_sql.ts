@@ -1,15 +1,15 @@
 /**
  * The SQL function `muon_broker_take`, with which a consumer of the `postgres` broker reserves events.
  *
- * The function takes due retries for up to half of the batch, then new events, and then further retries, but no
- * more than `most_retries`. It returns the reserved events. If there are none, it returns one row that says in how many ms an event is due. It returns no
- * row if the queue no longer exists.
+ * The function takes events in the order that `RetryShare` describes, with no more than `most_retries` retries. It
+ * returns the reserved events. If there are none, it returns one row that says in how many ms an event is due. It
+ * returns no row if the queue no longer exists.
  *
  * @module
  */
 
 import { ASYNC_COMMIT_SQL } from "./queue_sql.ts";
-import { BATCH_ROWS, functionSettingsSql, msFromNowSql } from "./tables.ts";
+import { BATCH_ROWS, functionSettingsSql, IS_POSTPONED_SQL, msFromNowSql } from "./tables.ts";
 
 /** The number of events that a consumer may always take at once, however many consumers share the queue. */
 const MIN_EVENTS_PER_TAKE = 8;
@@ -32,10 +32,14 @@ function fitsInlineSql(position: string): string {
 }
 
 /**
- * The SQL conditions on `due` that select due retries, and new events that no longer wait for an earlier event with
- * their key.
+ * The SQL conditions that select the due retries and postponed events, only the latter, and new events that no longer
+ * wait for an earlier event with their key.
  */
-const DUE_CONDITIONS = { retries: "due BETWEEN 'epoch' AND now", unblocked: "due < 'epoch'" } as const;
+const DUE_CONDITIONS = {
+  any: "due BETWEEN 'epoch' AND now",
+  postponed: `${IS_POSTPONED_SQL} AND due <= now`,
+  unblocked: "due < 'epoch'",
+} as const;
 
 /**
  * Returns the statements of `muon_broker_take` that reserve up to `count` due events from `muon_broker_work`. They
@@ -61,6 +65,7 @@ function takeDueSql(condition: string, count: string): string {
  */
 export function takeSql(schema: string): string {
   const remainingCapacitySql = "most - coalesce(cardinality(taken), 0)";
+  const turnSlotsSql = "(most + 1 - prefers_new::int) / 2";
   return `
 CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint, prefers_new bool, most_retries int)
 RETURNS TABLE (wait float8, members int, "position" bigint, attempt int, interrupted bool, id text, key text, header text,
@@ -68,13 +73,15 @@ RETURNS TABLE (wait float8, members int, "position" bigint, attempt int, interru
 #variable_conflict use_column
 DECLARE
   own muon_broker_queue; now timestamptz := clock_timestamp(); soonest timestamptz; page int; seen int; reached bigint;
-  taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0;
+  taken bigint[]; stalled bigint[]; fresh bigint[]; due_now bigint[]; retried int := 0; postponed timestamptz;
 BEGIN
   SELECT * INTO own FROM muon_broker_queue WHERE id = q;
   IF NOT FOUND THEN RETURN; END IF;
   IF own.paused THEN RETURN NEXT; RETURN; END IF;
-  SELECT min(due) INTO soonest FROM muon_broker_work WHERE queue = q AND due IS NOT NULL;
-  IF most_retries = 0 AND soonest >= 'epoch' THEN soonest := NULL; END IF;
+  SELECT min(due), CASE WHEN min(due) <= now OR most_retries = 0 THEN
+      (SELECT min(due) FROM muon_broker_work WHERE queue = q AND ${IS_POSTPONED_SQL}) END
+    INTO soonest, postponed FROM muon_broker_work WHERE queue = q AND due IS NOT NULL;
+  IF most_retries = 0 AND soonest >= 'epoch' THEN soonest := postponed; END IF;
   IF (soonest <= now) IS NOT TRUE AND
     NOT EXISTS (SELECT FROM muon_broker_event WHERE topic = own.topic AND position > own.next AND position <= last) THEN
     wait := ceil(extract(epoch FROM soonest - now) * 1000);
@@ -90,8 +97,13 @@ BEGIN
   SELECT count(*) INTO members FROM muon_broker_member WHERE queue = q AND until > now;
   most := least(most, ${BATCH_ROWS}, greatest(${MIN_EVENTS_PER_TAKE}, most / greatest(members, 1)));
   IF soonest <= now THEN
-    ${takeDueSql(DUE_CONDITIONS.retries, "least(most_retries, (most + 1 - prefers_new::int) / 2)")}
+    ${takeDueSql(DUE_CONDITIONS.any, `least(most_retries, ${turnSlotsSql})`)}
     retried := coalesce(cardinality(due_now), 0);
+    most_retries := most_retries - retried;
+  END IF;
+  IF postponed <= now THEN
+    ${takeDueSql(DUE_CONDITIONS.postponed, `${turnSlotsSql} - retried`)}
+    retried := retried + coalesce(cardinality(due_now), 0);
   END IF;
   IF soonest < 'epoch' THEN
     ${takeDueSql(DUE_CONDITIONS.unblocked, remainingCapacitySql)}
@@ -135,8 +147,11 @@ BEGIN
     EXIT WHEN seen < page;
   END LOOP;
   UPDATE muon_broker_queue SET next = own.next WHERE id = q AND next <> own.next;
+  IF postponed <= now THEN
+    ${takeDueSql(DUE_CONDITIONS.postponed, remainingCapacitySql)}
+  END IF;
   IF soonest <= now AND ${remainingCapacitySql} > 0 THEN
-    ${takeDueSql(DUE_CONDITIONS.retries, `least(most_retries - retried, ${remainingCapacitySql})`)}
+    ${takeDueSql(DUE_CONDITIONS.any, `least(most_retries, ${remainingCapacitySql})`)}
     retried := retried + coalesce(cardinality(due_now), 0);
   END IF;
 

@@ -171,6 +171,7 @@ export class RedisStore implements LetterStore {
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
       this.#keyspace.key("dead"),
+      this.#postponedKeyOf(consumer),
       consumerGroupNameOf(consumer),
       consumer.id,
       count,
@@ -281,7 +282,8 @@ export class RedisStore implements LetterStore {
     },
   ): Promise<void> {
     const args = [consumerGroupNameOf(consumer), consumer.id, position, Math.round(delay), uncounted ? 0 : 1];
-    await this.#keyspace.call("muonRetry", [...this.#keysOf(consumer), ...args, reason], SHORT_RETRY_OPTIONS);
+    const keys = [...this.#keysOf(consumer), this.#postponedKeyOf(consumer)];
+    await this.#keyspace.call("muonRetry", [...keys, ...args, reason], SHORT_RETRY_OPTIONS);
   }
 
   /** Turns an event into a dead letter. */
@@ -313,6 +315,7 @@ export class RedisStore implements LetterStore {
     const args = [
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
+      this.#postponedKeyOf(consumer),
       consumerGroupNameOf(consumer),
       consumer.id,
       isNamedFlag(consumer),
@@ -403,6 +406,10 @@ export class RedisStore implements LetterStore {
 
   #keysOf(consumer: ConsumerId): string[] {
     return this.#keyspace.groupKeys(consumer.topic, consumerGroupNameOf(consumer));
+  }
+
+  #postponedKeyOf(consumer: ConsumerId): string {
+    return this.#keyspace.key("postponed", consumer.topic, consumerGroupNameOf(consumer));
   }
 
   /** Returns the key that lists the consumer's queue: `queues` for a named queue, and otherwise `alone`. */

@@ -1,10 +1,11 @@
 /**
- * The scripts with which an operator pauses, lists and purges a queue of the `redis` broker. Each takes the queue's keys,
- * and its group as the first argument.
+ * The scripts with which an operator steers a queue of the `redis` broker. Each takes the queue's keys and the key of its
+ * postponed events, and its group as the first argument.
  *
  * @module
  */
 
+import { UNBLOCKED_OFFSET } from "../../../runtime/broker/create_broker.ts";
 import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { FINISH_COMMANDS, LUA_PRELUDE, QUEUE_KEY_COUNT, SIZE_OF_LUA } from "./queue_scripts.ts";
@@ -13,13 +14,26 @@ import { requirePermissions } from "./rights.ts";
 /** Returns a script that begins with the common functions and the variable `group`. */
 function queueScript(lua: string): RedisScript {
   return {
-    numberOfKeys: QUEUE_KEY_COUNT,
+    numberOfKeys: QUEUE_KEY_COUNT + 1,
     lua: `${LUA_PRELUDE}${SIZE_OF_LUA}
-local group = ARGV[1]
+local group, POSTPONED = ARGV[1], KEYS[#KEYS]
 local function lastDelivered()
   for _, one in ipairs(call('XINFO', 'GROUPS', EVENTS)) do
     if field(one, 'name') == group then return field(one, 'last-delivered-id') end
   end
+end
+-- Removes a delivered event, and returns its size.
+local function remove(id)
+  local entry = call('XRANGE', EVENTS, id, id)[1]
+  local key = entry and field(entry[2], 'key')
+  if key and call('HGET', BUSY, key) ~= id then
+    call('ZREM', BLOCKED, blockedMember(key, id))
+    key = nil
+  end
+  call('ZREM', DUE, id)
+  call('ZREM', POSTPONED, id)
+  if entry then finish(group, id, key) else forget(group, id) end
+  return entry and sizeOf(entry[2]) or 0
 end${lua}`,
   };
 }
@@ -98,17 +112,67 @@ for _, one in ipairs(call('XPENDING', EVENTS, group, '(' .. ARGV[2], ARGV[3], 51
   local id = one[1]
   after = id
   if ARGV[4] == 'all' or not call('ZSCORE', DUE, id) then
-    local entry = call('XRANGE', EVENTS, id, id)[1]
-    local key = entry and field(entry[2], 'key')
-    if key and call('HGET', BUSY, key) ~= id then
-      call('ZREM', BLOCKED, blockedMember(key, id))
-      key = nil
-    end
-    call('ZREM', DUE, id)
-    if entry then finish(group, id, key) else forget(group, id) end
-    removed, room = removed + 1, room - (entry and sizeOf(entry[2]) or 0)
+    removed, room = removed + 1, room - remove(id)
   end
 end
 if removed > 0 then call('PUBLISH', EVENTS, '') end
 return { removed, after }`),
+
+  /**
+   * Runs or deletes one event. Only a delivered event can be changed alone, so the script first delivers a batch of the
+   * events up to that one to the consumer `waiting`, where they stay due or blocked.
+   *
+   * ARGV: group, position, "run" or "delete". Returns a `ChangeResult`, or "" if it must be called again for the next batch.
+   */
+  muonChange: queueScript(`
+${
+    requirePermissions(
+      ...FINISH_COMMANDS,
+      "HGET",
+      "HGETALL",
+      "HSETNX",
+      "PUBLISH",
+      "SADD",
+      "XCLAIM",
+      "XREADGROUP",
+    )
+  }
+local wanted, at, room = ARGV[2], now(), ${PAGE_BYTES}
+local delivered, scanned = lastDelivered(), 0
+while isAfter(wanted, delivered) do
+  if scanned == 1024 or room <= 0 then return '' end
+  local read = call('XREADGROUP', 'GROUP', group, 'waiting', 'COUNT', 1, 'STREAMS', EVENTS, '>')
+  if not read then break end
+  local id, fields = unpack(read[1][2][1])
+  local key = field(fields, 'key')
+  keep(group, id, 0)
+  if not isFor(group, id, fields, '') then
+    call('XACK', EVENTS, group, id)
+  elseif key and call('HSETNX', BUSY, key, id) == 0 then
+    call('ZADD', BLOCKED, 0, blockedMember(key, id))
+  else
+    call('ZADD', DUE, parts(id) - ${UNBLOCKED_OFFSET}, id)
+  end
+  delivered, scanned, room = id, scanned + 1, room - sizeOf(fields)
+end
+
+local pending = call('XPENDING', EVENTS, group, wanted, wanted, 1)[1]
+if not pending then return 'missing' end
+local holder = pending[2]
+if holder ~= 'waiting' then
+  if (tonumber(call('ZSCORE', MEMBERS, holder)) or 0) > at then return 'running' end
+  while held(group, wanted, holder) do free(group, holder, at) end
+end
+if ARGV[3] == 'delete' then
+  remove(wanted)
+elseif call('HGET', NOTES, 'paused') then
+  return 'paused'
+elseif not call('ZSCORE', DUE, wanted) then
+  return 'blocked'
+else
+  call('ZADD', DUE, -${UNBLOCKED_OFFSET}, wanted)
+  call('ZREM', POSTPONED, wanted)
+end
+call('PUBLISH', EVENTS, '')
+return 'done'`),
 };

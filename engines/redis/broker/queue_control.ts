@@ -1,11 +1,12 @@
 /**
- * Pauses, lists and purges a queue of the `redis` broker.
+ * Pauses, lists and purges a queue of the `redis` broker, and runs or deletes one of its events.
  *
  * @module
  */
 
 import { PAGE_BYTES } from "../../../runtime/broker/rules.ts";
 import {
+  type ChangeResult,
   type QueueControl,
   type WaitingMessage,
   waitingStateOf,
@@ -32,7 +33,12 @@ export async function controlRedisQueue(
 ): Promise<QueueControl | undefined> {
   if (!await store.hasQueue(topic, queue)) return undefined;
   const call = (script: string, ...args: readonly unknown[]): Promise<Reply> =>
-    keyspace.call(script, [...keyspace.groupKeys(topic, queue), queue, ...args]);
+    keyspace.call(script, [
+      ...keyspace.groupKeys(topic, queue),
+      keyspace.key("postponed", topic, queue),
+      queue,
+      ...args,
+    ]);
 
   /** Removes the delivered events up to a position that no handler has, and returns their number. */
   async function removeDelivered(through: string, which: "blocked" | "all"): Promise<number> {
@@ -75,6 +81,14 @@ export async function controlRedisQueue(
     },
 
     lastPosition: () => store.head(topic),
+
+    async change(position, action) {
+      checkPosition(position);
+      for (;;) {
+        const result = text(await call("muonChange", position, action) as Uint8Array);
+        if (result !== "") return result as ChangeResult;
+      }
+    },
 
     async purge(through) {
       checkPosition(through!);

@@ -176,7 +176,7 @@ return at`,
   /**
    * Reserves events for a consumer.
    *
-   * KEYS: the queue's keys, queues or alone, dead.
+   * KEYS: the queue's keys, queues or alone, dead, postponed.
    *
    * ARGV: group, consumer, number of events, maximum number of events if there are other consumers, ms until other
    * consumers take over, ms until an idle consumer expires, the last position to deliver or "", "1" for a named queue,
@@ -188,9 +188,10 @@ return at`,
    * key or 0. The attempt is negative if the previous delivery was interrupted and this delivery is not counted yet.
    */
   muonTake: {
-    numberOfKeys: QUEUE_KEY_COUNT + 2,
+    numberOfKeys: QUEUE_KEY_COUNT + 3,
     lua: `${LUA_PRELUDE}${SIZE_OF_LUA}
 local group, member, count, share, lease, ttl, last, named, prefersNew, retries = unpack(ARGV)
+local POSTPONED = KEYS[10]
 local at, paused = now(), call('HGET', NOTES, 'paused')
 ${requirePermissions("XACK", "HSETNX", "ZADD", "XCLAIM", "XPENDING", "ZRANGE", "HSET")}
 for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at, 'LIMIT', 0, 10)) do
@@ -216,31 +217,40 @@ local function take(id, attempt, fields)
   count = count - 1
 end
 local room = ${PAGE_BYTES}
--- Reserves events whose due time is within a range, and returns their number.
-local function takeDue(from, to, most)
+local function claim(id, deliveries)
+  call('ZREM', DUE, id)
+  local open = call('SISMEMBER', INTERRUPTED, id)
+  local found = deliveries and call('XCLAIM', EVENTS, group, member, 0, id, 'RETRYCOUNT', deliveries + 1 - open)[1]
+  if not found then return forget(group, id) end
+  take(id, (1 - 2 * open) * (deliveries + 1), found[2])
+  room = room - sizeOf(found[2])
+end
+-- Reserves the events of a sorted set whose due time is within a range, and returns their number.
+local function takeDue(set, from, to, most)
+  if most <= 0 then return 0 end
   local before = count
-  for _, id in ipairs(call('ZRANGEBYSCORE', DUE, from, to, 'LIMIT', 0, most)) do
+  for _, id in ipairs(call('ZRANGEBYSCORE', set, from, to, 'LIMIT', 0, most)) do
     if room <= 0 then break end
-    call('ZREM', DUE, id)
     local deliveries = held(group, id, 'waiting')
-    local open = call('SISMEMBER', INTERRUPTED, id)
-    local found = deliveries and call('XCLAIM', EVENTS, group, member, 0, id, 'RETRYCOUNT', deliveries + 1 - open)[1]
-    if found then
-      take(id, (1 - 2 * open) * (deliveries + 1), found[2])
-      room = room - sizeOf(found[2])
-    else
-      forget(group, id)
+    if from == 0 then call('ZREM', POSTPONED, id) end
+    -- POSTPONED is only an index. Its member is stale if the event has been taken, purged or postponed again.
+    if set == DUE or deliveries == 0 and (tonumber(call('ZSCORE', DUE, id)) or math.huge) <= at then
+      claim(id, deliveries)
     end
     taken[4] = 1
   end
   return before - count
 end
--- Retries get their share first, then new events, and then further retries.
+-- The order is the one that RetryShare describes.
+local hasMoreDue = false
 local hasDue = not paused and call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, 1)[1]
 if hasDue then
   ${requirePermissions(...TAKE_DUE_COMMANDS)}
-  taken[5] = takeDue(0, at, math.min(retries, math.floor((count + 1 - prefersNew) / 2)))
-  takeDue('-inf', -1, count)
+  local turn = math.floor((count + 1 - prefersNew) / 2)
+  taken[5] = takeDue(DUE, 0, at, math.min(retries, turn))
+  hasMoreDue, retries = taken[5] == math.min(retries, turn), retries - taken[5]
+  if hasMoreDue then taken[5] = taken[5] + takeDue(POSTPONED, 0, at, turn - taken[5]) end
+  takeDue(DUE, '-inf', -1, count)
 end
 local scanned, largest = 0, 1
 while count > 0 and scanned < 1024 and room > 0 do
@@ -265,7 +275,10 @@ while count > 0 and scanned < 1024 and room > 0 do
     end
   end
 end
-if hasDue then taken[5] = taken[5] + takeDue(0, at, math.min(count, retries - taken[5])) end
+if hasMoreDue then
+  takeDue(POSTPONED, 0, at, count)
+  taken[5] = taken[5] + takeDue(DUE, 0, at, math.min(count, retries))
+end
 if scanned >= 1024 or room <= 0 then taken[4] = 1 end
 local holds = #taken > 5 or call('XPENDING', EVENTS, group, '-', '+', 1, member)[1]
 call('ZADD', MEMBERS, at + (holds and lease or ttl), member)
@@ -274,7 +287,10 @@ if #taken == 5 and not paused then
   local due = tonumber(call('ZRANGE', DUE, 0, 0, 'WITHSCORES')[2])
   local first = call('ZRANGE', MEMBERS, 0, 1, 'WITHSCORES')
   local other = tonumber(first[first[1] == member and 4 or 2])
-  if retries == 0 and due and due >= 0 then due = nil end
+  if retries == 0 and due and due >= 0 then
+    local postponed = tonumber(call('ZRANGE', POSTPONED, 0, 0, 'WITHSCORES')[2])
+    due = postponed and math.max(due, postponed)
+  end
   if due or other then taken[2] = math.max(0, math.min(due or other, other or due) - at) end
 end
 seen(KEYS[8], group, at, ttl, named)
@@ -294,8 +310,9 @@ local known = {}
 for i = 3, #ARGV do known[ARGV[i]] = true end
 for _, one in ipairs(call('XPENDING', EVENTS, ARGV[1], '-', '+', 2000, ARGV[2])) do
   if not known[one[1]] then
-    keep(ARGV[1], one[1], one[4] - 1 + call('SISMEMBER', INTERRUPTED, one[1]))
-    call('ZADD', DUE, now(), one[1])
+    local deliveries = one[4] - 1 + call('SISMEMBER', INTERRUPTED, one[1])
+    keep(ARGV[1], one[1], deliveries)
+    call('ZADD', DUE, now() - (deliveries == 0 and ${UNBLOCKED_OFFSET} or 0), one[1])
   end
 end
 return 1`,
@@ -352,18 +369,20 @@ return finish(group, id, key)`,
   /**
    * Schedules another delivery of an event.
    *
-   * KEYS: the queue's keys. ARGV: group, consumer, position, delay in ms, "1" if the last delivery counts as an
-   * attempt, why it has failed or "".
+   * KEYS: the queue's keys, postponed. ARGV: group, consumer, position, delay in ms, "1" if the last delivery counts as
+   * an attempt, why it has failed or "".
    */
   muonRetry: {
-    numberOfKeys: QUEUE_KEY_COUNT,
+    numberOfKeys: QUEUE_KEY_COUNT + 1,
     lua: `${LUA_PRELUDE}
 local group, member, id, delay, counts, reason = unpack(ARGV)
 local deliveries = held(group, id, member)
 if not deliveries then return 0 end
 ${requirePermissions("TIME", "ZADD", "HSET", "PUBLISH")}
-keep(group, id, counts == '1' and deliveries or deliveries - 1)
-call('ZADD', DUE, now() + delay, id)
+local due, attempts = now() + delay, counts == '1' and deliveries or deliveries - 1
+keep(group, id, attempts)
+call('ZADD', DUE, due, id)
+if attempts == 0 then call('ZADD', KEYS[8], due, id) end
 if reason ~= '' then call('HSET', NOTES, id, reason) end
 call('PUBLISH', EVENTS, '')
 return 1`,
@@ -406,13 +425,13 @@ return call('XLEN', KEYS[8])`,
   /**
    * Removes a consumer.
    *
-   * KEYS: the queue's keys, alone. ARGV: group, consumer, "1" for a named queue, the last position to deliver or "".
+   * KEYS: the queue's keys, alone, postponed. ARGV: group, consumer, "1" for a named queue, the last position to deliver or "".
    *
    * For a subscription without a queue, returns how many events it had not handled. Of the undelivered events, only the
    * next 1,000 are counted.
    */
   muonLeave: {
-    numberOfKeys: QUEUE_KEY_COUNT + 1,
+    numberOfKeys: QUEUE_KEY_COUNT + 2,
     lua: `${LUA_PRELUDE}
 local group, member, named, last = unpack(ARGV)
 if named == '1' then
@@ -430,7 +449,7 @@ for _, event in ipairs(read and read[1][2] or {}) do
   if isFor(group, event[1], event[2], last) then left = left + 1 end
 end
 call('XGROUP', 'DESTROY', EVENTS, group)
-call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED, NOTES)
+call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED, NOTES, KEYS[9])
 call('ZREM', KEYS[8], group)
 return left`,
   },
@@ -469,13 +488,13 @@ end
 return false`,
   },
 
-  /** Deletes a queue that is no longer used. KEYS: the queue's keys, queues, alone. ARGV: group. */
+  /** Deletes a queue that is no longer used. KEYS: the queue's keys, queues, alone, postponed. ARGV: group. */
   muonDrop: {
-    numberOfKeys: QUEUE_KEY_COUNT + 2,
+    numberOfKeys: QUEUE_KEY_COUNT + 3,
     lua: `${LUA_PRELUDE}
 ${requirePermissions("UNLINK", "HDEL", "ZREM")}
 if call('EXISTS', EVENTS) == 1 then call('XGROUP', 'DESTROY', EVENTS, ARGV[1]) end
-call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED, NOTES)
+call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED, NOTES, KEYS[10])
 call('HDEL', KEYS[8], ARGV[1])
 return call('ZREM', KEYS[9], ARGV[1])`,
   },

@@ -60,7 +60,13 @@ async function useQueue(space, admin) {
   await store.leave(second);
   await store.leave(alone, await store.retire(alone));
   await space.call("muonSweep", [events, queues, lone, space.key("deleted"), "t", -1_000, 0, 0, 0]);
-  await space.call("muonDrop", [...space.groupKeys("t", "q"), queues, lone, "q"]);
+  await space.call("muonDrop", [
+    ...space.groupKeys("t", "q"),
+    queues,
+    lone,
+    space.key("postponed", "t", "q"),
+    "q",
+  ]);
   await space.call("muonRetain", [space.key("retention"), "t", 1]);
   await space.call("muonTurn", [space.key("turn"), 60_000]);
 

@@ -15,6 +15,7 @@
  * | `muon:due:TOPIC:QUEUE` | sorted set | events to deliver again, by the time when they are due |
  * | `muon:busy:TOPIC:QUEUE` | hash | ordering key with an unhandled event → the position of that event |
  * | `muon:blocked:TOPIC:QUEUE` | sorted set | events that wait for an earlier event with the same key |
+ * | `muon:postponed:TOPIC:QUEUE` | sorted set | an index of the events in `due` that have used no attempt |
  * | `muon:interrupted:TOPIC:QUEUE` | set | events whose last delivery ended without a result |
  * | `muon:notes:TOPIC:QUEUE` | hash | `paused` → 1; `owner` → its service; position of an event → why its last failed attempt has failed |
  * | `muon:later` | sorted set | topics with delayed events, by the time when their first event is due |

@@ -79,6 +79,7 @@ export class Sweeper {
       ...this.#keyspace.groupKeys(topic, group),
       this.#keyspace.key("queues", topic),
       this.#keyspace.key("alone", topic),
+      this.#keyspace.key("postponed", topic, group),
       group,
     ]);
   }

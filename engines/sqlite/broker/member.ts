@@ -108,6 +108,7 @@ export async function subscribeInEventsFile(
               lease,
               maxPosition: lastPositionToTake,
               share: retryShare,
+              hasPostponed: status.hasPostponed,
             })
           );
           if (taken.claims.length > 0) {

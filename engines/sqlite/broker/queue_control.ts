@@ -1,19 +1,26 @@
 /**
- * Pauses, lists and purges a queue in the events file.
+ * Pauses, lists and purges a queue in the events file, and runs or deletes one of its events.
  *
  * @module
  */
 
 import type { Clock } from "../../../runtime/base/system/clock.ts";
+import type { SqlValue } from "../../../runtime/base/system/database.ts";
 import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/rules.ts";
-import { checkSequencePosition } from "../../../runtime/broker/create_broker.ts";
+import { checkSequencePosition, UNBLOCKED_OFFSET } from "../../../runtime/broker/create_broker.ts";
 import {
+  type ChangeResult,
+  formatPurgeMark,
+  parsePurgeMark,
+  type PurgeMark,
   type QueueControl,
   type WaitingMessage,
   waitingStateOf,
 } from "../../../runtime/broker/queue_control.ts";
 import type { EventsFile } from "./file.ts";
 import { COUNT_PAGE_SIZE, messageOf, STEP_LIMITS } from "./schema.ts";
+
+type WorkRow = Readonly<Record<string, SqlValue>>;
 
 /** The events that the queue has started on, and then those that it has not read yet, which are due. */
 const PAGE_SQL = `
@@ -55,18 +62,51 @@ export async function controlSqliteQueue(
     }
   }
 
+  /** Removes a started event. A blocked event has not held its key, so it makes no other event due. */
+  function removeEvent({ position, due }: WorkRow): void {
+    if (due === null) sql("DELETE FROM work WHERE queue=? AND position=?").run(id, position!);
+    else store.markHandled({ queue: id }, Number(position), clock.wall());
+  }
+
   /**
    * Removes a batch of the started events that no handler has, and returns their positions. It takes the newest first,
    * because removing an event makes the next event with its key due.
    */
-  function removeStarted(through: number): number[] {
-    const now = clock.wall();
-    const positions = sql(`SELECT position FROM work WHERE queue=? AND position<=? AND (owner<=0 OR due<=?)
-      ORDER BY position DESC LIMIT ${STEP_LIMITS.rows}`).all(id, through, now).map(({ position }) =>
-      Number(position)
-    );
-    for (const position of positions) store.markHandled({ queue: id }, position, now);
-    return positions;
+  function removeStarted({ position, redrives }: PurgeMark): number[] {
+    const rows = sql(`SELECT position, due FROM work WHERE queue=? AND position<=? AND redrive<=? AND
+      (owner<=0 OR due<=?) ORDER BY position DESC LIMIT ${STEP_LIMITS.rows}`)
+      .all(id, position, redrives, clock.wall());
+    for (const row of rows) if (row.due === null) removeEvent(row);
+    for (const row of rows) if (row.due !== null) removeEvent(row);
+    return rows.map(({ position }) => Number(position));
+  }
+
+  /**
+   * Gives a batch of the unread events up to a position their rows in the table `work`, where they stay due or blocked.
+   * Only an event with such a row can be changed alone. Returns whether more may follow.
+   */
+  function startUnread(through: number): boolean {
+    const rows = sql(`SELECT position, key FROM event WHERE topic=? AND position<=? AND
+      position>(SELECT next FROM queue WHERE id=?) ORDER BY position LIMIT ${STEP_LIMITS.rows}`)
+      .all(topic, through, id);
+    const addRow = sql(`INSERT OR IGNORE INTO work(queue, position, key, due, attempt, owner) VALUES(?, ?, ?,
+      CASE WHEN NOT EXISTS(SELECT 1 FROM work WHERE queue=? AND key=?) THEN ? END, 0, 0)`);
+    const due = clock.wall() - UNBLOCKED_OFFSET;
+    for (const { position, key } of rows) addRow.run(id, position!, key!, id, key!, due);
+    if (rows.length > 0) sql("UPDATE queue SET next=? WHERE id=?").run(rows.at(-1)!.position!, id);
+    return rows.length === STEP_LIMITS.rows;
+  }
+
+  function changeStarted(position: number, action: "run" | "delete"): ChangeResult {
+    const row = sql(`SELECT position, due, owner>0 AND due>? AS running, paused FROM work
+      JOIN queue ON queue.id=work.queue WHERE work.queue=? AND position=?`).get(clock.wall(), id, position);
+    if (row === undefined) return "missing";
+    if (row.running === 1) return "running";
+    if (action === "delete") removeEvent(row);
+    else if (row.paused === 1) return "paused";
+    else if (row.due === null) return "blocked";
+    else sql("UPDATE work SET due=? WHERE queue=? AND position=?").run(-UNBLOCKED_OFFSET, id, position);
+    return "done";
   }
 
   return {
@@ -100,16 +140,30 @@ export async function controlSqliteQueue(
       }));
     },
 
-    lastPosition: () => Promise.resolve(String(file.repairAndRead(() => history.head))),
+    lastPosition: () =>
+      Promise.resolve(file.repairAndRead(() => {
+        const redrives = Number(sql("SELECT redrives FROM queue WHERE id=?").get(id)?.redrives ?? 0);
+        return formatPurgeMark({ position: history.head, redrives });
+      })),
 
     async purge(through) {
-      checkSequencePosition({ after: through! }, "sqlite");
-      let last = Math.min(Number(through), file.repairAndRead(() => history.head));
+      const { position, redrives } = parsePurgeMark(through!);
+      let last = Math.min(position, file.repairAndRead(() => history.head));
       for (let total = await skipUnread(last);;) {
-        const positions = await write(() => removeStarted(last));
+        const positions = await write(() => removeStarted({ position: last, redrives }));
         total += positions.length;
         if (positions.length < STEP_LIMITS.rows) return total;
         last = positions.at(-1)!;
+      }
+    },
+
+    async change(position, action) {
+      checkSequencePosition({ after: position }, "sqlite");
+      for (;;) {
+        const result = await write(() =>
+          startUnread(Number(position)) ? undefined : changeStarted(Number(position), action)
+        );
+        if (result !== undefined) return result;
       }
     },
   };

@@ -22,6 +22,12 @@ export const STEP_LIMITS = { rows: 1_024, bytes: 16_777_216 } as const;
 /** Maximum number of index entries that are counted in one step. */
 export const COUNT_PAGE_SIZE = 50_000;
 
+/**
+ * The condition of the index `work_postponed`, whose events have a due time, but have used no attempt. A query must
+ * repeat the condition to use that index.
+ */
+export const IS_POSTPONED_SQL = "attempt=0 AND due>=0";
+
 /** Returns the prepared statement for an SQL text. Each statement is prepared only once. */
 export type StatementCache = (text: string) => SqlStatement;
 
@@ -72,15 +78,19 @@ CREATE INDEX IF NOT EXISTS later_at ON later(at);`;
  *
  * queue.paused: 1 while an operator has paused the queue.
  * queue.service: the service that owns the queue.
+ * queue.redrives: how many dead letters the queue has got again.
  * work.last_error: why the last failed attempt has failed.
+ * work.redrive: for a dead letter that is delivered again, `redrives` of its queue at that time. Otherwise 0.
  */
 const ADDED_COLUMNS = [
   { table: "queue", column: "paused", type: "INTEGER NOT NULL DEFAULT 0" },
   { table: "queue", column: "service", type: "TEXT" },
+  { table: "queue", column: "redrives", type: "INTEGER NOT NULL DEFAULT 0" },
   { table: "work", column: "last_error", type: "TEXT" },
+  { table: "work", column: "redrive", type: "INTEGER NOT NULL DEFAULT 0" },
 ] as const;
 
-/** Adds the columns that the tables lack. Returns whether there were any. */
+/** Adds the columns and the index that the tables lack. Returns whether they lacked a column. */
 export function addMissingColumns(database: SqlDatabase): boolean {
   let hasAdded = false;
   writeAtomically(database, () => {
@@ -89,6 +99,7 @@ export function addMissingColumns(database: SqlDatabase): boolean {
       database.exec(`ALTER TABLE ${table} ADD COLUMN ${column} ${type}`);
       hasAdded = true;
     }
+    database.exec(`CREATE INDEX IF NOT EXISTS work_postponed ON work(queue, due) WHERE ${IS_POSTPONED_SQL}`);
   });
   return hasAdded;
 }

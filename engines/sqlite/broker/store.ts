@@ -14,7 +14,7 @@ import {
   UNBLOCKED_OFFSET,
   UNSET_RETENTION,
 } from "../../../runtime/broker/create_broker.ts";
-import { COUNT_PAGE_SIZE, messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
+import { COUNT_PAGE_SIZE, IS_POSTPONED_SQL, messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
 
 /** How long a subscription counts as active without a renewal, in ms. If the lease is longer, the lease applies instead. */
 export const SQLITE_CONSUMER_TTL = 15_000;
@@ -60,6 +60,8 @@ export interface TakeOptions {
   readonly maxPosition: number;
   /** Divides `count` between retries and new events. */
   readonly share: RetryShare;
+  /** Whether a postponed event is due. */
+  readonly hasPostponed: boolean;
 }
 
 /** Result of {@link EventStore.take}. */
@@ -193,6 +195,8 @@ export class EventStore {
   pollQueue({ queue, topic, id }: SqliteConsumerRef, now: number, mayRetry: boolean): {
     readonly ready: boolean;
     readonly due: number;
+    /** Whether a postponed event is due. */
+    readonly hasPostponed: boolean;
     /** Position of the last event that the queue has started on; `undefined` if the queue no longer exists. */
     readonly next: number | undefined;
     /**
@@ -201,54 +205,60 @@ export class EventStore {
      */
     readonly yield: boolean;
   } {
-    const row = this.#statements.look.get(queue, topic, queue, now, queue);
+    const row = this.#statements.look.get(queue, queue, topic, queue, now, queue);
     const firstDueAt = Number(row?.due ?? Infinity);
     const isPaused = row?.paused === 1;
-    const dueAt = !isPaused && (mayRetry || firstDueAt < 0) ? firstDueAt : Infinity;
+    const firstPostponedAt = Number(row?.postponed ?? Infinity);
+    const dueAt = isPaused ? Infinity : mayRetry || firstDueAt < 0 ? firstDueAt : firstPostponedAt;
     const isReady = dueAt <= now || !isPaused && row?.more === 1;
     return {
       ready: isReady,
       due: dueAt,
+      hasPostponed: firstPostponedAt <= now,
       next: row && Number(row.next),
       yield: isReady && row?.last === id && Number(row.members) > 1,
     };
   }
 
-  /** Reserves retries up to their share, then new events, and then further retries. */
+  /** Reserves events in the order that {@link RetryShare} describes. */
   take(consumer: SqliteConsumerRef, options: TakeOptions): TakeResult {
-    const { count, now, share } = options;
-    const queueRow = this.#statements.byId.get(consumer.queue);
+    const { count, now, share, hasPostponed } = options;
+    const sql = this.#statements;
+    const queueRow = sql.byId.get(consumer.queue);
     if (queueRow === undefined || queueRow.paused === 1) return { claims: [], hasMore: false };
-    const takeDue = (from: number, to: number, count: number): Claim[] =>
-      count > 0 ? this.#takeDue(consumer, { ...options, count, from, to }) : [];
+    const claims: Claim[] = [];
+    /** Reserves up to `most` more events, and returns their number. */
+    const takeDue = (kind: "any" | "postponed" | "unblocked", most: number): number => {
+      const limit = Math.min(most, count - claims.length);
+      if (limit <= 0 || kind === "postponed" && !hasPostponed) return 0;
+      const [from, to] = kind === "unblocked" ? [-UNBLOCKED_OFFSET, -1] : [0, now];
+      const rows = (kind === "postponed" ? sql.postponed : sql.due).all(consumer.queue, from, to, limit);
+      const dueClaims = this.#claim(consumer, rows, options);
+      for (const claim of dueClaims) claims.push(claim);
+      return dueClaims.length;
+    };
     const maxRetries = share.retrySlotsOf(count);
-    const retryClaims = takeDue(0, now, maxRetries);
-    const unblockedClaims = takeDue(-UNBLOCKED_OFFSET, -1, count - retryClaims.length);
-    const freeSlots = count - retryClaims.length - unblockedClaims.length;
+    const retryCount = takeDue("any", maxRetries);
+    let turnCount = retryCount + takeDue("postponed", share.turnSlotsOf(count) - retryCount);
+    takeDue("unblocked", count);
     const { claims: unread, next, hasMore } = this.#takeUnread(consumer, Number(queueRow.next), {
       ...options,
-      count: freeSlots,
+      count: count - claims.length,
     });
-    const furtherRetries = retryClaims.length === maxRetries
-      ? takeDue(0, now, Math.min(freeSlots - unread.length, share.capacity - maxRetries))
-      : [];
-    const claims = [...retryClaims, ...unblockedClaims, ...unread, ...furtherRetries];
-    share.record(retryClaims.length + furtherRetries.length, claims.length);
-    if (claims.length > 0 || next !== queueRow.next) {
-      this.#statements.advance.run(next, consumer.id, consumer.queue);
-    }
+    for (const claim of unread) claims.push(claim);
+    takeDue("postponed", count);
+    if (retryCount === maxRetries) turnCount += takeDue("any", share.capacity - maxRetries);
+    share.record(turnCount, claims.length);
+    if (claims.length > 0 || next !== queueRow.next) sql.advance.run(next, consumer.id, consumer.queue);
     return { claims, hasMore };
   }
 
-  /** Reserves events that the queue has started on, and whose due time is within a range. */
-  #takeDue(
-    consumer: SqliteConsumerRef,
-    { count, now, lease, from, to }: TakeOptions & { readonly from: number; readonly to: number },
-  ): Claim[] {
+  /** Reserves the events of rows of the table `work`. */
+  #claim(consumer: SqliteConsumerRef, rows: readonly Row[], { now, lease }: TakeOptions): Claim[] {
     const { id, queue } = consumer;
     const sql = this.#statements;
     const claims: Claim[] = [];
-    for (const { position, attempt, owner } of sql.due.all(queue, from, to, count)) {
+    for (const { position, attempt, owner } of rows) {
       const wasInterrupted = owner !== 0;
       sql.claim.run(now + lease, id, wasInterrupted ? 0 : 1, queue, position!);
       const event = sql.event.get(position!);
@@ -393,7 +403,8 @@ export class EventStore {
     const queue = (name === null ? sql.byId.get(row.queue!) : sql.queue.get(topic!, name!))?.id;
     if (queue === undefined) return "closed";
     const isBlockedByKey = key !== null && sql.anyWith.get(queue, key!) !== undefined;
-    sql.addWork.run(queue, position!, key!, isBlockedByKey ? null : now, 0, 0);
+    const { redrives } = sql.countRedrive.get(queue)!;
+    sql.addRedriven.run(queue, position!, key!, isBlockedByKey ? null : now, redrives!);
     sql.removeDead.run(id);
     return "delivered";
   }
@@ -438,12 +449,15 @@ function prepareStatements(sql: StatementCache) {
     // Use a single statement, because outside of a transaction each statement takes and releases a lock on the file.
     look: sql(
       `SELECT last, next, paused, (SELECT min(due) FROM work WHERE queue=? AND due IS NOT NULL) AS due,
+      (SELECT min(due) FROM work WHERE queue=? AND ${IS_POSTPONED_SQL}) AS postponed,
       EXISTS(SELECT 1 FROM event WHERE topic=? AND position>next) AS more,
       (SELECT count(*) FROM member WHERE queue=? AND until>?) AS members FROM queue WHERE id=?`,
     ),
     due: sql(
       "SELECT position, attempt, owner FROM work WHERE queue=? AND due BETWEEN ? AND ? ORDER BY due, position LIMIT ?",
     ),
+    postponed: sql(`SELECT position, attempt, owner FROM work WHERE queue=? AND due BETWEEN ? AND ? AND
+      ${IS_POSTPONED_SQL} ORDER BY due, position LIMIT ?`),
     claim: sql("UPDATE work SET due=?, owner=?, attempt=attempt+? WHERE queue=? AND position=?"),
     count: sql("UPDATE work SET attempt=? WHERE queue=? AND position=? AND owner=?"),
     owned: sql("SELECT 1 FROM work WHERE queue=? AND position=? AND owner=?"),
@@ -475,6 +489,10 @@ function prepareStatements(sql: StatementCache) {
     ),
     dead: sql(`SELECT queue, position, dead.topic, name, key FROM dead JOIN event USING(position)
       WHERE dead.id=?`),
+    countRedrive: sql("UPDATE queue SET redrives=redrives+1 WHERE id=? RETURNING redrives"),
+    addRedriven: sql(
+      "INSERT OR IGNORE INTO work(queue, position, key, due, attempt, owner, redrive) VALUES(?, ?, ?, ?, 0, 0, ?)",
+    ),
     countDead: sql("SELECT count(*) AS n FROM dead"),
     removeDead: sql("DELETE FROM dead WHERE id=?"),
   };

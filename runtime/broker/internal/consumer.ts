@@ -10,7 +10,7 @@
  * | --- | --- | --- | --- |
  * | `waiting` | `#acceptMessage` has the delivery. It waits in the `Pacer`, or among the `CrashSuspects` | `running` | The wait is over (`#deliver`). |
  * | | | `succeeded` | At once, if it repeats a delivery that is `succeeded`, or whose position is in `#lateSuccesses`. |
- * | | | `returning` | The consumer takes no more, or the reservation may have expired (`#releaseMessage`). It is unreadable, or past its last attempt (`#deadLetter`). |
+ * | | | `returning` | The consumer takes no more, the reservation may have expired, or with `releasesLateMessages` the wait exceeds `MAX_START_DELAY` (`#releaseMessage`). It is unreadable, or past its last attempt (`#deadLetter`). |
  * | `running` | `begin` is reported, and then the handler runs | `succeeded` | The handler returns no verdict (`#completeMessage`). |
  * | | | `returning` | The handler throws, or asks for a retry or a dead letter (`#storeOutcome`). The consumer closes (`#releaseMessage`), and ignores the handler's result. |
  * | `succeeded` | The acknowledgement is on its way. With `pipelined`, `#pendingAckCount` counts it, and its slot is free | not held | The broker has taken it, or a request fails after `#cancelHandlersController` (`#reportAndRemove`). |
@@ -39,7 +39,7 @@
 import { isError, messageOf, MuonError } from "../../base/model/errors.ts";
 import { type RetryPolicy, retryPolicyOf } from "../../base/model/policy.ts";
 import { traceOfEvent } from "../../base/model/trace.ts";
-import { MAX_DELAY, sleep } from "../../base/system/clock.ts";
+import { MAX_DELAY, sleep, type Timer } from "../../base/system/clock.ts";
 import type { Logger } from "../../base/log/log.ts";
 import type { Platform, System } from "../../base/system/platform.ts";
 import { untilAborted } from "../../base/util/async.ts";
@@ -61,11 +61,11 @@ import {
   type Member,
   type Reserved,
 } from "./member.ts";
-import { Pacer } from "./pacer.ts";
+import { MAX_START_DELAY, MAX_TICK_BUDGET, Pacer } from "./pacer.ts";
 import { type FailureOutcome, ImpossibleLetter, isOutage, Refusals } from "./refusals.ts";
 import { Renewals } from "./renewals.ts";
 import { maxRunningRetries } from "./retry_share.ts";
-import { CrashSuspects } from "./suspects.ts";
+import { type CrashSuspect, CrashSuspects } from "./suspects.ts";
 
 /** Default number of deliveries that a subscription handles at the same time. */
 export const DEFAULT_CONCURRENCY = 64;
@@ -130,7 +130,13 @@ export interface ConsumerOptions
 }
 
 /** {@link ConsumerOptions}, plus what only muon's built-in drivers provide. */
-export type InternalConsumerOptions = ConsumerOptions & Pick<InternalMember, "retryShare">;
+export type InternalConsumerOptions = ConsumerOptions & Pick<InternalMember, "retryShare"> & {
+  /**
+   * Whether a message goes back to its queue if its handler cannot begin soon. Set this only if a release uses up no
+   * attempt, and costs the broker little. @default {false}
+   */
+  readonly releasesLateMessages?: boolean | undefined;
+};
 
 /** A message that is reserved for this subscription, and whose result has not been reported yet. */
 interface HeldMessage {
@@ -141,6 +147,8 @@ interface HeldMessage {
   lapses: number;
   /** Whether the message is waiting or running in one of the slots that retries may use. */
   hasRetrySlot?: boolean;
+  /** Releases the message if it still waits among the suspects. */
+  releaseTimer?: Timer;
   /** The message's node in the linked list of held messages. */
   link?: ListNode<HeldMessage>;
   /** See {@link Delivery.setAwaitsForward}. */
@@ -189,6 +197,11 @@ export class Consumer implements Subscription {
   /** Resolved when a message is no longer held, or the subscription stops. */
   #nextChange: PromiseWithResolvers<void> | undefined;
   #runningRetryCount = 0;
+  /**
+   * Whether handlers compute for so long that messages have gone back to the queue. The consumer then reserves only what
+   * it starts in the next tick of the event loop, until that is its whole concurrency again.
+   */
+  #isOverloaded = false;
   #isRetired = false;
   #problem: Error | undefined;
   #pendingClose: Promise<void> | undefined;
@@ -200,7 +213,7 @@ export class Consumer implements Subscription {
     const held = (): Reserved[] => this.#heldMessages.values().map(({ reserved }) => reserved);
     this.#options = options;
     this.#retryPolicy = retryPolicyOf(subscribe.retry, options.retry ?? STORED_RETRY);
-    this.#pacer = new Pacer({ clock, platform, budget: lease / 5 });
+    this.#pacer = new Pacer({ clock, platform, budget: Math.min(lease / 5, MAX_TICK_BUDGET) });
     this.#renewals = renew && new Renewals({ renew, heldMessages: held, lease, clock, log, logFields });
     this.#refusals = new Refusals(() => clock.now());
     this.#countRetries(0);
@@ -302,6 +315,11 @@ export class Consumer implements Subscription {
     const { take, subscribe: { concurrency = DEFAULT_CONCURRENCY }, pipelined, system: { platform }, log } =
       this.#options;
     for (let failureCount = 0; !signal.aborted;) {
+      if (this.#isOverloaded) {
+        await this.#pacer.whenIdle();
+        if (signal.aborted) return;
+        this.#isOverloaded = this.#pacer.startsPerTick < concurrency;
+      }
       const activeCount = this.#activeCount;
       const isRetired = this.#isRetired;
       const freeSlots = concurrency - activeCount + this.#pendingAckCount;
@@ -313,7 +331,8 @@ export class Consumer implements Subscription {
         continue;
       }
       try {
-        const takenMessages = await take(freeSlots, signal);
+        const count = this.#isOverloaded ? Math.min(freeSlots, this.#pacer.startsPerTick) : freeSlots;
+        const takenMessages = await take(count, signal);
         if (failureCount > 0 && !signal.aborted) log.info("events are received again", this.#logFields);
         failureCount = 0;
         this.#problem = undefined;
@@ -354,12 +373,32 @@ export class Consumer implements Subscription {
     if (held.hasRetrySlot) this.#countRetries(1);
     const { attempts } = this.#retryPolicy;
     if (begin === undefined || attempt < Math.min(FIRST_SUSPECT_ATTEMPT, attempts) || attempt > attempts) {
-      return this.#pacer.add(() => void this.#deliver(held));
+      return this.#pacer.add({
+        start: () => void this.#deliver(held),
+        giveBack: this.#options.releasesLateMessages ? () => this.#releaseForOverload(held) : undefined,
+      });
     }
-    sharedBy(this.#options.system.clock, "suspects", () => new CrashSuspects()).add({
+    this.#addSuspect(held);
+  }
+
+  #releaseForOverload(held: HeldMessage): void {
+    this.#isOverloaded = true;
+    if (held.state === "waiting") void this.#releaseMessage(held);
+  }
+
+  #addSuspect(held: HeldMessage): void {
+    const { system: { clock }, releasesLateMessages } = this.#options;
+    const { attempt } = held.reserved;
+    const suspects = sharedBy(clock, "suspects", () => new CrashSuspects());
+    const suspect: CrashSuspect = {
       attempt,
-      isLastAttempt: attempt === attempts,
+      isLastAttempt: attempt === this.#retryPolicy.attempts,
       run: () => untilAborted(this.#deliver(held), this.#cancelHandlersController.signal).catch(ignore),
+    };
+    suspects.add(suspect);
+    if (!releasesLateMessages) return;
+    held.releaseTimer = clock.after(MAX_START_DELAY, () => {
+      if (suspects.remove(suspect)) void this.#releaseMessage(held);
     });
   }
 
@@ -373,6 +412,7 @@ export class Consumer implements Subscription {
   #endDelivery(held: HeldMessage, state: HeldMessage["state"]): void {
     if (held.hasRetrySlot) this.#countRetries(-1);
     held.hasRetrySlot = false;
+    held.releaseTimer?.cancel();
     held.state = state;
   }
 

@@ -10,6 +10,23 @@ import type { Platform } from "../../base/system/platform.ts";
 /** Maximum factor by which the number of started handlers grows from one tick of the event loop to the next. */
 const MAX_GROWTH_FACTOR = 4;
 
+/**
+ * How long a reserved message may wait for the start of its handler, in ms. Then it goes back to its queue, because only
+ * the broker obeys a pause and a purge. With {@link MAX_TICK_BUDGET} before and after this wait, a handler begins within
+ * the two seconds that a pause may take.
+ */
+export const MAX_START_DELAY = 750;
+/** The longest time that the handlers of one tick should take together, in ms. */
+export const MAX_TICK_BUDGET = 500;
+
+/** The start of a handler. */
+export interface HandlerStart {
+  /** Starts the handler. */
+  readonly start: () => void;
+  /** Called instead of `start` if the handler has waited for more than {@link MAX_START_DELAY}. @default {it waits on} */
+  readonly giveBack?: (() => void) | undefined;
+}
+
 /** Options of {@link Pacer}. */
 export interface PacerOptions {
   /** Measures how long each tick of the event loop takes. */
@@ -27,7 +44,7 @@ export interface PacerOptions {
  */
 export class Pacer {
   readonly #options: PacerOptions;
-  readonly #waitingStarts: (() => void)[] = [];
+  readonly #waitingStarts: (HandlerStart & { readonly since: number })[] = [];
   #maxStartsPerTick = 1;
   #startedInTick = 0;
   #tickBeganAt = -Infinity;
@@ -36,20 +53,42 @@ export class Pacer {
     this.#options = options;
   }
 
+  /** How many handlers start in the next tick. */
+  get startsPerTick(): number {
+    return this.#maxStartsPerTick;
+  }
+
+  /** Resolves when no handler waits, and the last tick has been measured. */
+  async whenIdle(): Promise<void> {
+    const { platform } = this.#options;
+    while (this.#startedInTick > 0) await new Promise<void>((resolve) => platform!.endOfTurn(resolve));
+  }
+
   /**
    * Calls `start` in the current tick of the event loop or in a later tick. Calls keep the order in which they were
    * added.
    */
-  add(start: () => void): void {
-    if (this.#options.platform === undefined) return start();
-    this.#waitingStarts.push(start);
-    this.#startWaiting();
+  add({ start, giveBack }: HandlerStart): void {
+    const { clock, platform } = this.#options;
+    if (platform === undefined) return start();
+    if (this.#waitingStarts.length === 0 && this.#hasRoom) return this.#start(start);
+    this.#waitingStarts.push({ start, giveBack, since: clock.now() });
+  }
+
+  get #hasRoom(): boolean {
+    return this.#startedInTick < this.#maxStartsPerTick;
+  }
+
+  #start(start: () => void): void {
+    if (this.#startedInTick++ === 0) this.#beginTick();
+    start();
   }
 
   #startWaiting(): void {
-    while (this.#waitingStarts.length > 0 && this.#startedInTick < this.#maxStartsPerTick) {
-      if (this.#startedInTick++ === 0) this.#beginTick();
-      this.#waitingStarts.shift()!();
+    while (this.#waitingStarts.length > 0 && this.#hasRoom) {
+      const { start, giveBack, since } = this.#waitingStarts.shift()!;
+      if (giveBack !== undefined && this.#options.clock.now() - since > MAX_START_DELAY) giveBack();
+      else this.#start(start);
     }
   }
 

@@ -20,8 +20,16 @@ export function maxRunningRetries(concurrency: number): number {
 }
 
 /**
- * Tells a broker how many retries a subscription takes next. While both kinds wait, retries and new events also take
- * turns, which shares a single slot.
+ * Tells a broker how many retries a subscription takes next. A retry is an event that has used an attempt. While both
+ * kinds wait, retries and new events also take turns, which shares a single slot.
+ *
+ * A postponed event has a due time, but has used no attempt, so it never waits for {@link RetryShare.capacity}. A broker
+ * that stores due times fills a batch in this order, so that no kind starves another:
+ *
+ * 1. Due events of both kinds, up to {@link RetryShare.retrySlotsOf}.
+ * 2. Postponed events, until those of both steps reach {@link RetryShare.turnSlotsOf}.
+ * 3. New events, and then further postponed events. Both count as new for {@link RetryShare.record}.
+ * 4. Further retries, up to the capacity.
  */
 export class RetryShare {
   /** Whether a new event gets the extra slot when the number of slots is odd. True if a retry got the last extra slot. */
@@ -47,7 +55,12 @@ export class RetryShare {
 
   /** Returns how many of `count` slots go to retries before new events get the rest. */
   retrySlotsOf(count: number): number {
-    return Math.min(this.#capacity, this.prefersNew ? Math.floor(count / 2) : Math.ceil(count / 2));
+    return Math.min(this.#capacity, this.turnSlotsOf(count));
+  }
+
+  /** Returns how many of `count` slots go to retries and postponed events before new events get the rest. */
+  turnSlotsOf(count: number): number {
+    return this.prefersNew ? Math.floor(count / 2) : Math.ceil(count / 2);
   }
 
   /** Records that `total` events were taken, and how many of them were retries. */

@@ -34,6 +34,14 @@ export class CrashSuspects {
     void Promise.resolve().then(() => this.#startWaiting());
   }
 
+  /** Removes a suspect. Returns `false` if it has begun to run. */
+  remove(suspect: CrashSuspect): boolean {
+    const index = this.#waitingSuspects.indexOf(suspect);
+    if (index < 0) return false;
+    this.#waitingSuspects.splice(index, 1);
+    return true;
+  }
+
   #startWaiting(): void {
     for (let nextSuspect; (nextSuspect = this.#waitingSuspects[0]) !== undefined;) {
       if (

@@ -18,6 +18,7 @@ import { MemoryDeadLetters } from "../internal/dead_letters.ts";
 import type { InternalMember, Reserved } from "../internal/member.ts";
 import { RetryShare } from "../internal/retry_share.ts";
 import { soonestOf } from "../internal/scheduled.ts";
+import { formatPurgeMark, parsePurgeMark } from "../queue_control.ts";
 import { MemoryBus } from "./bus.ts";
 import { StoredEvents } from "./stored_events.ts";
 import { type MemoryQueueEntry, StoredMemoryQueue } from "./stored_queue.ts";
@@ -145,8 +146,10 @@ function storingMembersOf(
         queue && {
           setPaused: (isPaused) => Promise.resolve(queue.setPaused(isPaused)),
           list: ({ after = "0", limit }) => Promise.resolve(queue.list(topic.start({ after }), limit)),
-          lastPosition: () => Promise.resolve(String(topic.start("new"))),
-          purge: (through) => Promise.resolve(queue.purge(topic.start({ after: through! }))),
+          lastPosition: () =>
+            Promise.resolve(formatPurgeMark({ position: topic.start("new"), redrives: queue.redriveCount })),
+          purge: (through) => Promise.resolve(queue.purge(parsePurgeMark(through!))),
+          change: (position, action) => Promise.resolve(queue.change(position, action)),
         },
       );
     },
@@ -175,7 +178,7 @@ function join(
 
   function redrive(entry: MemoryQueueEntry): void {
     const currentQueue = topic.queue(queue.name) ?? queue;
-    if (topic.queues.has(currentQueue)) return currentQueue.add(entry);
+    if (topic.queues.has(currentQueue)) return currentQueue.add(entry, true);
     throw new MuonError("failed_precondition", `the subscription to "${name}" has ended`, {
       id: "muon.broker",
     });

@@ -9,7 +9,7 @@ import { type HeapTimer, TimerHeap } from "../../base/util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
 import { ChangeNotifier } from "../internal/changes.ts";
 import { countToReachBytes, PAGE_BYTES } from "../internal/pages.ts";
-import { type WaitingMessage, waitingStateOf } from "../queue_control.ts";
+import { type ChangeResult, type PurgeMark, type WaitingMessage, waitingStateOf } from "../queue_control.ts";
 import type { RetryShare } from "../internal/retry_share.ts";
 
 /**
@@ -28,12 +28,16 @@ export interface MemoryQueueEntry extends StoredMessage {
   due?: number | undefined;
   /** Whether a consumer holds the entry. */
   isRunning?: boolean;
+  /** For a dead letter that is delivered again, `redriveCount` of the queue at that time. Otherwise 0. */
+  readonly redrive: number;
+  /** `order` of the entry's valid offer. Its earlier offers are skipped. */
+  offerOrder?: number;
 }
 
 /** An entry that is available for delivery: no consumer holds it, and no earlier message with the same key blocks it. */
 interface Offer extends HeapTimer {
   readonly entry: MemoryQueueEntry;
-  /** Whether the entry has been delivered to a consumer before. */
+  /** Whether the entry has used an attempt. */
   readonly isRetry: boolean;
 }
 
@@ -49,6 +53,8 @@ export class StoredMemoryQueue {
   consumerCount = 0;
   /** The consumer that took the last message. */
   lastTaker: object | undefined;
+  /** How many dead letters the queue has got again. */
+  redriveCount = 0;
   readonly #clock: Clock;
   readonly #entries = new Set<MemoryQueueEntry>();
   /** The offers that `take` has not yet found to be due, ordered by their due time on the monotonic clock. */
@@ -85,9 +91,10 @@ export class StoredMemoryQueue {
     return (this.#delayedOffers.first?.at ?? Infinity) - this.#clock.now();
   }
 
-  /** Adds a message at the end. */
-  add({ position, time, message }: StoredMessage): void {
-    const entry: MemoryQueueEntry = { position, time, message, attempts: 0 };
+  /** Adds a message at the end. With `isRedrive`, it is a dead letter that is delivered again. */
+  add({ position, time, message }: StoredMessage, isRedrive = false): void {
+    const redrive = isRedrive ? ++this.redriveCount : 0;
+    const entry: MemoryQueueEntry = { position, time, message, attempts: 0, redrive };
     const { key } = message;
     this.#entries.add(entry);
     if (key !== undefined) {
@@ -95,7 +102,7 @@ export class StoredMemoryQueue {
       if (earlier !== undefined) return void earlier.push(entry);
       this.#byKey.set(key, [entry]);
     }
-    this.#offer(entry, { delay: 0, isRetry: false });
+    this.#offer(entry, { delay: 0, due: time });
   }
 
   /** Reserves up to `count` entries that are due. */
@@ -121,10 +128,10 @@ export class StoredMemoryQueue {
       const offer = isRetryNext ? retryOffer : newOffer;
       if (offer === undefined) break;
       (isRetryNext ? this.#dueRetries : this.#dueNew).remove(offer);
-      // Skip the offer of an entry that was purged.
-      if (!this.#entries.has(offer.entry)) continue;
+      // Skip the offer of an entry that an operator has removed or offered again.
+      if (!this.#entries.has(offer.entry) || offer.order !== offer.entry.offerOrder) continue;
       offer.entry.isRunning = true;
-      if (isRetryNext) offer.entry.due = undefined;
+      if (offer.entry.attempts > 0) offer.entry.due = undefined;
       share.record(isRetryNext ? 1 : 0, 1);
       if (isRetryNext) retryCapacity--;
       takenEntries.push(offer.entry);
@@ -134,7 +141,7 @@ export class StoredMemoryQueue {
 
   /** Makes a reserved entry available to consumers again after `delay` ms. */
   offer(entry: MemoryQueueEntry, delay: number): void {
-    this.#offer(entry, { delay, isRetry: true });
+    this.#offer(entry, { delay, due: this.#clock.wall() + delay });
   }
 
   /** Removes an entry. If it was the first entry with its key, offers the next. */
@@ -146,7 +153,7 @@ export class StoredMemoryQueue {
     const index = sameKey.indexOf(entry);
     sameKey.splice(index, 1);
     if (sameKey.length === 0) this.#byKey.delete(key);
-    else if (index === 0) this.#offer(sameKey[0]!, { delay: 0, isRetry: false });
+    else if (index === 0) this.#offer(sameKey[0]!, { delay: 0, due: sameKey[0]!.time });
   }
 
   /** Stops or continues the deliveries. */
@@ -173,26 +180,42 @@ export class StoredMemoryQueue {
     }));
   }
 
-  /** Removes the entries up to a position that no consumer holds, and returns their number. */
-  purge(through: number): number {
-    const entries = [...this.#entries].filter(({ position, isRunning }) =>
-      Number(position) <= through && !isRunning
+  /** Removes the entries up to a mark that no consumer holds, and returns their number. */
+  purge(through: PurgeMark): number {
+    const entries = [...this.#entries].filter(({ position, redrive, isRunning }) =>
+      Number(position) <= through.position && redrive <= through.redrives && !isRunning
     );
     for (const entry of entries) this.remove(entry);
     return entries.length;
   }
 
-  #offer(
-    entry: MemoryQueueEntry,
-    { delay, isRetry }: { readonly delay: number; readonly isRetry: boolean },
-  ): void {
+  /** Makes the entry at a position the next to be taken, or removes it. */
+  change(position: string, action: "run" | "delete"): ChangeResult {
+    const entry = this.#entries.values().find((candidate) => candidate.position === position);
+    if (entry === undefined) return "missing";
+    if (entry.isRunning) return "running";
+    if (action === "delete") {
+      this.remove(entry);
+      return "done";
+    }
+    if (this.#isPaused) return "paused";
+    if (entry.due === undefined) return "blocked";
+    entry.due = entry.time;
+    entry.offerOrder = -++this.#offerCount;
+    this.#dueNew.add({ entry, isRetry: false, at: 0, order: entry.offerOrder, index: -1 });
+    this.changeNotifier.wake();
+    return "done";
+  }
+
+  #offer(entry: MemoryQueueEntry, { delay, due }: { readonly delay: number; readonly due: number }): void {
     entry.isRunning = false;
-    entry.due = isRetry ? this.#clock.wall() + delay : entry.time;
+    entry.due = due;
+    entry.offerOrder = this.#offerCount++;
     this.#delayedOffers.add({
       entry,
-      isRetry,
+      isRetry: entry.attempts > 0,
       at: this.#clock.now() + delay,
-      order: this.#offerCount++,
+      order: entry.offerOrder,
       index: -1,
     });
     this.changeNotifier.wake();

@@ -11,8 +11,10 @@ import { QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import { notApplicable } from "../not_applicable.ts";
 import { type BrokerHarness, messageIdsOf, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 
-const QUEUE = "mailer";
-const HOUR = 3_600_000;
+/** The queue under test. */
+export const QUEUE = "mailer";
+/** An hour in ms: a delay that no test waits for. */
+export const HOUR = 3_600_000;
 
 /** Defines the tests of pausing, listing and purging, and of the age of events that are not due. */
 export function testQueueControl(run: Run): void {
@@ -226,7 +228,7 @@ export function testQueueControl(run: Run): void {
 }
 
 /** Returns the operator of the queue under test. Skips the test if the broker lacks the ability. */
-function operatorOf(broker: Broker, ...abilities: ("pause" | "list" | "purge")[]): QueueOperator {
+export function operatorOf(broker: Broker, ...abilities: ("pause" | "list" | "purge")[]): QueueOperator {
   for (const ability of abilities) {
     if (!broker.can[ability]) notApplicable(`the broker cannot ${ability} a queue`);
   }
@@ -234,7 +236,7 @@ function operatorOf(broker: Broker, ...abilities: ("pause" | "list" | "purge")[]
 }
 
 /** Returns the options with which a broker stores the events of a queue. */
-function optionsOf({ can }: Broker): { readonly durable: boolean } {
+export function optionsOf({ can }: Broker): { readonly durable: boolean } {
   return { durable: can.durable || can.simulatesDurable === true };
 }
 
@@ -252,7 +254,9 @@ async function stateOf(broker: Broker): Promise<QueueState> {
 }
 
 /** Gives the queue an event in each state. Its only member handles one of them until `finish` is called. */
-async function fillQueue(harness: BrokerHarness): Promise<{ deliveries: Delivery[]; finish: () => void }> {
+export async function fillQueue(
+  harness: BrokerHarness,
+): Promise<{ deliveries: Delivery[]; finish: () => void }> {
   const { here, there } = harness;
   const deliveries: Delivery[] = [];
   const finished = Promise.withResolvers<void>();
