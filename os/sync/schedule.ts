@@ -19,6 +19,7 @@ import { lastRunText, nextRunText } from "./last_run.ts";
 import { lock } from "./lock.ts";
 import { lockStore } from "./lock_store.ts";
 import type { Lease, Lock } from "./sync.ts";
+import { digest } from "../responses/digest.ts";
 
 /** The delay before the next attempt while another run holds the lock or the store fails, in ms. */
 const RETRY_DELAY = 1_000;
@@ -398,6 +399,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
     const status = (job as HostedJob).run(tick, {
       signal,
       deadline: timer && clock.now() + timeout,
+      cause: digest("job", job.name, tick.time),
       ...ended && { ended },
     });
     clock.track?.(status);

@@ -19,6 +19,7 @@ import type { Returned, Sendable } from "../../runtime/base/schema/input.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Clock, sleep } from "../../runtime/base/system/clock.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
+import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { workflowEndpointsOf } from "./internal/contract.ts";
 import { operationMemberName } from "./endpoints.ts";
@@ -186,12 +187,6 @@ export interface RunResult {
 export const CALLER_ACCOUNT_HEADER = "muon-account";
 /** The metadata key that holds {@link RunOptions.account}. */
 export const RUN_ACCOUNT_HEADER = "muon-run-account";
-
-/** The context of a step. */
-export interface HasStepKey {
-  /** The key of the step. It is the cause of any run that the step starts. */
-  readonly stepKey?: string | undefined;
-}
 
 /**
  * The metadata key that holds the cause of a start, as taken from the caller's context. It takes precedence over the
@@ -377,14 +372,14 @@ function loadOperatorCalls(caller: Caller): Promise<typeof import("./inspect/ope
 }
 
 /**
- * Adds the cause from the caller's context (a step's key, an event's id or an idempotency key) to the options of a
- * start, unless the options have their own idempotency key.
+ * Adds the cause from the caller's context (a step's key, a job's name and time, an event's id or an idempotency
+ * key) to the options of a start, unless the options have their own idempotency key.
  */
 function withCause(
-  caller: Caller & HasStepKey & Partial<Pick<Context, "uniqueEventId" | "metadata">>,
+  caller: Caller & Partial<Pick<ServerCall, "cause" | "uniqueEventId" | "metadata">>,
   options: CallOptions | undefined,
 ): CallOptions | undefined {
-  const cause = caller.stepKey ?? caller.uniqueEventId ?? caller.metadata?.get?.(IDEMPOTENCY_KEY);
+  const cause = caller.cause ?? caller.uniqueEventId ?? caller.metadata?.get?.(IDEMPOTENCY_KEY);
   if (cause === undefined || options?.idempotencyKey !== undefined) return options;
   const metadata = Metadata.from(options?.metadata);
   return metadata.has(IDEMPOTENCY_KEY)

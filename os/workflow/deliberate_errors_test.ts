@@ -80,7 +80,23 @@ async function shopWithFormat1(rest, how?) {
   return world;
 }
 
+const ONE_ATTEMPT = { retry: { attempts: 1 } };
 const stepWith = (work, options?) => (flow) => flow.step("ship", work, options);
+
+/**
+ * Like `shop`, for a run whose journal has faults as errors of its steps, as 0.2.0 has recorded them. The method must
+ * not throw within the first second. It also gets a function that sleeps.
+ */
+async function shopWithRecordedFaults(restIn) {
+  const options = { onFault: "fail" };
+  const rest = (flow) => flow.sleep("first", 1).then(() => restIn(flow, (ms) => world.sleep(ms)));
+  const world = await shop(rest, { options });
+  await world.clock.advance(1_000);
+  await world.first.stop();
+  options.onFault = "block";
+  const node = await world.deploy(rest);
+  return Object.assign(world, { rest, first: node, run: node.run() });
+}
 
 describe("a deliberate error fails the run:", () => {
   const cases = {
@@ -94,7 +110,7 @@ describe("a deliberate error fails the run:", () => {
       throw declared(errors, "SoldOut");
     }),
     "the method's own error in place of a fault": (flow) =>
-      stepWith(refusedLogin)(flow).catch(() => fail("failed_precondition")),
+      stepWith(refusedLogin, ONE_ATTEMPT)(flow).catch(() => fail("failed_precondition")),
     "the errors of all steps of Promise.any": (flow) =>
       Promise.any(["a", "b"].map((name) => flow.step(name, () => fail("not_found")))),
   };
@@ -141,9 +157,39 @@ describe("any other error blocks the run, unless it has onFault fail or format 1
   }
 });
 
-test("the method can still catch a fault", async () => {
-  await using world = await shop((flow) => stepWith(refusedLogin)(flow).catch(({ status }) => status));
-  assert.equal(await world.until(world.run.result()), "permission_denied");
+test("the method catches a fault only from the last of the step's own attempts", async () => {
+  const catching = (options) => (flow) => stepWith(refusedLogin, options)(flow).catch(({ status }) => status);
+  await using limited = await shop(catching(ONE_ATTEMPT));
+  assert.equal(await limited.until(limited.run.result()), "permission_denied");
+  await using world = await shop(catching());
+  assert.equal(await world.state(world.run, HOUR), "blocked");
+});
+
+describe("a run with a step in finally is blocked at the failed step, and goes on when the cause is gone:", () => {
+  const faults = {
+    "a conflict of revisions": (ctx) => ctx.use(users).set("ada", { mail: "" }, { revision: 7 }),
+    "a duplicate": takeMailTwice,
+    "a refused login": refusedLogin,
+    "a guard's refusal": (ctx) => ctx.client("shipping").guarded(),
+    "a table's error in a called service": (ctx) => ctx.client("shipping").stores(),
+    "an outage": () => fail("unavailable"),
+  };
+  for (const [what, fault] of Object.entries(faults)) {
+    test(what, async () => {
+      let [isFixed, audits] = [false, 0];
+      await using world = await shop(async (flow) => {
+        try {
+          await flow.step("ship", (ctx) => isFixed || fault(ctx));
+        } finally {
+          await flow.step("audit", () => void audits++);
+        }
+      });
+      assert.deepEqual([await world.state(world.run, 3 * HOUR), audits], ["blocked", 0]);
+      isFixed = true;
+      await world.run.resume();
+      assert.deepEqual([await world.state(world.run, 1_000), audits, world.effects], ["done", 1, ["charge"]]);
+    });
+  }
 });
 
 test("the step runs again by itself, with its key and ever longer pauses, and the journal does not fill up", async () => {
@@ -167,7 +213,7 @@ test("the step runs again by itself, with its key and ever longer pauses, and th
   isRefused = false;
   assert.deepEqual([await world.state(world.run, HOUR), world.effects], ["done", ["charge"]]);
   assert.equal(new Set(attempts.map(({ key }) => key)).size, 1);
-  assert.deepEqual([world.logged(/run blocked/).length, world.head().rewrites], [4, 4]);
+  assert.deepEqual([world.logged(/run blocked/).length, world.head().rewrites], [4, undefined]);
 });
 
 test("a step gets more than its own attempts only from resume", async () => {
@@ -237,7 +283,7 @@ describe("steps that fail side by side", () => {
   const NAMES = Array.from({ length: 150 }, (_, index) => `ship ${index}`);
 
   /** Each step fails in a commit of its own. */
-  async function failingShop(optionsOf = () => ({})) {
+  async function failingShop() {
     const state = { isFixed: false, attempts: 0 };
     const world = await shop((flow) =>
       Promise.all(NAMES.map((name, index) =>
@@ -246,7 +292,7 @@ describe("steps that fail side by side", () => {
           await Promise.resolve();
           await world.sleep(index + 1);
           if (!state.isFixed) refusedLogin();
-        }, optionsOf(index))
+        })
       ))
     );
     return Object.assign(world, { steps: state });
@@ -260,9 +306,15 @@ describe("steps that fail side by side", () => {
     assert.deepEqual([await world.state(world.run, 1_000), world.steps.attempts], ["done", 300]);
   });
 
-  test("still wait for resume if the node dies while it takes their errors back", async () => {
+  test("one that has used its attempts still waits for resume if the node dies while it takes their errors back", async () => {
     const optionsOf = (index) => index === 3 ? { retry: { attempts: 1 } } : {};
-    await using world = await failingShop(optionsOf);
+    const attempts = NAMES.map(() => 0);
+    await using world = await shopWithRecordedFaults(async (flow, sleep) => {
+      const ship = async (index) => (attempts[index]++, await sleep(index + 1), refusedLogin());
+      const steps = NAMES.map((name, index) => flow.step(name, () => ship(index), optionsOf(index)));
+      await Promise.allSettled([...steps, flow.sleep("a while", 1_500)]);
+      await Promise.any(steps);
+    });
     let rewrites = 0;
     world.first.around = (perform, { steps = [] }) => {
       const isRewrite = steps.some(({ key, value, revision }) =>
@@ -273,23 +325,17 @@ describe("steps that fail side by side", () => {
     };
     await world.clock.advance(1_000);
     assert.equal(rewrites, 100);
-    await world.deploy((flow) =>
-      Promise.all(NAMES.map((name, index) => flow.step(name, () => world.steps.attempts++, optionsOf(index))))
-    );
+    await world.deploy(world.rest);
     await world.clock.advance(2 * MINUTE);
-    assert.deepEqual([world.head().state, world.head().due, world.steps.attempts], [
-      "blocked",
-      undefined,
-      150,
-    ]);
+    assert.deepEqual([world.head().state, attempts[3], attempts[4] > 1], ["blocked", 1, true]);
   });
 });
 
-test("a step runs again although other tasks have ended between its error and the throw", async () => {
+test("a step runs again although other tasks have ended between its recorded error and the throw", async () => {
   let isRefused = true;
-  await using world = await shop(async (flow) => {
+  await using world = await shopWithRecordedFaults(async (flow) => {
     const shipping = stepWith(() => isRefused && refusedLogin())(flow);
-    await flow.sleep("a while", 1_000);
+    await flow.sleep("a while", 1_500);
     await shipping;
   });
   assert.equal(await world.state(world.run, 2_000), "blocked");
@@ -297,10 +343,20 @@ test("a step runs again although other tasks have ended between its error and th
   assert.equal(await world.state(world.run, MINUTE), "done");
 });
 
+test("a method that has caught a recorded fault replays as before", async () => {
+  let attempts = 0;
+  await using world = await shopWithRecordedFaults(async (flow) => {
+    const status = await stepWith(() => ++attempts && refusedLogin())(flow).catch(({ status }) => status);
+    await flow.sleep("a while", 1_500);
+    return status;
+  });
+  assert.deepEqual([await world.until(world.run.result()), attempts], ["permission_denied", 1]);
+});
+
 test("a node does not continue a replay that has an error which another node has taken back", async () => {
   let isRefused = true;
   const rest = async (flow) => {
-    const shipping = stepWith(() => isRefused && refusedLogin())(flow);
+    const shipping = stepWith(() => isRefused && refusedLogin(), ONE_ATTEMPT)(flow);
     for (let index = 0; index < 70; index++) await flow.step(`item ${index}`, () => {});
     await flow.sleep("a while", 1_000);
     await shipping;
@@ -321,7 +377,7 @@ test("a step does not run again if the method has reacted to its error, and new 
   let attempts = 0;
   const reacting = (afterwards) => async (flow) => {
     try {
-      await flow.step("ship", () => ++attempts && refusedLogin());
+      await flow.step("ship", () => ++attempts && refusedLogin(), ONE_ATTEMPT);
     } catch (error) {
       await flow.step("tell the customer", () => {});
       return afterwards(error);

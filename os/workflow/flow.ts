@@ -109,8 +109,8 @@ export interface Flow<S extends Signals = Record<never, never>> {
   /**
    * Runs `work` at least once, and records its output once.
    *
-   * @throws {MuonError} If the work fails with an error that is not retried, or has used up its attempts. A fault (a
-   *   bug or an outage) blocks the run instead, unless the workflow has `onFault: "fail"`.
+   * @throws {MuonError} If the work fails with a deliberate error, or has used up its own attempts. A fault (a bug, an
+   *   outage or a store's refusal) blocks the run instead, unless the workflow has `onFault: "fail"`.
    */
   step<T>(
     name: string,

@@ -62,8 +62,10 @@ describe("permission_denied", () => {
     }
   });
 
-  test("can be caught by the method", async () => {
-    await using world = await shop((flow) => flow.step("ship", callGuarded).catch(() => {}));
+  test("can be caught by the method after the step's own attempts", async () => {
+    await using world = await shop((flow) =>
+      flow.step("ship", callGuarded, { retry: { attempts: 1 } }).catch(() => {})
+    );
     assert.equal(await world.state(world.run, MINUTE), "done");
   });
 });

@@ -119,10 +119,16 @@ export interface JobHost {
 export interface HostedJob extends Job {
   /** The internals of the job, for schedulers that create contexts themselves instead of calling `run`. */
   readonly host: JobHost;
-  /** Runs the job once, like {@link Job.run}. The callback `ended` receives the full result, and not only the status. */
+  /**
+   * Runs the job once, like {@link Job.run}. The callback `ended` receives the full result, and not only the status.
+   * `cause` becomes {@link ServerCall.cause}.
+   */
   run(
     input: unknown,
-    options: Parameters<Job["run"]>[1] & { readonly ended?: (result: JobResult) => void },
+    options: Parameters<Job["run"]>[1] & {
+      readonly ended?: (result: JobResult) => void;
+      readonly cause?: string;
+    },
   ): Promise<string>;
 }
 
@@ -164,14 +170,14 @@ function createJobRunner(
   stats: JobStats,
 ): HostedJob["run"] {
   const { clock } = server;
-  return async (input, { signal, deadline, ended }) => {
+  return async (input, { signal, deadline, ended, cause }) => {
     const call = new ServerCall(server, {
       service: definition,
       endpoint: member,
       kind: "unary",
       input,
       metadata: Metadata.EMPTY,
-      carrier: { peer: { address: "scheduler" }, signal, deadline },
+      carrier: { peer: { address: "scheduler" }, signal, deadline, cause },
     });
     const spanStart = { kind: "server", service: definition.name, endpoint: member } as const;
     const span = call.span = recorder?.samples() ? recorder.open(spanStart, undefined) : undefined;

@@ -124,6 +124,8 @@ export interface Carrier extends Pick<Parent, "repeater" | "revocation"> {
   readonly arrived?: number;
   /** What identifies the event; `undefined` for a call. */
   readonly event?: EventIdentity | undefined;
+  /** As {@link ServerCall.cause}. */
+  readonly cause?: string | undefined;
   /** Its `traceparent`, if its metadata has none and the sender derives the same. */
   readonly traceparent?: string | undefined;
   /** Writes that trace in binary, as {@link Traced.writeTrace}. */
@@ -274,6 +276,14 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     return this.#carrier.repeater;
   }
 
+  /**
+   * What identifies a step or a run of a job, and is the same if that is repeated. It is the cause of the workflow runs
+   * that the handler starts.
+   */
+  get cause(): string | undefined {
+    return this.#carrier.cause;
+  }
+
   get revocation(): MuonError | undefined {
     return this.#carrier.revocation;
   }
@@ -355,8 +365,8 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   #detached(timeout: number | undefined): Context {
     const { peer, definition, subscription, endpoint, kind, input, metadata } = this;
     const life = this.#host.outgoing.detachment({ timeout, waitUntil: (work) => this.waitUntil(work) }, this);
-    const { event, repeater } = this.#carrier;
-    const carrier = { peer, event, repeater, deadline: life.deadline, signal: life.signal };
+    const { event, repeater, cause } = this.#carrier;
+    const carrier = { peer, event, repeater, cause, deadline: life.deadline, signal: life.signal };
     const what = {
       service: this.#service,
       definition,

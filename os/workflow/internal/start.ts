@@ -55,7 +55,7 @@ interface PreparedStart {
  * later run.
  */
 const MAX_STORED_CAUSES = 16;
-const ALREADY_DONE_REASON = "is done, and another event, step or key has started it. " +
+const ALREADY_DONE_REASON = "is done, and another event, job, step or key has started it. " +
   "For a new run, put the month or the event into the id. If both starts mean one run, give them the same idempotencyKey";
 
 /** Starts the runs of one workflow. */

@@ -6,7 +6,7 @@ import { inMemory } from "../../../testing.ts";
 import { defineWeb } from "../../../web/site/mod.ts";
 import { statusOf } from "../../../tests/support/worlds/auth_world.ts";
 import { DAY, MINUTE, shopWith, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
-import { once, Workflow, workflows } from "../../mod.ts";
+import { Every, once, Workflow, workflows } from "../../mod.ts";
 
 const because = (idempotencyKey) => ({ idempotencyKey });
 
@@ -190,6 +190,36 @@ describe("a start under the id of a run that is done", () => {
     assert.equal(await world.state(world.run, MINUTE), "done");
     return world;
   }
+
+  test("fails for a later run of a job and for another job, but not for the same run of a job", async () => {
+    await using world = await doneShop(because("a"));
+    const outcomes = [];
+    const start = (ctx) => statusOf(workflows(ctx, "shop").order("2").start(done));
+    @Service("front")
+    class Front {
+      @Every("0 3 * * *")
+      async bill(_, ctx) {
+        const first = await start(ctx);
+        await world.sleep(1_000);
+        outcomes.push(["bill", first, await start(ctx), await start(ctx.detach())]);
+      }
+
+      @Every("0 3 * * *")
+      async remind(_, ctx) {
+        await world.sleep(2_000);
+        outcomes.push(["remind", await start(ctx), await start(ctx.detach())]);
+      }
+    }
+    await world.serve((one) => one.handle(Front));
+    await world.clock.advance(2 * DAY);
+    const refused = "failed_precondition";
+    assert.deepEqual(outcomes, [
+      ["bill", "ok", "ok", "ok"],
+      ["remind", refused, refused],
+      ["bill", refused, refused, refused],
+      ["remind", refused, refused],
+    ]);
+  });
 
   test("fails for another key, event or step, also with reuseId", async () => {
     for (const options of [{}, { reuseId: true }]) {

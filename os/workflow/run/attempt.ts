@@ -23,7 +23,6 @@ import type { Logger } from "../../../runtime/base/log/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { MAX_TTL } from "../../store/kv.ts";
-import type { HasStepKey } from "../client.ts";
 import type { EngineDependencies } from "../internal/dependencies.ts";
 import type { ReportsProgress } from "../progress.ts";
 import {
@@ -76,8 +75,7 @@ const MIN_KEY_RESERVE = 30 * 86_400_000;
  * The context of a step. Its logger adds the run and the step to each line, instead of the topic that an event's logger
  * adds.
  */
-class StepContext extends ServerCall implements HasStepKey, ReportsProgress {
-  stepKey: string | undefined;
+class StepContext extends ServerCall implements ReportsProgress {
   onProgress: ReportsProgress["onProgress"];
   readonly #log: () => Logger;
 
@@ -119,6 +117,8 @@ export class RunningAttempt implements Carrier, CallRepeater {
   hasUnknownOutcome = false;
   /** Why the attempt was aborted. From then on, only its conditional writes succeed. */
   revocation: MuonError | undefined;
+  /** The key of the step, once its work has begun. */
+  cause: string | undefined;
   readonly repeater: CallRepeater = this;
   #hasSentKeys = false;
   readonly #scope: AttemptScope;
@@ -263,7 +263,7 @@ export class RunningAttempt implements Carrier, CallRepeater {
       return digest(workflow.service, workflow.member, id, start.seed ?? start.time, ...taskIdentity);
     };
     const attempt = { key: stepKeyOf(type), attempt: failedAttemptCount + 1 };
-    ctx.stepKey = attempt.key;
+    this.cause = attempt.key;
     return await (type === "step"
       ? work(ctx, attempt)
       : undo!(ctx, decode(output), { ...attempt, stepKey: stepKeyOf("step") }));
@@ -280,22 +280,31 @@ export class RunningAttempt implements Carrier, CallRepeater {
     } = this.#step;
     const isLastAttempt = failedAttemptCount + 1 >= retry.attempts;
     if (this.#scope.onFault !== "block") return false;
-    // An unknown outcome must not reach the method. A `catch` would mistake the error for a refusal, and might, for
-    // example, charge another card.
-    const isOutcomeUnknown = this.#scope.failsOnlyOnDeliberateErrors && this.hasUnknownOutcome &&
-      !isDeliberate(error);
+    // Only a deliberate error may reach the method. A `catch` would mistake any other for a refusal, and might, for
+    // example, charge another card. And once a `catch` or `finally` has run a step, this step could never run again.
+    const isFault = this.#scope.failsOnlyOnDeliberateErrors &&
+      (!isDeliberate(error) || this.#isRefusedCaller(error));
     // If the step has already needed an operator, an unknown outcome blocks the run even after the last attempt.
     // Otherwise each `resume` would use up an attempt, until the last attempt throws.
-    if (isLastAttempt && hasExplicitAttemptLimit) return isOutcomeUnknown && neededOperator === true;
+    if (isLastAttempt && hasExplicitAttemptLimit) {
+      return isFault && this.hasUnknownOutcome && neededOperator === true;
+    }
     // Any other error of an undo is recorded, and the run then waits for `resume`.
     if (type === "undo") return isLastAttempt && isUnexpectedFailure(error) && !this.hasUnknownOutcome;
     if (isUnexpectedFailure(error)) return isLastAttempt;
-    if (isOutcomeUnknown) return true;
+    if (isFault) return true;
     // Treat a schema violation as a fault. It is seldom a deliberate response: usually a field is misspelt, or two
     // services run different releases.
     const isSchemaViolation = error.details?.some((detail) => detail.type === "muon.Issues") === true;
     return hasReturned ||
       ((isSchemaViolation || SETUP_FAULT_STATUSES.includes(error.status)) && declaredOf(error) === undefined);
+  }
+
+  /** Whether a service has refused this caller. That usually comes from a guard, and says nothing about the run. */
+  #isRefusedCaller(error: MuonError): boolean {
+    const { start, failsOnlyOnDeliberateErrors } = this.#scope;
+    return start.isStrict === true && failsOnlyOnDeliberateErrors && isOfCall(error) &&
+      error.status === "permission_denied" && declaredOf(error) === undefined;
   }
 
   #failureEntryOf(error: MuonError, customRetryDelay: () => number | undefined): JournalTaskEntry {
@@ -306,17 +315,13 @@ export class RunningAttempt implements Carrier, CallRepeater {
     // blocked run is tried again.
     if (this.blocksRun) return { kind: "retry", type, name, time, until: time };
     if (!isUnexpectedFailure(error) || failedAttemptCount + 1 >= retry.attempts) {
-      // Record a service's refusal of this caller as muon's own, so that it is not deliberate in any replay. It usually
-      // comes from a guard, and says nothing about the run.
-      const { start, failsOnlyOnDeliberateErrors } = this.#scope;
-      const isRefusedCaller = start.isStrict && failsOnlyOnDeliberateErrors && isOfCall(error) &&
-        error.status === "permission_denied" && declaredOf(error) === undefined;
+      // Record a refusal of this caller as muon's own, so that it is not deliberate in any replay.
       return {
         kind: "error",
         type,
         name,
         time,
-        value: encodeError(error, isRefusedCaller ? "refused" : undefined),
+        value: encodeError(error, this.#isRefusedCaller(error) ? "refused" : undefined),
       };
     }
     // Cap the attempt number, because the backoff factor overflows beyond 2 ** 1023, and a backoff of 0 would then give
