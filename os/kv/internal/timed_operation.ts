@@ -22,8 +22,11 @@ const QUEUED_THRESHOLD = 1_000;
 
 /** The timeout state that all operations of one store share. */
 export interface TimeoutState {
+  /** The store's URL, without the password. */
   readonly url: string;
+  /** Holds the timers of the running operations. */
   readonly wheel: TimerWheel;
+  /** Returns the time on the monotonic clock, in ms. */
   readonly now: () => number;
   /** The start and end times of the last operation that succeeded after waiting in a queue. */
   lastQueuedSuccess: { readonly began: number; readonly ended: number } | undefined;

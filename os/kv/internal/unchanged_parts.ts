@@ -161,7 +161,7 @@ export class UnchangedParts {
     );
     for (const at of pairs) if (at !== undefined) takenIndexes.add(at);
     return items.map((item, index) => {
-      let oldItem = keptParts[index] ?? oldItems[pairs[index] ?? -1];
+      let oldItem: OldPart | undefined = keptParts[index] ?? oldItems[pairs[index] ?? -1];
       if (keptParts[index] === undefined) {
         const isInFreePlace = items.length === oldItems.length && !takenIndexes.has(index);
         const lookalike = isInFreePlace && hasOneSameField(oldItems[index]!, item)
