@@ -23,7 +23,7 @@ import { type LimitNumbers, limitNumbersOf, limitsOf, type PerKey } from "./numb
  * parameters of `by`, so that it can differ by key. `Infinity` as `rate` or `concurrency` limits nothing.
  */
 export interface LimitOptions<I = unknown> {
-  /** The number of calls per second, which may be a fraction, or a text such as `"50/s"`, `"300/m"` or `"1000/h"`. */
+  /** The number of calls per second, which may be a fraction, or a text such as `"50/s"`, `"1000/d"` or `"10/5m"`. */
   readonly rate: PerKey<number | string, I>;
   /** The number of calls that may arrive at once after a pause. @default {the number in `rate`, and at least 1} */
   readonly burst?: PerKey<number, I>;

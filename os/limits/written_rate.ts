@@ -22,7 +22,7 @@ export function perSecond(
     return { rate: written.requests * 1_000 / written.period, burst: burst ?? written.requests };
   }
   throw new RangeError(
-    'limit: rate must be a number for each second, or a text such as "50/s", "300/m" or "1000/h": ' +
+    'limit: rate must be a number for each second, or a text such as "50/s", "1000/d" or "10/5m": ' +
       `current value is ${valueText(rate)}`,
   );
 }

@@ -61,8 +61,31 @@ test("a workflow with a rate of 2/h begins two runs at once, and the next after 
   assert.deepEqual(counts, [2, 3]);
 });
 
+for (const shared of [false, true]) {
+  for (const [rate, count, interval] of [["10/5m", 10, 30_000], ["4/d", 4, 21_600_000]]) {
+    test(`a ${shared ? "shared" : "local"} limit of ${rate} admits ${count} at once, and one each ${interval} ms`, async () => {
+      @Service("sms")
+      class Sms {
+        @Method({ interceptors: [limit({ rate, shared })] })
+        send() {}
+      }
+      const { clock, service } = serviceOf(Sms);
+      await using _ = service;
+      await service.start();
+      const counts = [];
+      for (const pause of [0, interval - 1_000, 1_000]) {
+        await clock.advance(pause);
+        let admitted = 0;
+        while (await service.client("sms").send().then(() => true, () => false)) admitted++;
+        counts.push(admitted);
+      }
+      assert.deepEqual(counts, [count, 0, 1]);
+    });
+  }
+}
+
 test("a text that is no rate is refused, with an example", () => {
-  for (const rate of ["50", "0/s", "-1/s", "1.5/s", "50/d", "50/s ", ""]) {
+  for (const rate of ["50", "0/s", "-1/s", "1.5/s", "50/w", "10/0m", "10/5", "10/1.5m", "50/s ", ""]) {
     const message = /rate must be a number for each second, or a text such as "50\/s".*current value is/;
     assert.throws(() => limit({ rate }), message, rate);
     assert.throws(

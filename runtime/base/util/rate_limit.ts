@@ -19,12 +19,18 @@ export interface Rate {
   readonly burst?: number;
 }
 
-const PERIOD_MS_BY_UNIT: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000 };
+const PERIOD_MS_BY_UNIT: Readonly<Record<string, number>> = {
+  s: 1_000,
+  m: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+};
 
-/** Reads a rate such as `50/s`, `300/m` or `1000/h`. Returns `undefined` for any other text. */
+/** Reads a rate such as `50/s`, `1000/d` or `10/5m`. Returns `undefined` for any other text. */
 export function readRate(text: string): Rate | undefined {
-  const [, requests, unit] = /^([1-9]\d{0,8})\/(s|m|h)$/.exec(text) ?? [];
-  return unit === undefined ? undefined : { requests: Number(requests), period: PERIOD_MS_BY_UNIT[unit]! };
+  const [, requests, units = "1", unit] = /^([1-9]\d{0,8})\/([1-9]\d{0,3})?([smhd])$/.exec(text) ?? [];
+  if (unit === undefined) return undefined;
+  return { requests: Number(requests), period: Number(units) * PERIOD_MS_BY_UNIT[unit]! };
 }
 
 /** Maximum number of clients that are tracked. Above the limit, clients with a full bucket are dropped first. */
