@@ -6,6 +6,7 @@
 
 export { brokerNameOf, normalizedServerName } from "./internal/broker_name.ts";
 export {
+  countDeadLetters,
   type DeadLetterFilter,
   listDeadLetters,
   redriveDeadLetters,

@@ -19,8 +19,8 @@ export interface MuonOptions {
   readonly code?: MeshOptions;
   /** Variables that only the command sees. */
   readonly env?: Readonly<Record<string, string>>;
-  /** Its stdin. */
-  readonly stdin?: string;
+  /** Its stdin. A promise lets the test act before it responds to a question. */
+  readonly stdin?: string | Promise<string>;
 }
 
 /** A running command. Disposing it is Ctrl-C. */
@@ -62,7 +62,7 @@ export function startMuon(line: string, { code = {}, env = {}, stdin = "" }: Muo
       colour: false,
       signal: interrupt.signal,
       async *input() {
-        yield new TextEncoder().encode(stdin);
+        yield new TextEncoder().encode(await stdin);
       },
     }, { code, system: { ...real, platform } });
   }).finally(() => ended = true);

@@ -203,7 +203,8 @@ export function testExternalTopics(
     await send({ body: "5" });
     await until(async () => (await Array.fromAsync(theirs.deadLetters)).length === 1);
     await theirs.stop();
-    const muon = (line: string) => runMuon(`events --discard all ${line}`, { code: { ...mesh, ...shared } });
+    const muon = (line: string) =>
+      runMuon(`events --discard all ${line} --yes`, { code: { ...mesh, ...shared } });
     assert.match(await muon(""), new RegExp(`the queue ${queue},[^]*Deleted 0 dead letters\\nexit 1`));
     assert.equal(await muon(`--queue ${queue}`), "Deleted 1 dead letter\n");
   });

@@ -126,3 +126,40 @@ test("a queue is paused, listed, purged and resumed", { skip: without("chromium"
   await until(() => handled.length > 1);
   assert.deepEqual(handled.slice(1), ["later"]);
 });
+
+test(
+  "one waiting event is run and another is deleted, by keyboard",
+  { skip: without("chromium") },
+  async () => {
+    const options = { registry: "memory", broker: "sqlite", brokerAddress: join(folder, "single.db") };
+    const handled = [];
+    await using mailer = createService({ ...options, name: "mailer", log: SILENT });
+    await mailer.subscribe("order.placed", (n, ctx) => {
+      if (ctx.eventAttempt === 1 && n !== 3) throw new Error("the mail server is down");
+      handled.push(n);
+    }, { queue: "mail", retry: { backoff: 3_600_000, maxBackoff: 3_600_000 } }).start();
+    await mailer.publish("order.placed", 1, { id: "twin" });
+    await mailer.publish("order.placed", 2, { id: "twin", key: "a" });
+    await mailer.publish("order.placed", 3, { id: "behind", key: "a" });
+    await using web = await startWeb(options);
+    await using dashboard = await openDashboard(`${web.link}#/events?queue=mail&of=order.placed`);
+    const { page, shows } = dashboard;
+    const press = async (...keys) => {
+      for (const key of keys) await page.keyboard.press(key);
+    };
+    await shows(/delayed[^]*delayed[^]*blocked/, ".waiting");
+    assert.equal(await page.$eval("[aria-label='Run now: behind']", ({ disabled }) => disabled), true);
+
+    await page.focus(".waiting h2");
+    await press("Tab", "Tab", "Tab", "Tab", "Tab", "Enter");
+    await shows(/This will delete the event twin of the queue mail/, ".waiting");
+    await press("Tab", "Enter");
+    await shows(/Deleted the event twin/, ".waiting");
+    await until(() => handled.length === 1);
+
+    await press("Tab", "Tab", "Enter");
+    await shows(/The event twin is next/, ".waiting");
+    await until(() => handled.length === 2);
+    assert.deepEqual(handled, [3, 1]);
+  },
+);

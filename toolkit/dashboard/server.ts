@@ -104,8 +104,9 @@ export function createDashboardHandler(
     "POST /-/call": async (request) => await streamTestCall(line, await bodyOf(request), request.signal),
     "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),
     "POST /-/redrive": async (request) => {
-      const { id } = objectOrEmpty(await bodyOf(request));
-      const again = await redeliver(line, String(id), request.signal).finally(() =>
+      const { id, count, newest } = objectOrEmpty(await bodyOf(request));
+      const counted = count === undefined ? undefined : { count: Number(count), newest: Number(newest) };
+      const again = await redeliver(line, { id: String(id), counted }, request.signal).finally(() =>
         monitor.invalidateDeadLetters()
       );
       return jsonResponse({ again });

@@ -8,6 +8,7 @@
 import type { Broker, DeadLetters } from "../../runtime/broker/broker.ts";
 import { brokersForTopic, deadLettersOfBrokers } from "../../runtime/broker/routes.ts";
 import {
+  countDeadLetters,
   type DeadLetterFilter,
   listDeadLetters,
   redriveDeadLetters as redriveLetters,
@@ -15,7 +16,7 @@ import {
 } from "../../runtime/events/operator.ts";
 import { ExternalBroker } from "../../runtime/events/external/external_broker.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import type { LetterList, LetterQuery, Redriven } from "../../runtime/base/model/event.ts";
+import type { CountedLetters, LetterList, LetterQuery, Redriven } from "../../runtime/base/model/event.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { callAsOwner } from "../../os/shared/owner_call.ts";
 import { isOnEdge, processesOf, queryEachNode } from "../../os/shared/registered_nodes.ts";
@@ -116,6 +117,33 @@ export async function redriveDeadLetters(
   };
 }
 
+/** Counts the dead letters that a change would apply to. Pass `counted` to the change, so that later dead letters stay. */
+export async function planDeadLetterChange(
+  line: ChangeDependencies,
+  options: DeadLetterSelection,
+): Promise<{ readonly counted: CountedLetters } & UnreachedDeadLetters> {
+  await assertSupportsDeadLetters(line);
+  const skippedQueues: SkippedQueues = { queues: new Set(), unread: new Set() };
+  const { results, ...missing } = await applyToDeadLetterStores(line, options, {
+    stored: async (letters, broker) =>
+      await countDeadLetters(
+        letters,
+        await deadLetterFilterFor(line, broker, { ...options, leftOut: skippedQueues }),
+      ),
+    endpoint: "Debug.Letters",
+    input: { only: queryOf(options), most: 1 },
+    read(list: LetterList): CountedLetters {
+      const { topics, latest } = sanitizeList(list);
+      return { count: sum(topics.map(({ count }) => count)), newest: latest.at(-1)?.time ?? 0 };
+    },
+  });
+  const newest = Math.max(0, ...results.map(({ newest }) => newest));
+  return {
+    counted: { count: sum(results.map(({ count }) => count)), newest },
+    ...unchangedOf(missing, skippedQueues),
+  };
+}
+
 /** Deletes dead letters, and returns how many were deleted. */
 export async function discardDeadLetters(
   line: ChangeDependencies,
@@ -174,12 +202,13 @@ async function deadLetterFilterFor(
   };
 }
 
-function queryOf({ id = "all", topic, queue, force }: LetterQuery): LetterQuery {
+function queryOf({ id = "all", topic, queue, force, counted }: LetterQuery): LetterQuery {
   return {
     id,
     ...topic !== undefined && { topic },
     ...queue !== undefined && { queue },
     ...force && { force },
+    ...counted && { counted },
   };
 }
 

@@ -105,6 +105,16 @@ export interface LetterQuery {
   readonly queue?: string | undefined;
   /** Whether a redelivery includes the dead letters that are 30 days old. @default {false} */
   readonly force?: boolean | undefined;
+  /** Limits a change to the dead letters that were counted for a question. @default {those that exist at its start} */
+  readonly counted?: CountedLetters | undefined;
+}
+
+/** The dead letters that a count has found. Dead letters are in the order of their times, so later ones are not included. */
+export interface CountedLetters {
+  /** Their number. */
+  readonly count: number;
+  /** The time of the newest, in ms since the epoch; 0 if there is none. */
+  readonly newest: number;
 }
 
 /** Response of `Debug.Letters`. */

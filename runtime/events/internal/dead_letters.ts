@@ -7,7 +7,13 @@
 import type { DeadLetter, DeadLetters } from "../../broker/broker.ts";
 import { LETTER_KEYS, LetterNotRemoved, uniqueIdOf } from "../../broker/rules.ts";
 import { MuonError } from "../../base/model/errors.ts";
-import type { LetterList, LetterQuery, ListedDeadLetter, Redriven } from "../../base/model/event.ts";
+import type {
+  CountedLetters,
+  LetterList,
+  LetterQuery,
+  ListedDeadLetter,
+  Redriven,
+} from "../../base/model/event.ts";
 import { redact } from "../../base/log/redact.ts";
 import { text, utf8 } from "../../base/util/bytes.ts";
 import { fnv1a64 } from "../../base/util/fnv.ts";
@@ -16,6 +22,8 @@ import { fnv1a64 } from "../../base/util/fnv.ts";
 const MAX_EXCERPT_LENGTH = 2_000;
 /** The maximum number of skipped dead letters that the result of a redelivery lists. */
 const MAX_LISTED_SKIPPED = 100;
+/** The maximum number of dead letters that a list holds with their bodies. */
+const MAX_HELD_BODIES = 100;
 
 /** A filter that selects dead letters from a store. */
 export interface DeadLetterFilter extends LetterQuery {
@@ -41,27 +49,33 @@ export async function listDeadLetters(
   limit = 100,
   filter: DeadLetterFilter = {},
 ): Promise<LetterList> {
-  const latestDeadLetters: ListedDeadLetter[] = [];
+  const latestDeadLetters: (DeadLetter | ListedDeadLetter)[] = [];
   const counts = new Map<string, number>();
   for await (const deadLetter of deadLetters ?? []) {
     if (!matchesFilter(deadLetter, filter)) continue;
-    const { message, topic, queue = "", reason, attempts, time } = deadLetter;
-    counts.set(topic, (counts.get(topic) ?? 0) + 1);
-    const { id, body } = message;
-    latestDeadLetters.push({
-      id,
-      uniqueId: uniqueIdOf(topic, message),
-      letterId: deadLetterIdOf(deadLetter, filter),
-      topic,
-      queue,
-      reason: redactAndShorten(reason),
-      attempts,
-      time,
-      event: excerptOf(body),
-    });
+    counts.set(deadLetter.topic, (counts.get(deadLetter.topic) ?? 0) + 1);
+    // Describe a short list at the end, because redacting is slow. A long list must not hold its bodies until then.
+    latestDeadLetters.push(limit > MAX_HELD_BODIES ? describe(deadLetter, filter) : deadLetter);
     if (latestDeadLetters.length > limit) latestDeadLetters.shift();
   }
-  return { latest: latestDeadLetters, topics: [...counts].map(([topic, count]) => ({ topic, count })) };
+  return {
+    latest: latestDeadLetters.map((latest) => "message" in latest ? describe(latest, filter) : latest),
+    topics: [...counts].map(([topic, count]) => ({ topic, count })),
+  };
+}
+
+/** Counts the dead letters that match a filter. */
+export async function countDeadLetters(
+  deadLetters: DeadLetters | undefined,
+  filter: DeadLetterFilter,
+): Promise<CountedLetters> {
+  let [count, newest] = [0, 0];
+  for await (const deadLetter of deadLetters ?? []) {
+    if (!matchesFilter(deadLetter, filter)) continue;
+    count++;
+    if (deadLetter.time > newest) newest = deadLetter.time;
+  }
+  return { count, newest };
 }
 
 /**
@@ -77,7 +91,7 @@ export async function redriveDeadLetters(
   let [redeliveredCount, skippedCount] = [0, 0];
   const skippedLetters: NonNullable<Redriven["letters"]>[number][] = [];
   const notRemoved: NonNullable<Redriven["notRemoved"]>[number][] = [];
-  for (const deadLetter of await collectMatching(deadLetters, filter)) {
+  for await (const deadLetter of eachCounted(deadLetters, filter)) {
     try {
       await deadLetters!.redrive(deadLetter, { force: filter.force });
       redeliveredCount++;
@@ -109,25 +123,42 @@ export async function removeDeadLetters(
   filter: DeadLetterFilter,
 ): Promise<number> {
   let removedCount = 0;
-  for (const deadLetter of await collectMatching(deadLetters, filter)) {
+  for await (const deadLetter of eachCounted(deadLetters, filter)) {
     if (await deadLetters!.remove(deadLetter)) removedCount++;
   }
   return removedCount;
 }
 
 /**
- * Returns all dead letters that match a filter. They are collected before any is redelivered, because an event that
- * fails again becomes a new dead letter, which the iteration would find.
+ * Yields the dead letters that a change applies to, one at a time, so that memory stays level. They are counted first,
+ * because an event that fails again becomes a new dead letter, which the iteration would find.
  */
-async function collectMatching(
+async function* eachCounted(
   deadLetters: DeadLetters | undefined,
   filter: DeadLetterFilter,
-): Promise<readonly DeadLetter[]> {
-  const matchingDeadLetters: DeadLetter[] = [];
-  for await (const deadLetter of deadLetters ?? []) {
-    if (matchesFilter(deadLetter, filter)) matchingDeadLetters.push(deadLetter);
+): AsyncGenerator<DeadLetter, void> {
+  const { count, newest } = filter.counted ?? await countDeadLetters(deadLetters, filter);
+  let remainingCount = count;
+  for await (const deadLetter of count > 0 ? deadLetters ?? [] : []) {
+    if (deadLetter.time > newest || !matchesFilter(deadLetter, filter)) continue;
+    yield deadLetter;
+    if (--remainingCount <= 0) return;
   }
-  return matchingDeadLetters;
+}
+
+function describe(deadLetter: DeadLetter, filter: DeadLetterFilter): ListedDeadLetter {
+  const { message, topic, queue = "", reason, attempts, time } = deadLetter;
+  return {
+    id: message.id,
+    uniqueId: uniqueIdOf(topic, message),
+    letterId: deadLetterIdOf(deadLetter, filter),
+    topic,
+    queue,
+    reason: redactAndShorten(reason),
+    attempts,
+    time,
+    event: excerptOf(message.body),
+  };
 }
 
 function matchesFilter(deadLetter: DeadLetter, filter: DeadLetterFilter): boolean {

@@ -56,8 +56,8 @@ test("the commands show the broker that responds, and name the broker that fails
   assert.equal(list.match(/Cannot read from the broker rabbitmq:\/\/company.invalid: /g).length, 1);
   assert.match(list, /exit 1\n$/);
   assert.match(doctor, /the broker rabbitmq:\S+ cannot be read[^]*mail has 1 dead letter/);
-  const discarded = await world.muon("events --discard all", options);
-  assertGolden("real/external_outage", `$ muon events --discard all\n${discarded}`);
+  const discarded = await world.muon("events --discard all --yes", options);
+  assertGolden("real/external_outage", `$ muon events --discard all --yes\n${discarded}`);
   await shop.stop();
   assert.match(await world.muon("events --delete_queue mailer --topic mail", options), /^Deleted the queue/);
   assert.doesNotMatch(list + doctor + discarded, /s3cret/);
@@ -163,14 +163,14 @@ test("without a namespace, all leaves out the external letters of a queue that n
   const { letters, muon } = await twoTeams(world);
   const again = await muon("--again all --topic order.paid");
   await until(async () => (await letters()).length === 6);
-  const discarded = await muon("--discard all");
+  const discarded = await muon("--discard all --yes");
   assertGolden(
     "real/other_teams_letters",
-    `$ muon events --again all --topic order.paid\n${again}\n$ muon events --discard all\n${discarded}`,
+    `$ muon events --again all --topic order.paid\n${again}\n$ muon events --discard all --yes\n${discarded}`,
   );
   assert.deepEqual(await letters(), ["order.paid theirs", "order.sent "]);
   for (const queue of ["theirs", "''"]) {
-    assert.equal(await muon(`--discard all --queue ${queue}`), "Deleted 1 dead letter\n");
+    assert.equal(await muon(`--discard all --queue ${queue} --yes`), "Deleted 1 dead letter\n");
   }
 });
 
@@ -184,7 +184,7 @@ test("the id of a letter chooses it in any queue, and a service that has stopped
   assert.equal((await letters()).length, 5);
   await teams[0].stop();
   assert.match(
-    await muon("--discard all --topic order.paid"),
+    await muon("--discard all --topic order.paid --yes"),
     /the queue ours,[^]*Deleted 0 dead letters\nexit 1/,
   );
 });
@@ -193,7 +193,7 @@ test("a node that does not respond is named, and its queue is left out", async (
   await using world = await setUp();
   const { muon } = await twoTeams(world, undefined, { transport: "memory" });
   assert.match(
-    await muon("--discard all --topic order.paid"),
+    await muon("--discard all --topic order.paid --yes"),
     /^Cannot read from shop-[^]*the queue ours,[^]*Deleted 0 dead letters\nexit 1/,
   );
 });
@@ -201,5 +201,5 @@ test("a node that does not respond is named, and its queue is left out", async (
 test("in a namespace, all has the letters of every queue", async () => {
   await using world = await setUp();
   const { muon } = await twoTeams(world, "shop");
-  assert.equal(await muon("--discard all"), "Deleted 6 dead letters\n");
+  assert.equal(await muon("--discard all --yes"), "Deleted 6 dead letters\n");
 });

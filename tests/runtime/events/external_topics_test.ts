@@ -245,7 +245,7 @@ test("the command finds the letters from before a topic was external, and asks o
   const code = { ...own, externalTopics: { bell: "nats://company.invalid", ...externalTopics } };
   assert.match(await runMuon("events --topic bell", { code }), /bell +q +old/);
   assert.match(await runMuon("events --again all --topic bell", { code }), /without that external topic/);
-  assert.match(await runMuon("events --discard all --topic bell", { code }), /^Deleted 1 dead letter/);
+  assert.match(await runMuon("events --discard all --topic bell --yes", { code }), /^Deleted 1 dead letter/);
 });
 
 test("each topic has the abilities of its broker, and a broker that is not used is not asked", async () => {

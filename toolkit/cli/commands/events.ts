@@ -13,7 +13,7 @@ import * as actions from "../internal/event_actions.ts";
 import { deliverDelayedEvent, printDelayedEvents } from "../internal/delayed_events.ts";
 import { callEachNode, recordWithOnlyNode } from "../nodes.ts";
 import { warnOfOtherBrokers } from "../internal/other_backends.ts";
-import { runQueueAction } from "../internal/queue_actions.ts";
+import { changeWaitingEvent, runQueueAction } from "../internal/queue_actions.ts";
 import { reportUnreadNodes } from "../internal/recordings.ts";
 import { allServiceRecords } from "../services.ts";
 import { backlogJson, backlogText } from "../view/backlog.ts";
@@ -31,6 +31,7 @@ const ACTION_FLAGS = [
   "delete_queue",
   "reassign",
   "now",
+  "delete",
   "pause",
   "resume",
   "purge",
@@ -38,6 +39,8 @@ const ACTION_FLAGS = [
 ] as const;
 /** The flags whose value is the name of a queue. */
 const QUEUE_FLAGS = ["pause", "resume", "waiting", "purge", "release", "delete_queue"] as const;
+/** The flags whose value is the id of an event that waits in `--queue`. */
+const EVENT_FLAGS = ["now", "delete"] as const;
 /** The flags that filter the stored events of a topic. */
 const FILTER_FLAGS = ["since", "after", "trace", "follow", "first"] as const;
 
@@ -50,6 +53,7 @@ export default defineCommand({
     "events --again all",
     "events --pause mailer",
     "events --waiting mailer",
+    "events --now order-41 --queue mailer",
     "events --delete_queue old-mailer",
     "events --later --id order-41",
     "events --json",
@@ -59,17 +63,18 @@ export default defineCommand({
     again: { type: "string", help: "Deliver a dead letter again, by its id or its event's, or all" },
     force: { type: "boolean", help: "With --again: also deliver dead letters that are 30 days old" },
     discard: { type: "string", help: "Delete a dead letter, by its id or its event's, or all" },
-    queue: { type: "string", help: "Only the dead letters of this queue" },
+    queue: { type: "string", help: "Only the dead letters of this queue; the queue of --now and --delete" },
     pause: { type: "string", help: "Stop the deliveries of this queue on all nodes" },
     resume: { type: "string", help: "End the pause of this queue" },
     waiting: { type: "string", help: "List the events that wait in this queue" },
     purge: { type: "string", help: "Delete the events that wait in this queue" },
-    yes: { type: "boolean", help: "With --purge: do not ask" },
+    yes: { type: "boolean", help: "With --purge or --discard: do not ask" },
+    delete: { type: "string", help: "Delete an event that waits in --queue, by its id" },
     release: { type: "string", help: "Let another service have this queue, with its events" },
     delete_queue: { type: "string", help: "Delete a queue without members, and its events" },
     later: { type: "boolean", help: "List the events for later, in the broker and in outboxes" },
     id: { type: "string", help: "With --later: only the events with this id" },
-    now: { type: "string", help: "Deliver an event for later now, by its id" },
+    now: { type: "string", help: "Deliver an event for later now, or one that waits in --queue, by its id" },
     topic: { type: "string", help: "Only the dead letters, the queue or the events for later of this topic" },
     reassign: { type: "string", help: "Give the events in outboxes that are for this broker to another" },
     to: { type: "string", help: "With --reassign: the new broker, or any (default: the one of --broker)" },
@@ -109,8 +114,8 @@ export default defineCommand({
     if (commandLine.flags.force && deadLetterIdToRedeliver === undefined) {
       throw wrongUse("--force goes with --again", "muon help events");
     }
-    if (commandLine.flags.yes && firstActionFlag !== "purge") {
-      throw wrongUse("--yes goes with --purge", "muon help events");
+    if (commandLine.flags.yes && firstActionFlag !== "purge" && firstActionFlag !== "discard") {
+      throw wrongUse("--yes goes with --purge or --discard", "muon help events");
     }
     if (newBrokerName !== undefined && oldBrokerName === undefined) {
       throw wrongUse("--to goes with --reassign", "muon help events");
@@ -120,8 +125,15 @@ export default defineCommand({
     }
     const concernsDeadLetters = commandLine.words.length === 0 &&
       (firstActionFlag === undefined || firstActionFlag === "again" || firstActionFlag === "discard");
-    if (commandLine.flags.queue !== undefined && !concernsDeadLetters) {
-      throw wrongUse("--queue goes with --again, --discard or the list of dead letters", "muon help events");
+    const eventFlag = EVENT_FLAGS.find((flagName) => flagName === firstActionFlag);
+    if (commandLine.flags.queue !== undefined && !concernsDeadLetters && eventFlag === undefined) {
+      throw wrongUse(
+        "--queue goes with --again, --discard, --now, --delete or the list of dead letters",
+        "muon help events",
+      );
+    }
+    if (eventFlag === "delete" && commandLine.flags.queue === undefined) {
+      throw wrongUse("--delete needs the queue in which the event waits", "add --queue");
     }
     if (commandLine.words.length > 0) {
       if (firstActionFlag !== undefined) {
@@ -156,6 +168,11 @@ export default defineCommand({
         limit: commandLine.flags.first,
       });
     }
+    if (eventFlag !== undefined && commandLine.flags.queue !== undefined) {
+      const { queue, [eventFlag]: id } = commandLine.flags;
+      await changeWaitingEvent(io, commandLine, { flag: eventFlag, id: id!, queue, topic });
+      return 0;
+    }
     if (idToDeliverNow !== undefined) {
       return await deliverDelayedEvent(io, commandLine, { ...queryOptions, topic, id: idToDeliverNow });
     }
@@ -168,7 +185,11 @@ export default defineCommand({
       });
     }
     if (deadLetterIdToDiscard !== undefined) {
-      return await actions.discardAction(io, commandLine, { ...deadLetterQuery, id: deadLetterIdToDiscard });
+      return await actions.discardAction(io, commandLine, {
+        ...deadLetterQuery,
+        id: deadLetterIdToDiscard,
+        yes: commandLine.flags.yes,
+      });
     }
     const queueFlag = QUEUE_FLAGS.find((flagName) => flagName === firstActionFlag);
     if (queueFlag !== undefined) {

@@ -11,7 +11,7 @@ import { createMemoryBroker } from "../../../runtime/broker/memory/memory.ts";
 import { LetterNotRemoved } from "../../../runtime/broker/internal/stored_letters.ts";
 import { EngineError } from "../../../runtime/base/system/server_errors.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
-import { runMuon } from "../../../tests/support/command.ts";
+import { runMuon, startMuon } from "../../../tests/support/command.ts";
 
 for (const broker of ["sqlite", "http"]) {
   test(`muon events shows the dead letters of other processes, and delivers them again, with ${broker}`, async () => {
@@ -298,4 +298,104 @@ test("muon events pauses, lists, purges and resumes a queue, and muon doctor rep
   await service.publish("order.placed", 3);
   await until(() => handled.length === 2);
   assert.equal(handled[1], 3);
+});
+
+/** Runs a command, calls `meanwhile` while its question is open, and then confirms. Returns the output. */
+async function confirmAfter(line, code, meanwhile) {
+  const answer = Promise.withResolvers();
+  const muon = startMuon(`events ${line} --timeout 30s`, { code, stdin: answer.promise });
+  await muon.printed(/Go on\?/).then(meanwhile).finally(() => answer.resolve("y\n"));
+  assert.equal(await muon.exited, 0, muon.output);
+  return muon.output;
+}
+
+test("a purge spares the events and dead letters that arrive during its question", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const code = { registry: "file", registryAddress: folder };
+  await using service = createService({ ...code, name: "mailer", log: SILENT })
+    .subscribe("mail.due", () => ({ deadLetter: "down" }), { queue: "mail" });
+  await service.start();
+  const queue = service.queue("mail.due", "mail");
+  await service.publish("mail.due", 0, { id: "again" });
+  await until(() => service.deadLetters.size === 1);
+  await queue.pause();
+  for (const n of [1, 2]) await service.publish("mail.due", n);
+  const output = await confirmAfter("--purge mail", code, async () => {
+    await service.publish("mail.due", 3, { id: "later" });
+    await runMuon("events --again all", { code });
+  });
+  assert.match(output, /will delete 2 events[^]*Deleted 2 events/);
+  assert.deepEqual((await queue.waiting()).events.map(({ id }) => id), ["again", "later"]);
+});
+
+for (const broker of ["sqlite", "http"]) {
+  test(`--discard all asks, and spares the dead letters that arrive during its question, with ${broker}`, async () => {
+    const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+    await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+    const code = { registry: "file", registryAddress: folder, broker };
+    const muon = (line: string) => runMuon(`events ${line} --timeout 30s`, { code });
+    await using service = createService({ ...code, name: "mailer", log: SILENT })
+      .subscribe("mail.due", () => ({ deadLetter: "down" }), { queue: "mail", durable: false });
+    await service.start();
+    const fail = async (id: string) => {
+      const { size } = service.deadLetters;
+      await service.publish("mail.due", 0, { id });
+      await until(() => service.deadLetters.size > size);
+    };
+    assert.equal(await muon("--discard all"), "Deleted 0 dead letters\n");
+    for (const id of ["a", "b", "c"]) await fail(id);
+    assert.match(
+      await muon("--discard all --queue mail"),
+      /3 dead letters of the queue mail.*Nothing is changed/,
+    );
+    assert.match(await muon("--discard all --json"), /would delete 3 dead letters[^]*--yes/);
+    const output = await confirmAfter("--discard all", code, async () => {
+      await muon("--discard a");
+      await fail("later");
+    });
+    assert.match(output, /Deleted 2 dead letters/);
+    assert.deepEqual((await Array.fromAsync(service.deadLetters)).map(({ message }) => message.id), [
+      "later",
+    ]);
+    assert.equal(await muon("--discard all --yes"), "Deleted 1 dead letter\n");
+  });
+}
+
+test("muon events runs one waiting event now, and deletes another", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const code = { registry: "file", registryAddress: folder };
+  const muon = (line: string) => runMuon(`events ${line} --timeout 30s`, { code });
+  const handled: unknown[] = [];
+  await using service = createService({ ...code, name: "mailer", log: SILENT });
+  for (const topic of ["mail.due", "sms.due"]) {
+    service.subscribe(
+      topic,
+      (n, ctx) => ctx.eventAttempt === 1 ? { retry: 3_600_000 } : void handled.push(n),
+      {
+        queue: "mail",
+      },
+    );
+  }
+  await service.start();
+  const queue = service.queue("mail.due", "mail");
+  const states = async () => (await queue.waiting()).events.map(({ id, state }) => `${id} ${state}`).join();
+  for (const id of ["a", "b", "c"]) await service.publish("mail.due", id, { id });
+  await until(async () => await states() === "a delayed,b delayed,c delayed");
+
+  assert.match(await muon("--delete a"), /needs the queue[^]*exit 2/);
+  assert.match(
+    await muon("--delete a --queue mail"),
+    /Several topics[^]*--delete a --queue mail --topic mail.due/,
+  );
+  assert.match(await muon("--delete a --queue mail --topic sms.due"), /No event a waits[^]*exit 1/);
+  assert.match(await muon("--now a --queue mail --broker http"), /cannot list a queue/);
+  assert.match(
+    await muon("--delete a --queue mail --topic mail.due"),
+    /^Deleted the event a of the queue mail/,
+  );
+  assert.match(await muon("--now c --queue mail --topic mail.due"), /^The event c is next in the queue mail/);
+  await until(async () => await states() === "b delayed");
+  assert.deepEqual(handled, ["c"]);
 });

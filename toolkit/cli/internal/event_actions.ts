@@ -13,11 +13,13 @@ import type { CommandLine } from "../../process/command_line.ts";
 import {
   discardDeadLetters,
   type NodeQueryOptions,
+  planDeadLetterChange,
   readDeadLetters,
   redriveDeadLetters,
   type UnreachedDeadLetters,
 } from "../../inspect/dead_letters.ts";
 import { CommandError, type Io, wrongUse } from "../command.ts";
+import { confirmChange } from "./confirm.ts";
 import { writeNote } from "./errors.ts";
 import { reportUnreadNodes } from "./recordings.ts";
 import { jsonLine } from "../view/json.ts";
@@ -62,12 +64,17 @@ export const redeliverAction: EventAction<DeadLetterSelection> = async (io, comm
 };
 
 /** Deletes dead letters. Returns the exit code. */
-export const discardAction: EventAction<DeadLetterSelection> = async (io, commandLine, options) => {
-  const unreadBrokers = options.id === "all" ? [] : await checkIdMatchesOneTopic(commandLine, options);
-  const { removed: removedCount, ...unreachedSources } = await discardDeadLetters(commandLine, {
-    ...options,
-    unreadBrokers,
-  });
+export const discardAction: EventAction<DeadLetterSelection & { readonly yes: boolean | undefined }> = async (
+  io,
+  commandLine,
+  options,
+) => {
+  const { removed: removedCount, ...unreachedSources } = options.id === "all" && !options.yes
+    ? await confirmAndDiscard(io, commandLine, options)
+    : await discardDeadLetters(commandLine, {
+      ...options,
+      unreadBrokers: options.id === "all" ? [] : await checkIdMatchesOneTopic(commandLine, options),
+    });
   const hasUnreachedSources = reportUnreachedSources(io, unreachedSources, { ...options, flag: "discard" });
   if (removedCount === 0 && options.id !== "all") throw missingDeadLetterError(options.id, unreachedSources);
   printResult(
@@ -77,6 +84,34 @@ export const discardAction: EventAction<DeadLetterSelection> = async (io, comman
   );
   return options.id === "all" && hasUnreachedSources ? 1 : 0;
 };
+
+/** Asks before it deletes dead letters, and deletes only those that its question has counted. */
+async function confirmAndDiscard(
+  io: Io,
+  commandLine: CommandLine,
+  options: NodeQueryOptions & DeadLetterSelection,
+): Promise<{ readonly removed: number } & UnreachedDeadLetters> {
+  const { counted, ...uncounted } = await planDeadLetterChange(commandLine, options);
+  if (counted.count === 0) return { removed: 0, ...uncounted };
+  const { topic, queue } = options;
+  const scope = `${queue === undefined ? "" : ` of the queue ${queue}`}${
+    topic === undefined ? "" : ` of ${topic}`
+  }`;
+  await confirmChange(io, sanitize(`delete ${countText(counted.count, "dead letter")}${scope}`));
+  // Leave out the nodes and brokers that the count has not reached.
+  const unreadIds = new Set(uncounted.unread.map(({ node }) => node.id));
+  const records = options.records.map((record) => ({
+    ...record,
+    nodes: record.nodes.filter(({ id }) => !unreadIds.has(id)),
+  }));
+  const { unreadBrokers } = uncounted;
+  const result = await discardDeadLetters(commandLine, { ...options, records, unreadBrokers, counted });
+  return {
+    ...result,
+    unread: [...uncounted.unread, ...result.unread],
+    otherQueues: uncounted.otherQueues,
+  };
+}
 
 /** Moves the events in outboxes to another broker. Returns the exit code. */
 export const reassignAction: EventAction<{ readonly from: string; readonly to: string | undefined }> = async (

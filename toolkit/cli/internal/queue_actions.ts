@@ -1,5 +1,5 @@
 /**
- * The flags of `muon events` that pause, resume, list, purge, release and delete a queue.
+ * The flags of `muon events` that pause, resume, list, purge, release and delete a queue, or change one of its events.
  *
  * @module
  */
@@ -29,6 +29,12 @@ export interface QueueRequest {
   readonly after: string | undefined;
   readonly first: number | undefined;
   readonly yes: boolean | undefined;
+}
+
+/** What to do with which waiting event. */
+export interface EventRequest extends Pick<QueueRequest, "queue" | "topic"> {
+  readonly flag: "now" | "delete";
+  readonly id: string;
 }
 
 const WAITING_COLUMNS = [
@@ -77,6 +83,22 @@ export async function runQueueAction(io: Io, commandLine: CommandLine, request: 
       `Deleted ${countText(events, "event")} of ${queueText}`,
     );
   }
+}
+
+/** Runs one waiting event now, or deletes it. */
+export async function changeWaitingEvent(
+  io: Io,
+  commandLine: CommandLine,
+  request: EventRequest,
+): Promise<void> {
+  const { flag, id, queue } = request;
+  const topic = request.topic ?? (await findQueue(commandLine, request)).topic;
+  const operator = new QueueOperator(await commandLine.broker(), { topic, name: queue });
+  await operator.changeEvent(flag === "now" ? "run" : "delete", { id });
+  const queueText = `the queue ${queue} of ${topic}`;
+  if (flag === "now") {
+    printResult(io, { now: { id, topic, queue } }, `The event ${id} is next in ${queueText}`);
+  } else printResult(io, { deleted: { id, topic, queue } }, `Deleted the event ${id} of ${queueText}`);
 }
 
 async function printWaiting(
@@ -160,11 +182,15 @@ async function deleteQueue(io: Io, commandLine: CommandLine, request: QueueReque
 /** Returns the only queue that has the name, and the topic if one is given. */
 async function findQueue(
   commandLine: CommandLine,
-  { flag, queue, topic }: QueueRequest,
+  request: QueueRequest | EventRequest,
 ): Promise<QueueState> {
+  const { flag, queue, topic } = request;
   const broker = await commandLine.broker();
   if (broker.queues === undefined && flag !== "delete_queue") {
-    checkQueueAbility(broker, flag === "waiting" ? "list" : flag === "purge" ? "purge" : "pause");
+    checkQueueAbility(
+      broker,
+      flag === "waiting" || "id" in request ? "list" : flag === "purge" ? "purge" : "pause",
+    );
     throw wrongUse(`The ${broker.name} broker does not list its queues`, "add --topic");
   }
   // Query every broker that `--topic` does not rule out, and fail if one is unreachable: that broker may also have a
@@ -177,9 +203,10 @@ async function findQueue(
   );
   if (match === undefined) throw missingQueueError(broker.name, queue);
   if (otherMatches.length === 0) return match;
+  const value = "id" in request ? shell`${request.id} --queue ${queue}` : shell`${queue}`;
   throw wrongUse(
     `Several topics have a queue ${queue}`,
-    `muon events --${flag} ${shell`${queue} --topic ${match.topic}`}`,
+    `muon events --${flag} ${value} ${shell`--topic ${match.topic}`}`,
   );
 }
 

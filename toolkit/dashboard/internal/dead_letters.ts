@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../../mod.ts";
 import { recordsOf } from "../../../os/shared/registered_nodes.ts";
-import type { LetterList } from "../../../runtime/base/model/event.ts";
+import type { CountedLetters, LetterList } from "../../../runtime/base/model/event.ts";
 import { readDeadLetters, redriveDeadLetters, type UnreadSources } from "../../inspect/dead_letters.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { LetterCount, LetterPage } from "./model.ts";
@@ -29,15 +29,26 @@ export async function readLetterPage(
 ): Promise<LetterPage> {
   const records = await recordsOf(await line.registry());
   const list = await readDeadLetters(line, { records, signal, most: skip + LETTERS_PER_PAGE });
-  return { ...letterCountOf(list), skip, letters: list.latest.toReversed().slice(skip) };
+  return {
+    ...letterCountOf(list),
+    newest: list.latest.at(-1)?.time ?? 0,
+    skip,
+    letters: list.latest.toReversed().slice(skip),
+  };
 }
 
 /**
  * Delivers the dead letter with an id again, or `all`, and returns how many were delivered.
  *
+ * @param selection `counted` limits `all` to the dead letters that the page's question has counted.
  * @throws {MuonError} If any of them was not delivered.
  */
-export async function redeliver(line: CommandLine, id: string, signal: AbortSignal): Promise<number> {
+export async function redeliver(
+  line: CommandLine,
+  selection: { readonly id: string; readonly counted?: CountedLetters | undefined },
+  signal: AbortSignal,
+): Promise<number> {
+  const { id } = selection;
   const records = await recordsOf(await line.registry());
   const {
     again,
@@ -46,7 +57,7 @@ export async function redeliver(line: CommandLine, id: string, signal: AbortSign
     unread,
     unreadBrokers,
     otherQueues,
-  } = await redriveDeadLetters(line, { records, id, signal });
+  } = await redriveDeadLetters(line, { ...selection, records, signal });
   const firstUnreadSource = unread[0] ?? unreadBrokers[0];
   if (firstUnreadSource !== undefined && (again === 0 || id === "all")) throw firstUnreadSource.error;
   if (unremovedLetter !== undefined) throw new MuonError("failed_precondition", unremovedLetter.reason);

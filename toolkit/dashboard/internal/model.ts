@@ -61,6 +61,8 @@ export interface LetterCount {
 
 /** A page of the dead letters. */
 export interface LetterPage extends LetterCount {
+  /** The time of the newest dead letter of all pages, in ms since the epoch. */
+  readonly newest: number;
   /** How many later dead letters come before this page. */
   readonly skip: number;
   /** The dead letters of this page, latest first. */

@@ -1,5 +1,5 @@
 /**
- * Lists, pauses and purges a queue for the pages.
+ * Lists, pauses and purges a queue for the pages, and runs or deletes one of its events.
  *
  * @module
  */
@@ -15,7 +15,7 @@ import type { CommandLine } from "../../process/command_line.ts";
  */
 export async function operateQueue(
   line: CommandLine,
-  { action, topic, queue: name, after, through }: Readonly<Record<string, unknown>>,
+  { action, topic, queue: name, after, through, id, position }: Readonly<Record<string, unknown>>,
 ): Promise<object> {
   const queue = new QueueOperator(await line.broker(), {
     topic: String(topic ?? ""),
@@ -24,7 +24,7 @@ export async function operateQueue(
   try {
     switch (action) {
       case "waiting":
-        return await queue.waiting({ after: after?.toString() });
+        return await queue.waitingWithPositions({ after: after?.toString() });
       case "pause":
         return await queue.pause();
       case "resume":
@@ -33,6 +33,10 @@ export async function operateQueue(
         return await queue.planPurge();
       case "purge":
         return { events: await queue.purge({ through: through?.toString() }) };
+      case "run":
+      case "delete":
+        await queue.changeEvent(action, { id: String(id), position: String(position) });
+        return {};
       default:
         throw new TypeError(`A queue has no action ${JSON.stringify(action)}`);
     }

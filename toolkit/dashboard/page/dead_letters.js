@@ -19,11 +19,11 @@ export function DeadLetters() {
   const skip = /^\d+$/.exec(filters.skip ?? "")?.[0];
   /** @type {{ value?: LetterPage, error?: string, refresh: () => void }} */
   const { value: page, error, refresh } = useRequest(`-/letters${queryOf({ skip })}`);
-  const { letters = [], count = 0, isPartial = false } = page ?? {};
+  const { letters = [], count = 0, newest, isPartial = false } = page ?? {};
   const [isConfirming, setConfirming] = useState(false);
   const [outcome, setOutcome] = useState(/** @type {{ value?: { again: number }, error?: string }} */ ({}));
   const deliverAll = async () => {
-    setOutcome(await requestJson("-/redrive", { id: "all" }));
+    setOutcome(await requestJson("-/redrive", { id: "all", count, newest }));
     setConfirming(false);
     refresh();
   };

@@ -1,5 +1,5 @@
 /**
- * Shows the queues, pauses and purges them, and lists the events that wait in one of them.
+ * Shows the queues, pauses and purges them, and lists the events that wait in one of them, to run or delete one.
  *
  * @module
  */
@@ -9,11 +9,11 @@ import { requestJson, useRequest } from "./asked.js";
 import { ActionButton, ConfirmPrompt } from "./buttons.js";
 import { formatAge, formatCount, formatNumber } from "./format.js";
 import { Pager } from "./pager.js";
-import { html, useState } from "./preact.js";
+import { html, useRef, useState } from "./preact.js";
 import { stateTag } from "./run.js";
 import { FoldedText, Table } from "./table.js";
 
-/** @import { WaitingEvents } from "../../../runtime/mesh/queue.ts" */
+/** @import { PositionedEvents } from "../../../runtime/events/queue_operator.ts" */
 /** @import { ListedQueue } from "../../../runtime/base/model/event.ts" */
 /** @typedef {{ topic: string, queue: string }} QueueName */
 
@@ -94,6 +94,8 @@ export function QueueTable({ queues, now }) {
   `;
 }
 
+/** @typedef {{ id: string, position: string }} EventName */
+
 /**
  * The events of the queue that the address names.
  *
@@ -101,25 +103,70 @@ export function QueueTable({ queues, now }) {
  */
 export function WaitingEventList({ now }) {
   const { queue, of: topic, after } = readAddress().filters;
-  /** @type {{ value?: WaitingEvents, error?: string }} */
-  const { value: page, error } = useRequest(queue && topic && `-/waiting${queryOf({ topic, queue, after })}`);
   if (!queue || !topic) return null;
+  // The key ends an open question when the address names other events.
+  return html`<${WaitingEventPanel} key=${queryOf({ topic, queue, after })} ...${{
+    topic,
+    queue,
+    after,
+    now,
+  }} />`;
+}
+
+/** @param {QueueName & { after?: string, now: number }} props */
+function WaitingEventPanel({ topic, queue, after, now }) {
+  /** @type {{ value?: PositionedEvents, error?: string, refresh: () => void }} */
+  const { value: page, error, refresh } = useRequest(`-/waiting${queryOf({ topic, queue, after })}`);
+  const [toDelete, setToDelete] = useState(/** @type {EventName | undefined} */ (undefined));
+  const [outcome, setOutcome] = useState(/** @type {{ text?: string, error?: string }} */ ({}));
+  const headingRef = useRef(/** @type {HTMLElement | null} */ (null));
+  // Move the focus to the heading, because the button that has it disappears.
+  const endAction = () => {
+    setToDelete(undefined);
+    headingRef.current?.focus();
+  };
+  const change = async (/** @type {"run" | "delete"} */ action, /** @type {EventName} */ event) => {
+    const { value, error } = await requestJson("-/queue", { topic, queue, action, ...event });
+    const text = action === "run" ? `The event ${event.id} is next.` : `Deleted the event ${event.id}.`;
+    setOutcome({ text: value && text, error });
+    endAction();
+    refresh();
+  };
   const dueText = (/** @type {number} */ due) =>
     `${due > now ? "in" : "for"} ${formatAge(Math.abs(due - now) / 1_000)}`;
   return html`
     <section class="panel waiting">
-      <header><h2>Events in ${queueText({ topic, queue })}</h2><a href="#/events">Close</a></header>
-      ${error && html`<p class="empty broken" role="alert">${error}</p>`}
+      <header><h2 tabindex="-1" ref=${headingRef}>Events in ${queueText({
+        topic,
+        queue,
+      })}</h2><a href="#/events">Close</a></header>
+      ${toDelete && html`
+        <${ConfirmPrompt} key=${toDelete.position} yes="Yes, delete it" onYes=${() =>
+          change("delete", toDelete)} onNo=${endAction}>
+          ${`This will delete the event ${toDelete.id} of ${queueText({ topic, queue })}.`}
+        <//>
+      `}
+      ${outcome.text && html`<p class="empty" role="status">${outcome.text}</p>`}
+      ${[outcome.error, error].map((text) => text && html`<p class="empty broken" role="alert">${text}</p>`)}
       ${page?.events.length === 0 && html`<p class="empty">None.</p>`}
       ${Boolean(page?.events.length) && html`
-        <${Table} class="letters pauses" columns=${["State", "Due", "Last error", "Event"]}>
-          ${page?.events.map(({ id, state, attempts, due, lastError, event }) =>
+        <${Table} class="letters pauses" columns=${["State", "Due", "Last error", "Event", [
+          html`<span class="hidden">Actions</span>`,
+        ]]}>
+          ${page?.events.map(({ id, position, state, attempts, due, lastError, event }) =>
             html`
-              <tr>
+              <tr key=${position}>
                 <td class="time">${state}<small>${formatCount(attempts, "attempt")}</small></td>
                 <td class="time">${due === undefined ? "–" : dueText(due)}</td>
                 <td class="broken">${lastError}</td>
                 <td class="event signature"><${FoldedText} text=${event} /><small>id ${id}</small></td>
+                <td class="queue-actions">
+                  <${ActionButton} disabled=${state === "running" ||
+                    state === "blocked"} aria-label=${`Run now: ${id}`}
+                    action=${() => change("run", { id, position })}>Run now<//>
+                  <${ActionButton} disabled=${state === "running"} aria-label=${`Delete: ${id}`}
+                    action=${() => setToDelete({ id, position })}>Delete…<//>
+                </td>
               </tr>
             `
           )}

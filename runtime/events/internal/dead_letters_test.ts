@@ -1,0 +1,42 @@
+/** Which dead letters a change of all of them reaches, and how many it holds at a time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { countDeadLetters, redriveDeadLetters, removeDeadLetters } from "./dead_letters.ts";
+
+/** A store with dead letters of these times. An event that is delivered again fails again at once. */
+function storeOf(times) {
+  const letters = new Set(times.map((time, id) => ({ topic: "t", time, message: { id: `${id}` } })));
+  const store = {
+    letters,
+    steps: [],
+    async *[Symbol.asyncIterator]() {
+      for (const letter of letters) yield (store.steps.push("read"), letter);
+    },
+    remove: (letter) => (store.steps.push("remove"), letters.delete(letter)),
+    redrive: (letter) => (letters.delete(letter), letters.add({ ...letter })),
+  };
+  return store;
+}
+
+test("each dead letter is changed before the next is read", async () => {
+  const store = storeOf([1, 2]);
+  assert.equal(await removeDeadLetters(store, {}), 2);
+  assert.deepEqual(store.steps.slice(-4), ["read", "remove", "read", "remove"]);
+});
+
+test("an event that fails again in the same ms is delivered only once", async () => {
+  assert.deepEqual(await redriveDeadLetters(storeOf([5, 5, 5]), {}), { again: 3 });
+});
+
+test("a change spares what has come after its count, also with an earlier time, or in the place of another", async () => {
+  for (const [isOneGone, time] of [[false, 1], [true, 9]]) {
+    const store = storeOf([5, 8]);
+    const counted = await countDeadLetters(store, {});
+    const later = { topic: "t", time, message: { id: "later" } };
+    if (isOneGone) store.letters.delete([...store.letters][0]);
+    store.letters.add(later);
+    await removeDeadLetters(store, { counted });
+    assert.deepEqual([...store.letters], [later]);
+  }
+  assert.equal(await removeDeadLetters(storeOf([0]), { counted: { count: 0, newest: 0 } }), 0);
+});
