@@ -232,6 +232,7 @@ function tableOf(input: { readonly table: string }, ctx: Context): TableCore {
     schema: ANY_OBJECT_SCHEMA,
     index: [],
     indexed: true,
+    hasCallersValues: true,
     store,
     locks: locksStore,
   }, ctx);

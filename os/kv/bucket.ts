@@ -10,7 +10,7 @@ import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import type { Topic } from "../../runtime/base/model/context.ts";
 import { checkEventId } from "../../runtime/base/model/event.ts";
 import { declareBucket } from "../../runtime/base/schema/declared_buckets.ts";
-import { MuonError, textOf, withOrigin } from "../../runtime/base/model/errors.ts";
+import { asProgramsFault, MuonError, textOf } from "../../runtime/base/model/errors.ts";
 import {
   callRepeatedFunction,
   refuseRepeatedEffect,
@@ -374,10 +374,7 @@ export class BucketCore implements Bucket<unknown> {
       }
       this.checkValue(key, row, before);
     } catch (error) {
-      if (error instanceof MuonError && error.status === "invalid_argument") {
-        withOrigin(error, { isProgramsValue: true });
-      }
-      throw error;
+      throw this.#options.hasCallersValues ? error : asProgramsFault(error);
     }
     const { ttl, revision, keepTtl = false } = options;
     if (ttl !== undefined && !(typeof ttl === "number" && ttl > 0 && ttl <= MAX_TTL)) {

@@ -54,7 +54,7 @@ describe("a bucket", () => {
     await using mesh = await open();
     const bucket = mesh.use(orders);
     await assert.rejects(bucket.set("1", { cents: "5" } as never), {
-      status: "invalid_argument",
+      status: "internal",
       message: /cents/,
     });
     const dated = mesh.use(kv("dated", z.object({ at: z.set(z.date()) })));
@@ -117,7 +117,7 @@ describe("a bucket", () => {
     );
     await items.set("tea", { price: 2, sold: 0 });
     await assert.rejects(items.update("tea", (old) => ({ ...old!, sold: 1 })), {
-      status: "invalid_argument",
+      status: "internal",
       message: /items\/tea was not updated: the schema would change price again/,
     });
     assert.deepEqual(await items.get("tea"), { price: 200, sold: 0 });

@@ -86,7 +86,7 @@ export interface Bucket<T> {
    * the schema does not know. Otherwise it replaces the entry.
    *
    * @throws {TypeError} If it has the revision of an entry that expires, and neither `ttl` nor `keepTtl`.
-   * @throws {MuonError} `aborted`, if `revision` or `lease` does not allow it; `invalid_argument`, if the value does not
+   * @throws {MuonError} `aborted`, if `revision` or `lease` does not allow it; `internal`, if the value does not
    * fit the schema, or JSON would change it so that it no longer fits.
    */
   set(key: string, value: T, options?: WriteOptions): Promise<Entry<T>>;
@@ -99,7 +99,7 @@ export interface Bucket<T> {
    *   rejects with that error.
    * @throws {TypeError} If `change` returns nothing for an existing entry, or if the entry expires and there is neither
    *   `ttl` nor `keepTtl`.
-   * @throws {MuonError} `invalid_argument`, if the schema would change the new value when it is read.
+   * @throws {MuonError} `internal`, if the schema would change the new value when it is read.
    *
    * @example
    * ```ts

@@ -31,6 +31,8 @@ export interface BucketOptions {
   readonly store: Store;
   /** The store that holds the locks. */
   readonly locks: Store;
+  /** Whether the values are a caller's input, so that a refused value is `invalid_argument`. @default {false} */
+  readonly hasCallersValues?: boolean;
 }
 
 /** A write whose value and event have been validated against their schemas. */

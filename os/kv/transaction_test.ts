@@ -90,7 +90,7 @@ for (const [what, goOn] of Object.entries(AFTER_MIXED_READS)) {
 const FAILURES = {
   "throws": [() => assert.fail("own"), /own/],
   "catches the error of an operation": [(own) => own.set("b", 0.5).catch(() => {}), {
-    status: "invalid_argument",
+    status: "internal",
   }],
   "does not await an operation": [(own) => void own.update("b", () => 1), /Nothing was written: await/],
   "expects another revision": [(own) => own.set("old", 2, { revision: 0 }), /already exists/],

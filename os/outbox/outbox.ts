@@ -75,7 +75,7 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
    * @returns The id of the event.
    * @throws {TypeError} If the database has no open transaction, the topic is invalid, or the service does not list the
    *   outbox in `uses`.
-   * @throws {MuonError} `invalid_argument`, if the event does not fit the topic's schema; `unimplemented`, if it has a
+   * @throws {MuonError} `internal`, if the event does not fit the topic's schema; `unimplemented`, if it has a
    *   key, and the broker keeps no order.
    */
   publish<S extends StandardSchemaV1>(

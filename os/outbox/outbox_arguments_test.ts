@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { z } from "zod";
-import { createService, jsonLogger, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
+import { createService, Service, SILENT, Subscribe, topic } from "../../mod.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { inSqlite } from "../../tests/support/outbox/storages.ts";
@@ -58,7 +58,7 @@ for (const [name, { pool, transaction, wrong, advice }] of Object.entries(CLIENT
     for (const given of wrong) assertNoTransaction(events, given, advice);
     const slow = topic("a", z.string().refine((word) => Promise.resolve(word === "good")));
     await assert.rejects(events.publish(transaction, slow, "bad"), {
-      status: "invalid_argument",
+      status: "internal",
       message: /event for a/,
     });
     await assert.rejects(events.publish(transaction, slow, "good"), /the server is away/);
@@ -186,40 +186,4 @@ test("with adopt, first records a key for each handler, under the stored names",
       "shop.count",
     ],
   );
-});
-
-test("a call whose event does not fit its schema logs a warning with the handler's stack", async () => {
-  const database = new DatabaseSync(":memory:");
-  const [events, rows] = [outboxIn(database), kv("rows", z.int())];
-  const [paid, checked] = [
-    topic("paid", z.int()),
-    topic("checked", z.int().refine(() => Promise.resolve(false))),
-  ];
-  @Service("shop")
-  class Shop {
-    @Method()
-    withSql(_, ctx) {
-      ctx.use(events).publish(database, paid, 0.5);
-    }
-    @Method()
-    async withBucket(_, ctx) {
-      await ctx.use(rows).set("a", 1, { publish: event(paid, 0.5) });
-    }
-    @Method()
-    async withLateVerdict(_, ctx) {
-      await ctx.use(rows).set("a", 1, { publish: event(checked, 1) });
-    }
-  }
-  const lines = [];
-  const log = jsonLogger((line) => lines.push(JSON.parse(line)));
-  await using service = createService({ ...inMemory(), log, uses: [events] }).handle(Shop);
-  await service.start();
-  database.exec("BEGIN");
-  for (const method of ["withSql", "withBucket", "withLateVerdict"]) {
-    await assert.rejects(service.client("shop")[method](), { status: "invalid_argument" });
-    const { level, detail, stack } = lines.splice(0).find(({ message }) => message === "call failed");
-    assert.deepEqual([level, typeof stack], ["warn", "string"]);
-    assert.match(detail, /event for (paid|checked)/);
-  }
-  database.exec("ROLLBACK");
 });

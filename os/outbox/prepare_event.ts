@@ -14,7 +14,7 @@ import {
 } from "../../runtime/events/preparation.ts";
 import { processOf } from "../../runtime/mesh/process.ts";
 import { checkTopicName } from "../../runtime/base/model/definition.ts";
-import { MuonError, withOrigin } from "../../runtime/base/model/errors.ts";
+import { asProgramsFault } from "../../runtime/base/model/errors.ts";
 import type { ResourceContext } from "../../runtime/base/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { uuid } from "../../runtime/base/system/entropy.ts";
@@ -39,8 +39,7 @@ export interface EventWriter {
  * wait. A repeated call returns the first result, so that no interceptor changes an event twice.
  *
  * @throws {TypeError} If the topic's name is invalid, or a synchronous write would have to wait.
- * @throws {MuonError} `invalid_argument`, if the event does not match the schema. If a call fails with this error, the
- *   stack is logged.
+ * @throws {MuonError} `internal`, if the event does not match the schema.
  */
 export function prepareEvent(
   event: CapturedEvent,
@@ -120,10 +119,7 @@ function check(
 }
 
 function throwRefusal(error: unknown): never {
-  if (error instanceof MuonError && error.status === "invalid_argument") {
-    withOrigin(error, { isProgramsValue: true });
-  }
-  throw error;
+  throw asProgramsFault(error);
 }
 
 function cannotWaitError(abandoned: Promise<unknown>, cause: string, cure = ""): TypeError {

@@ -67,7 +67,7 @@ for (const [way, publish] of Object.entries(WAYS)) {
     await using shop = await startShop();
     const priced = topic("placed", z.object({ price: z.instanceof(Decimal) }));
     await assert.rejects(publish(shop, priced, { price: new Decimal() }), {
-      status: "invalid_argument",
+      status: way === "publish" ? "invalid_argument" : "internal",
       message: /as its subscribers would read it/,
     });
     assert.equal(await shop.use(orders).get("1"), undefined);

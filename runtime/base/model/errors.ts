@@ -252,8 +252,6 @@ export interface ErrorOrigin {
   readonly isOfCall?: boolean | undefined;
   /** The name of the value that a schema has refused, such as `input of Greeter.Hello`. */
   readonly refusedValue?: string;
-  /** A bucket or an outbox has refused a value that the program itself has computed, so the log shows the stack. */
-  readonly isProgramsValue?: boolean;
   /** The field of a request that cannot be converted into the method's input. */
   readonly issue?: { readonly path: string; readonly message: string };
   /** Repeating the operation within the same request is useless, for example at a limit of the platform. */
@@ -285,6 +283,16 @@ export function withOrigin<E extends Error>(error: E, origin: ErrorOrigin): E {
     configurable: true,
   });
   return error;
+}
+
+/**
+ * Returns the error for a value that the program itself has computed. A refusal of such a value is `internal`, because
+ * `invalid_argument` would blame the program's caller, and show it the names of tables and keys.
+ */
+export function asProgramsFault(error: unknown): unknown {
+  if (!(error instanceof MuonError) || error.status !== "invalid_argument") return error;
+  const { detail, id, details, cause } = error;
+  return new MuonError("internal", detail, { id, details, ...cause !== undefined && { cause } });
 }
 
 /** Marks the error of a call or publication by this process, to distinguish it from an error that a handler creates. */

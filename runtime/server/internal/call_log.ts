@@ -122,12 +122,8 @@ export class CallLog {
    *   different names bounded.
    * @param fields Returns the fields of the log line.
    */
-  failed(
-    status: Status,
-    endpoint: string,
-    fields: () => LogFields,
-    level: LogLevel = LOG_LEVEL_BY_STATUS[status],
-  ): void {
+  failed(status: Status, endpoint: string, fields: () => LogFields): void {
+    const level = LOG_LEVEL_BY_STATUS[status];
     if (!writes(this.#log, level)) return;
     const now = this.#clock.now();
     const key = `${status} ${endpoint}`;

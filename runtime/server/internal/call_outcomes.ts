@@ -7,7 +7,7 @@
 
 import { ACCOUNT } from "../../base/model/authorization.ts";
 import { CallStats } from "../../base/model/call_stats.ts";
-import { isError, isOfCall, MuonError, originOf, type Status } from "../../base/model/errors.ts";
+import { isError, isOfCall, MuonError, type Status } from "../../base/model/errors.ts";
 import { isDeliberateRefusal } from "../../base/model/own_errors.ts";
 import type { SpanEnd, SpanRecorder } from "../../base/model/span.ts";
 import { TRACEPARENT } from "../../base/model/trace.ts";
@@ -144,12 +144,9 @@ export class CallOutcomes {
     // A call that ended early is already logged. Log it again only if its handler has failed with a fault of the
     // service itself.
     if (hasEndedEarly && !isFault) return;
-    // If muon has refused a value that the handler supplied, the caller gets `invalid_argument`, but the mistake is the
-    // handler's. Log its stack in the field `stack`, because the field `error` would trigger `onError`.
-    const isHandlerValueRefused = originOf(error).isProgramsValue === true;
     // Rate-limit the log for each error class separately, so that a flood of one error does not hide an error of
     // another class.
-    const errorClass = (isFault || isHandlerValueRefused) && isError(error) ? ` ${classOf(error)}` : "";
+    const errorClass = isFault && isError(error) ? ` ${classOf(error)}` : "";
     // If an event that the handler published was refused, log the original text. The text for the caller blames another
     // service, which would mislead an operator.
     const isRefusedEvent = status === "internal" && isOfCall(error) && error.where.service === undefined;
@@ -166,9 +163,7 @@ export class CallOutcomes {
           errorId,
           error: isFault || isOfInnerCall(failure) ? error : undefined,
           ...isFault && isError(error) && "getResponse" in error && { hint: HTTP_EXCEPTION_HINT },
-          ...isHandlerValueRefused && { stack: (error as Error).stack },
         }),
-      isHandlerValueRefused ? "warn" : undefined,
     );
   }
 

@@ -180,6 +180,7 @@ async function openTable(
       schema: PASS_THROUGH_SCHEMA,
       index: [],
       indexed: true,
+      hasCallersValues: true,
       store,
       locks: store,
     });
