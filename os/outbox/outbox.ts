@@ -297,7 +297,6 @@ function openDatabaseOutbox(
     context,
     isOpenedLate,
     isOnD1,
-    tracksTransactions: layer === undefined,
     trial: clientTrial,
   });
 }
@@ -327,8 +326,6 @@ interface OutboxDependencies {
   readonly registrations: readonly Disposable[];
   readonly isOpenedLate: boolean;
   readonly isOnD1: boolean;
-  /** Whether the outbox must notice the end of an ORM's transaction. It cannot with a layer of the program. */
-  readonly tracksTransactions: boolean;
   readonly trial: ClientTrial | undefined;
   readonly context: ResourceContext;
 }
@@ -435,7 +432,7 @@ class DatabaseOutboxImpl {
   }
 
   #writerIn(transaction: unknown): OutboxWriter {
-    const { trial, isOnD1, tracksTransactions } = this.#dependencies;
+    const { trial, isOnD1 } = this.#dependencies;
     trial?.throwIfRefused();
     if (isOnD1) {
       throw new TypeError(
@@ -444,11 +441,11 @@ class DatabaseOutboxImpl {
       );
     }
     // Ask before the store inspects the transaction. That starts the tracking, so only the first use would be refused.
-    const untrackedOrm = tracksTransactions ? untrackedOrmOf(transaction) : undefined;
+    const untrackedOrm = untrackedOrmOf(transaction);
     if (untrackedOrm !== undefined) {
       throw new TypeError(
         `The outbox has not seen ${untrackedOrm} before this transaction, so it cannot tell when the transaction ends. ` +
-          "Pass the resource of the ORM, as in outbox(client, { orm: db }), and list the outbox in uses",
+          "Pass the resource of the ORM, as in outbox(db, { run }) or outbox(client, { orm: db }), and list the outbox in uses",
       );
     }
     return this.store.writerIn(transaction);

@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { z } from "zod";
-import { createService, Service, SILENT, Subscribe, topic } from "../../mod.ts";
+import { createService, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { inSqlite } from "../../tests/support/outbox/storages.ts";
 import { start } from "../../tests/support/outbox/world.ts";
-import { event, kv, outbox } from "../mod.ts";
+import { event, outbox } from "../mod.ts";
 
 const outboxIn = (database) => outbox({ name: "sql", open: () => database });
 const away = () => Promise.reject(new Error("the server is away"));

@@ -68,11 +68,13 @@ for (const [name, create] of Object.entries(ORMS)) {
   }
 }
 
-test("a layer of the program may have a member orm, and its transactions are accepted", async () => {
+test("a layer of the program may have a member orm, and must have seen an ORM, too", async () => {
   await using world = await start(inSqlite);
   const events = outbox(world.database, { run() {}, orm: "mine" });
   const { mesh } = await world.process("a", undefined, { open: (mesh) => mesh.use(events) });
-  assert.ok(await world.transact(() => mesh.use(events).publish(ORMS.Kysely(), "a", "word")));
+  const publishIn = async (open) => await world.transact(() => mesh.use(events).publish(open, "a", "word"));
+  assert.ok(await publishIn(world.sql));
+  await assert.rejects(publishIn(ORMS.Kysely()), /has not seen Kysely/);
 });
 
 test("a service cannot publish through an outbox that it does not open at its start", async () => {

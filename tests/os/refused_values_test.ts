@@ -21,9 +21,11 @@ const PATHS = {
   "set in a table": (ctx) => ctx.use(rows).set("a", wrong),
   "update": (ctx) => ctx.use(rows).update("a", () => wrong),
   "a transaction": (ctx) => transaction(ctx, (tx) => tx.use(rows).set("a", wrong)),
-  "a text that is too long for an index": (ctx) => ctx.use(rows).set("a", { ...right, note: "x".repeat(2_000) }),
+  "a text that is too long for an index": (ctx) =>
+    ctx.use(rows).set("a", { ...right, note: "x".repeat(2_000) }),
   "the event of a write": (ctx) => ctx.use(rows).set("a", right, { publish: event(paid, 0.5) }),
-  "an event with an asynchronous schema": (ctx) => ctx.use(rows).set("a", right, { publish: event(checked, 1) }),
+  "an event with an asynchronous schema": (ctx) =>
+    ctx.use(rows).set("a", right, { publish: event(checked, 1) }),
   "publish": (ctx) => ctx.publish(paid, 0.5),
   "an outbox"(ctx) {
     ctx.use(sql).exec("BEGIN");

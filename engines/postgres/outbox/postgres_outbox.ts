@@ -156,7 +156,9 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
 
   writerIn(transactionOrOrm: unknown): OutboxWriter {
     const { isCustomLayer } = this.#options;
-    const transaction = isCustomLayer ? transactionOrOrm : underlyingClientOf(transactionOrOrm);
+    // Unwrap it also for a custom layer, because that refuses an ORM's transaction that has ended.
+    const client = underlyingClientOf(transactionOrOrm);
+    const transaction = isCustomLayer ? transactionOrOrm : client;
     const layer = isCustomLayer ? this.#options.layer : layerOfTransaction(transaction);
     if (layer !== undefined) return new PostgresWriter(directConnectionOf(layer, transaction), this);
     throw new TypeError(

@@ -53,10 +53,11 @@ export function openOutbox(useDatabase: () => unknown, options: OpenOutboxOption
 
 function openServerOutbox(database: unknown, baseOptions: OpenOutboxOptions): SqlOutbox {
   const options = { ...baseOptions, database };
+  // Unwrap it also for a custom layer, because that starts the tracking of an ORM's transactions.
+  const client = underlyingClientOf(database);
   if (options.layer !== undefined) {
     return new PostgresOutbox(database, { ...options, layer: options.layer, isCustomLayer: true });
   }
-  const client = underlyingClientOf(database);
   if (isBunSqlWithoutPostgres(client)) {
     throw unsuitableClient(database, "Bun.SQL can have an outbox only on PostgreSQL");
   }

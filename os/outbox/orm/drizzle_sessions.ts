@@ -22,7 +22,8 @@ interface DrizzleHandle {
   readonly session: DrizzleSession;
 }
 
-const trackedPrototypes = new WeakSet<DrizzleSession>();
+/** The objects whose method `transaction` is wrapped. */
+const trackedOwners = new WeakSet<DrizzleSession>();
 const endedTransactions = new WeakSet<DrizzleHandle | DrizzleSession>();
 /** For each pooled connection, the session of the last tracked transaction that used it. */
 const lastSessionByConnection = new WeakMap<object, DrizzleSession>();
@@ -44,14 +45,20 @@ export function checkDrizzle(drizzle: object, { isSynchronous }: { readonly isSy
   if (endedTransactions.has(drizzle as DrizzleHandle) || endedTransactions.has(session)) {
     throw transactionEndedError();
   }
-  const prototype: DrizzleSession = Object.getPrototypeOf(session);
-  if (trackedPrototypes.has(prototype)) return;
-  const { transaction } = prototype;
+  trackTransactions(Object.getPrototypeOf(session), isSynchronous);
+  // A tracer puts its own method on the session. That method may call Drizzle's original, which it has saved earlier.
+  if (Object.hasOwn(session, "transaction")) trackTransactions(session, isSynchronous);
+}
+
+/** Wraps the method `transaction` of a session, or of the prototype of sessions, once. */
+function trackTransactions(owner: DrizzleSession, isSynchronous: boolean): void {
+  if (trackedOwners.has(owner)) return;
+  const { transaction } = owner;
   if (typeof transaction !== "function") {
     throw new TypeError("The outbox cannot tell when a transaction ends in this version of Drizzle");
   }
-  trackedPrototypes.add(prototype);
-  prototype.transaction = function (this: DrizzleSession, work, config): unknown {
+  trackedOwners.add(owner);
+  owner.transaction = function (this: DrizzleSession, work, config): unknown {
     const markEnded = (openTransaction: DrizzleHandle): void =>
       void endedTransactions.add(
         openTransaction.session === this ? openTransaction : openTransaction.session,
@@ -81,7 +88,7 @@ export function checkDrizzle(drizzle: object, { isSynchronous }: { readonly isSy
 
 /** Whether the outbox already tracks the transactions of the driver that this Drizzle database or transaction uses. */
 export function isDrizzleTracked(drizzle: object): boolean {
-  return trackedPrototypes.has(Object.getPrototypeOf((drizzle as DrizzleHandle).session));
+  return trackedOwners.has(Object.getPrototypeOf((drizzle as DrizzleHandle).session));
 }
 
 /**
@@ -90,8 +97,8 @@ export function isDrizzleTracked(drizzle: object): boolean {
  */
 function trackSavepoints(openTransaction: DrizzleHandle, isSynchronous: boolean): void {
   const prototype: DrizzleSession = Object.getPrototypeOf(openTransaction);
-  if (trackedPrototypes.has(prototype)) return;
-  trackedPrototypes.add(prototype);
+  if (trackedOwners.has(prototype)) return;
+  trackedOwners.add(prototype);
   const { transaction } = prototype;
   prototype.transaction = function (this: DrizzleSession, work, config): unknown {
     return transaction.call(this, (savepoint) => {

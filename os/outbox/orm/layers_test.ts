@@ -38,3 +38,24 @@ test("a transaction that only resembles those of Kysely runs no statement", asyn
     { name: "TypeError", message: /this version of Kysely/ },
   );
 });
+
+test("a Drizzle transaction has ended, also if a tracer has put the original method on the session", async () => {
+  class Session {
+    client = { query: unused };
+    transaction(work) {
+      return work(new Handle(new Session()));
+    }
+  }
+  class Handle {
+    constructor(readonly session) {}
+    selectDistinct() {}
+    transaction() {}
+  }
+  const [plain, traced] = [new Handle(new Session()), new Handle(new Session())];
+  traced.session.transaction = Session.prototype.transaction;
+  for (const database of [plain, traced]) {
+    underlyingClientOf(database);
+    const ended = await database.session.transaction((open) => (underlyingClientOf(open), open));
+    assert.throws(() => underlyingClientOf(ended), { status: "aborted" });
+  }
+});

@@ -91,6 +91,14 @@ const drizzle = (database, unwrapped) => ({
   close: () => void database.$client.end(),
 });
 
+/** Puts Drizzle's own method `transaction` on the session, as a tracer does that has come before the outbox. */
+function traced(database, unwrapped) {
+  database.session.transaction = function (work, config) {
+    return unwrapped.call(this, (open) => work(open), config);
+  };
+  return drizzle(database, unwrapped);
+}
+
 function kysely(dialect, pool) {
   const layer = new Kysely({ dialect, plugins: [new CamelCasePlugin(), new ParseJSONResultsPlugin()] });
   return {
@@ -133,6 +141,11 @@ export const CLIENTS = {
     "Drizzle on postgres": (url) =>
       drizzle(drizzleOnPostgres(postgres(url, { onnotice: ignore, backoff: 0.05 }))),
     "Drizzle on pg": (url) => drizzle(drizzleOnPg(pgPool(url)), UNWRAPPED.drizzleOnPg),
+    "Drizzle with a tracer": (url) => traced(drizzleOnPg(pgPool(url)), UNWRAPPED.drizzleOnPg),
+    "Drizzle with the option run": (url) => ({
+      ...drizzle(drizzleOnPg(pgPool(url)), UNWRAPPED.drizzleOnPg),
+      custom: { run: async (on, sql, values) => (await on.session.client.query(sql, values)).rows },
+    }),
     "Kysely": (url) => kysely(new PostgresDialect({ pool: pgPool(url) })),
     "Prisma"(url) {
       const pool = pgPool(url);
@@ -167,6 +180,7 @@ export const CLIENTS = {
   mariadb: {
     "mysql2": (url) => plain(mysql.createPool(url).promise(), (pool) => pool.getConnection()),
     "Drizzle": (url) => drizzle(drizzleOnMysql(url), UNWRAPPED.drizzleOnMysql),
+    "Drizzle with a tracer": (url) => traced(drizzleOnMysql(url), UNWRAPPED.drizzleOnMysql),
     "Kysely"(url) {
       const pool = mysql.createPool(url);
       return kysely(new MysqlDialect({ pool }), pool);
