@@ -217,18 +217,14 @@ export class RpcClient implements AsyncDisposable {
     return this.#core.connections.drain(signal);
   }
 
-  /** Whether loops still wait for endless streams after {@link RpcClient.drain}. */
-  get hasWaitingLoops(): boolean {
-    return this.#core.connections.isDraining && this.#core.endless.size > 0;
-  }
-
-  /** Lets the loops that still wait after {@link RpcClient.drain} throw. */
-  cutWaitingLoops(): void {
-    if (!this.hasWaitingLoops) return;
-    const { endless, system } = this.#core;
+  /** Lets the loops that still wait after {@link RpcClient.drain} throw. Returns whether there were any. */
+  cutWaitingLoops(): boolean {
+    const { connections, endless, system } = this.#core;
+    if (!connections.isDraining || endless.size === 0) return false;
     // A background loop often has no `catch`. Its error must not end the process before the rest of the stop.
     system.platform.ignoreCutStreams?.();
     for (const call of endless) call.cancel(cutStream());
+    return true;
   }
 
   /** Ends every call and closes every connection. */

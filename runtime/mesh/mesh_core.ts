@@ -71,12 +71,6 @@ export { registeredServices } from "./internal/registered_services.ts";
 export { reasonOf, type Resources } from "./internal/resources.ts";
 export { RunningChecks } from "./internal/running_checks.ts";
 
-/**
- * How long resources may close before the loops over endless streams throw, in ms. A `close` may await such a loop. It may also
- * cancel the loop first and expect no other error, so the loops cannot throw at once.
- */
-const LOOP_GRACE = 1_000;
-
 /** Maximum number of cached endpoints. It limits the memory of a gateway whose clients may send any name. */
 const MAX_TARGETS = 10_000;
 
@@ -368,15 +362,14 @@ export class MeshCore implements Mesh, Outgoing {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const cut = this.#client.hasWaitingLoops
-      ? this.#components.system.clock.after(LOOP_GRACE, () => this.#client.cutWaitingLoops())
-      : undefined;
+    // Cut the loops over endless streams as late as possible. A resource's `close` may cancel its loop and expect no
+    // other error, or may just await it.
+    await this.resources.close(() => this.#client.cutWaitingLoops());
     // If one part fails to close, the others must still be closed.
     const failures: unknown[] = [];
-    for (const part of [this.resources, this.#client, ...this.#components.owned]) {
+    for (const part of [this.#client, ...this.#components.owned]) {
       await Promise.resolve(part[Symbol.asyncDispose]()).catch((error) => failures.push(error));
     }
-    cut?.cancel();
     this.#isClosed = true;
     for (const free of this.#components.system.clock.leftovers ?? []) free();
     if (failures.length === 1) throw failures[0];

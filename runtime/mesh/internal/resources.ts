@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Timer } from "../../base/system/clock.ts";
 import type { PluginByUrl, ResourceSettings } from "../../config/values.ts";
 import type { Caller, Context } from "../../base/model/context.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";
@@ -59,7 +60,7 @@ export interface ResourcesOptions {
 }
 
 /** Opens each resource at its first use and caches it. This implements `use` for a mesh or a service. */
-export class Resources implements AsyncDisposable {
+export class Resources {
   readonly #options: ResourcesOptions;
   readonly #context: ResourceContext;
   readonly #instancesByResource = new Map<AnyResource, unknown>();
@@ -214,8 +215,13 @@ export class Resources implements AsyncDisposable {
     await Promise.all(this.#checkedDependenciesOf(resource).map(checkOne));
   }
 
-  /** Closes all resources in the reverse order of opening. Waits for 5 seconds at most, and logs failures. */
-  async [Symbol.asyncDispose](): Promise<void> {
+  /**
+   * Closes all resources in the reverse order of opening. Waits for 5 seconds at most, and logs failures.
+   *
+   * @param unblock Is called when that time is up. If it returns `true`, it has ended something that a `close` may be
+   *   waiting for, and the resources get their time once more.
+   */
+  async close(unblock: () => boolean): Promise<void> {
     this.#isClosed = true;
     const openedEntries = [...this.#instancesByResource].reverse();
     this.#instancesByResource.clear();
@@ -225,7 +231,11 @@ export class Resources implements AsyncDisposable {
     // the edge.
     const timeout = Promise.withResolvers<never>();
     const reason = `it is not closed after ${CLOSE_TIMEOUT / 1_000} seconds`;
-    const timer = clock.after(CLOSE_TIMEOUT, () => timeout.reject(reason), { background: false });
+    const afterTimeout = (work: () => void): Timer => clock.after(CLOSE_TIMEOUT, work, { background: false });
+    let timer = afterTimeout(() => {
+      if (unblock()) timer = afterTimeout(() => timeout.reject(reason));
+      else timeout.reject(reason);
+    });
     for (const [resource, value] of openedEntries) {
       try {
         await Promise.race([close(resource, value), timeout.promise]);

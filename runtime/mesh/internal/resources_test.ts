@@ -168,7 +168,7 @@ describe("the resources of a service", () => {
     });
     const hanging = noted("hanging", { ready: hang, close: hang });
     await within(clock, resources.start([first, hanging], new AbortController().signal), 5_100);
-    await within(clock, resources[Symbol.asyncDispose](), 5_100);
+    await within(clock, resources.close(() => false), 5_100);
     assert.deepEqual(events, ["open first", "open hanging", "close first"]);
     assert.match(lines[0]!, /the service starts without it.*"hanging".*no response within 5 seconds/);
     assert.match(lines[1]!, /a resource failed to close.*"hanging".*not closed after 5 seconds/);

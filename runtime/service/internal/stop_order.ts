@@ -26,6 +26,8 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   const { clock } = runtimeOptions.system;
   const phases = new Phases({ clock, log });
   const errors: unknown[] = [];
+  // Leave the durable queues first. They lose no event, while a handler that begins now may be cut.
+  const whenQueuesLeft = parts.subscriptions.drainDurable(signal).catch((error) => void errors.push(error));
   // Hand over a shared port before the node deregisters, because the last requests may call other services of this
   // process.
   if (runtimeOptions.open?.reusePort) await handOver(parts, signal);
@@ -55,7 +57,7 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
     await untilHandlersDone(parts, Promise.all([whenCallsFinished, whenRoutesDrained]), signal);
     await Promise.all([
       whenCallsFinished,
-      phases.do("events handled", () => parts.subscriptions.drain(signal)),
+      phases.do("events handled", () => Promise.all([parts.subscriptions.drain(signal), whenQueuesLeft])),
       whenRoutesDrained,
     ]);
     await mesh.waited(signal);
@@ -69,7 +71,7 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   } catch (error) {
     errors.push(error);
   }
-  await whenDeregistered;
+  await Promise.all([whenDeregistered, whenQueuesLeft]);
   return errors;
 }
 
@@ -83,8 +85,8 @@ async function handOver(parts: ServiceParts, signal: AbortSignal): Promise<void>
 }
 
 /**
- * Waits for the handlers in progress before the subscriptions end, because these handlers may publish events for this
- * process. The wait is at most half of `stopTimeout`, because the events that have arrived by then need the rest.
+ * Waits for the handlers in progress before the other subscriptions end, because these handlers may publish events
+ * for this process. The wait is at most half of `stopTimeout`, because the events that have arrived by then need the rest.
  */
 async function untilHandlersDone(
   parts: ServiceParts,

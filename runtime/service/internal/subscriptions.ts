@@ -45,6 +45,8 @@ interface OpenSubscription {
   readonly stats: SubscriptionStats;
   /** The subscription's queue as shared work, if the broker stores the events of that queue. */
   readonly work: SharedWork | undefined;
+  /** Whether the broker keeps the subscription's events after this node has left. */
+  readonly isDurable: boolean;
   /** The error with which the subscription has ended by itself. */
   endError?: Error | undefined;
   /** Whether it has been logged that the subscription cannot receive events. */
@@ -77,7 +79,7 @@ export interface SubscriptionsOptions {
 /** Subscribes to topics, and passes their events to handlers. */
 export class Subscriptions {
   readonly #options: SubscriptionsOptions;
-  readonly #openSubscriptions: OpenSubscription[] = [];
+  #openSubscriptions: OpenSubscription[] = [];
   readonly #stats: SubscriptionStats[] = [];
   readonly #runningHandlers = new Set<Promise<unknown>>();
   #missingQueues = new Set<QueueJoiner>();
@@ -224,6 +226,7 @@ export class Subscriptions {
             deliveryOptions,
           );
         const isStored = queue !== undefined && (can.keepsQueues ?? can.durable);
+        const isDurable = isStored && sharedOptions.durable !== false;
         const sharedWork = isStored
           ? queueWork({ service: definition.name, topic, queue }, components)
           : undefined;
@@ -235,7 +238,7 @@ export class Subscriptions {
             : subscribe();
           const brokerSubscription = await until(signal, pendingSubscription, lateDrain);
           closeLater(brokerSubscription);
-          return { subscription: brokerSubscription, stats, work: sharedWork };
+          return { subscription: brokerSubscription, stats, work: sharedWork, isDurable };
         };
       },
     );
@@ -328,6 +331,13 @@ export class Subscriptions {
     this.#options.readiness.noteWork();
     handling.then(untrackHandler, untrackHandler);
     return handling;
+  }
+
+  /** Like {@link Subscriptions.drain}, but ends only the subscriptions whose events the broker keeps. */
+  async drainDurable(signal: AbortSignal): Promise<void> {
+    const durable = this.#openSubscriptions.filter(({ isDurable }) => isDurable);
+    this.#openSubscriptions = this.#openSubscriptions.filter(({ isDurable }) => !isDurable);
+    await drainAll(durable.map(({ subscription }) => subscription), signal);
   }
 
   /** Ends the subscriptions, and waits until all events that have arrived are handled, or until the signal is aborted. */

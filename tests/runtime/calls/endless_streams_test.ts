@@ -386,21 +386,44 @@ test("a resource whose close awaits its loop leaves the other resources time to 
       close: async ({ read }) => closed.push(await read),
     });
     await sleep(clock, 1_000);
-    assert.ok(await stop(reader) < 2_500);
+    assert.ok(await stop(reader) < 6_500);
     assert.deepEqual(closed, [["old wait", "unavailable"], "batch"]);
     assert.deepEqual(warnings, []);
   }));
 
-test("a resource whose close cancels its loop gets no other error", () =>
-  world(async ({ startReader, clock }) => {
-    const reader = await startReader();
+const LOOP_ENDS = {
+  "its signal"(prices) {
     const closing = new AbortController();
-    const read = outcomeOf(reader.client("prices").watch({}, { signal: closing.signal }));
-    reader.use({ name: "feed", open: () => ({}), close: () => closing.abort() });
-    reader.use({ name: "pool", open: () => ({}), close: () => sleep(clock, 200) });
+    return [prices.watch({}, { signal: closing.signal }), () => closing.abort()];
+  },
+  cancel(prices) {
+    const stream = prices.watch();
+    return [stream, () => stream.cancel()];
+  },
+};
+for (const [way, begin] of Object.entries(LOOP_ENDS)) {
+  test(`a resource whose close ends its loop by ${way} gets no other error, also after a slow close`, () =>
+    world(async ({ startReader, clock }) => {
+      const reader = await startReader();
+      const [stream, end] = begin(reader.client("prices"));
+      const read = outcomeOf(stream);
+      reader.use({ name: "feed", open: () => ({}), close: end });
+      reader.use({ name: "pool", open: () => ({}), close: () => sleep(clock, 4_500) });
+      await sleep(clock, 1_000);
+      await reader.stop();
+      assert.deepEqual(await read, ["old wait", "canceled"]);
+    }));
+}
+
+test("a close that hangs beside a loop ends the stop after twice its time", () =>
+  world(async ({ startReader, stop, clock, warnings }) => {
+    const reader = await startReader();
+    const read = outcomeOf(reader.client("prices").watch());
+    reader.use({ name: "pool", open: () => ({}), close: () => new Promise(() => {}) });
     await sleep(clock, 1_000);
-    await reader.stop();
-    assert.deepEqual(await read, ["old wait", "canceled"]);
+    assert.equal(Math.floor(await stop(reader) / 1_000), 10);
+    assert.deepEqual(await read, ["old wait", "unavailable"]);
+    assert.equal(warnings[0].resource, "pool");
   }));
 
 test("only a stop that cuts a stream changes how the process treats unhandled rejections", () =>
