@@ -261,7 +261,7 @@ const ASKS = {
   "only waited": () => {},
 };
 for (const [how, ask] of Object.entries(ASKS)) {
-  test(`a stop keeps the stored queues of a process that has ${how}: a route may wait for a reply`, async () => {
+  test(`a stop keeps the subscriptions for every node of a process that has ${how}: a route may wait for a reply`, async () => {
     const [asked, encoded] = [Promise.withResolvers(), Promise.withResolvers()];
     const app = new Hono().get("/encode", async (c) => {
       await ask(site);
@@ -277,7 +277,7 @@ for (const [how, ask] of Object.entries(ASKS)) {
       publicAddress: "127.0.0.1:0",
       web,
     })
-      .subscribe("encoded", (n) => void seen.push(n), { queue: "replies" });
+      .subscribe("encoded", (n) => void seen.push(n), { everyNode: true });
     await site.start();
     await using other = createService({ name: "encoder", log: SILENT });
     await other.start();
