@@ -320,7 +320,7 @@ test("in where, a text with a time and a zone means that time if the field is a 
         [{ from: "2030-01-01T09:00:00-02:00" }, 0],
         [{ to: "2030-01-01T11:00:00+02:00" }, 0],
         // These texts are no times, or none that sorts, so they are compared as texts.
-        [{ from: "2030-01", to: "2030-01-01T10:01" }, 1],
+        [{ from: "2030-01" }, 1],
         [{ to: "9999-12-31T23:00-05:00" }, 1],
       ]
     ) assert.equal(await rows.count({ where: { at: condition } }), count, JSON.stringify(condition));
@@ -338,7 +338,15 @@ test("equality also matches the given text, and a field of texts is compared as 
   assert.equal(await keys(rowsWith(z.date()).find({ where: { at: given } })), "given,utc");
   const many = Array.from({ length: 1_000 }, (_, n) => `${2030 + n}${given.slice(4)}`);
   assert.equal(await keys(rowsWith(z.date()).find({ where: { at: { in: many } } })), "given,utc");
-  for (const at of [z.string(), z.any(), z.date().or(z.string()), z.string().or(z.date())]) {
+  for (
+    const at of [
+      z.string(),
+      z.string().regex(/^2/),
+      z.any(),
+      z.date().or(z.string()),
+      z.string().or(z.date()),
+    ]
+  ) {
     assert.equal(await keys(rowsWith(at).find({ where: { at: given } })), "given");
     assert.equal(await keys(rowsWith(at).find({ where: { at: { from: given } } })), "given");
   }
@@ -358,7 +366,7 @@ test("a query with a date is refused for a field that stores another form", asyn
   for (const at of [z.number(), z.iso.date()]) {
     await assert.rejects(count(at), { status: "invalid_argument" });
   }
-  for (const at of [z.iso.datetime(), z.string(), z.any()]) assert.equal(await count(at), 0);
+  for (const at of [z.iso.datetime({ precision: 3 }), z.string(), z.any()]) assert.equal(await count(at), 0);
 });
 
 test("a write refuses a date that would sort wrongly, unless an update leaves it as it is", async () => {
@@ -371,9 +379,7 @@ test("a write refuses a date that would sort wrongly, unless an update leaves it
   const [rows, bucket] = [mesh.use(table("rows", z.object(fields))), mesh.use(kv("rows", z.object(fields)))];
   const refusal = { status: "internal", message: /would sort wrongly/ };
   for (
-    const row of [{ at: new Date(8.64e15) }, { at: new Date(-8.64e15) }, {
-      time: "2030-01-01T01:00:00+01:00",
-    }]
+    const row of [{ at: new Date(8.64e15) }, { at: new Date(-8.64e15) }]
   ) {
     await assert.rejects(rows.set("1", row), refusal);
     await assert.rejects(rows.update("2", () => row), refusal);
@@ -382,14 +388,14 @@ test("a write refuses a date that would sort wrongly, unless an update leaves it
   }
   await rows.set("1", {
     at: new Date("9999-12-31"),
-    time: "2030-01-01T01:00:00+00:00",
+    time: "2030-01-01T01:00:00+01:00",
     note: new Date(8.64e15).toJSON(),
   });
 });
 
 test("a bound with an offset means its time for dates as texts", async () => {
   await using mesh = await open();
-  const rows = mesh.use(table("rows", z.object({ at: z.iso.datetime() })));
+  const rows = mesh.use(table("rows", z.object({ at: z.iso.datetime({ precision: 0 }) })));
   for (const hour of [10, 11, 12]) await rows.set(`${hour}`, { at: `2030-01-01T${hour}:00:00Z` });
   assert.equal(
     await keys(
@@ -402,48 +408,132 @@ test("a bound with an offset means its time for dates as texts", async () => {
 test("valibot's dates as texts refuse a bound that is no date, too", async () => {
   await using mesh = await open();
   const rows = mesh.use(
-    table("rows", v.object({ at: v.optional(v.pipe(v.string(), v.isoTimestamp())), note: v.string() })),
+    table("rows", v.object({ at: v.optional(v.pipe(v.string(), v.isoDate())), note: v.string() })),
   );
   await assert.rejects(rows.count({ where: { at: { to: "30d" } } }), /must be a date/);
-  assert.equal(await rows.count({ where: { at: { to: "2030" }, note: { to: "30d" } } }), 0);
+  assert.equal(await rows.count({ where: { at: { from: "2030" }, note: { to: "30d" } } }), 0);
 });
 
-test("a condition compares dates as texts by their time, whatever their precision", async () => {
+const time = (second) => `2030-01-01T10:00:${second}`;
+const SEARCHES = {
+  find: (rows, where) => keys(rows.find({ where })),
+  count: (rows, where) => rows.count({ where }),
+  deleteMany: (rows, where) => deleteMany(rows, { where }),
+};
+
+test("an end that is less exact than its field is refused on each path, with both spellings", async () => {
   await using mesh = await open();
-  const seconds = { a: "00Z", b: "00.5Z", c: "00.520Z", d: "00.523456Z", e: "01Z", f: "01.000Z", g: "02.1Z" };
-  const text = (second) => `2030-01-01T10:00:${second}`;
-  const date = (second) => new Date(text(second));
-  for (const at of [z.iso.datetime(), z.iso.datetime().default(text("00.000Z"))]) {
+  for (
+    const [at, value, to, last, first] of [
+      [z.date(), day(1), "2030-02-28", "2030-02-28T23:59:59.999Z", "2030-02-28T00:00:00.000Z"],
+      [z.coerce.date(), day(1), "2032-02", "2032-02-29T23:59:59.999Z", "2032-02-01T00:00:00.000Z"],
+      [z.date(), day(1), "2030-01-01T10:01", "2030-01-01T10:01:59.999Z", "2030-01-01T10:01:00.000Z"],
+      [z.iso.datetime({ precision: 0 }), time("00Z"), "2030", "2030-12-31T23:59:59Z", "2030-01-01T00:00:00Z"],
+      [z.iso.date(), "2030-01-01", "2030-04", "2030-04-30", "2030-04-01"],
+    ]
+  ) {
     const rows = mesh.use(table("rows", z.object({ at })));
-    for (const [key, second] of Object.entries(seconds)) await rows.set(key, { at: text(second) });
-    for (
-      const [condition, expected] of [
-        [{ from: date("00.250Z") }, "b,c,d,e,f,g"],
-        [{ from: text("00Z") }, "a,b,c,d,e,f,g"],
-        [{ from: date("00.523Z") }, "d,e,f,g"],
-        [{ to: text("00Z") }, "a"],
-        [{ to: date("00.523Z") }, "a,b,c"],
-        [{ from: date("00.500Z"), to: text("00.52Z") }, "b,c"],
-        [{ from: date("00.001Z"), to: date("01Z") }, "b,c,d,e,f"],
-        [{ from: date("02Z"), to: date("00Z") }, ""],
-        [{ from: "2030-01-01T10:00Z", to: "2030-01-01T10:00Z" }, "a"],
-        [{ from: date("00.510Z"), to: text("00.53") }, "c,d"],
-        [{ from: text("00.51"), to: date("00.520Z") }, "c"],
-        [{ from: "2030", to: date("02Z") }, "a,b,c,d,e,f"],
-        [date("01Z"), "e,f"],
-        [{ in: [date("00.500Z"), date("00.520Z")] }, "b,c"],
-      ]
-    ) {
-      const [query, label] = [{ where: { at: condition } }, JSON.stringify(condition)];
-      assert.equal(await keys(rows.find(query)), expected, label);
-      assert.equal(await rows.count(query), expected.replaceAll(",", "").length, label);
+    await rows.set("1", { at: value });
+    for (const search of Object.values(SEARCHES)) {
+      await assert.rejects(search(rows, { at: { from: "2030", to } }), {
+        status: "invalid_argument",
+        message: new RegExp(`"${last}" for the end.*"${first}" for its beginning`),
+      });
     }
-    const page = { where: { at: { from: date("00.510Z") } }, order: "at", offset: 1, limit: 1 };
-    assert.equal(await keys(rows.find(page)), "d");
-    await deleteMany(rows, { where: { at: { to: text("00Z") } } });
-    assert.equal(await keys(rows.find()), "b,c,d,e,f,g");
+    assert.equal(await rows.count({ where: { at: { from: "2030", to: last } } }), 1);
   }
-  const minutes = mesh.use(table("minutes", z.object({ at: z.iso.datetime({ precision: -1 }) })));
-  await minutes.set("1", { at: "2030-01-01T10:00Z" });
-  assert.equal(await minutes.count({ where: { at: { to: "2030-01-01T10:00Z" } } }), 1);
+});
+
+const MIXED = {
+  "any precision": z.object({ at: z.iso.datetime().optional() }),
+  "offsets": z.object({ at: z.iso.datetime({ precision: 0, offset: true }).optional() }),
+  "a day or a time": z.object({ at: z.iso.date().or(z.iso.datetime({ precision: 0 })).optional() }),
+  "a transformed row": z.object({ at: z.iso.datetime().optional() }).transform((row) => row),
+  "valibot": v.object({ at: v.optional(v.pipe(v.string(), v.isoTimestamp())) }),
+  "another library": {
+    "~standard": {
+      version: 1,
+      vendor: "other",
+      validate: (value) => ({ value }),
+      jsonSchema: { input: () => ({ properties: { at: { type: "string", format: "date-time" } } }) },
+    },
+  },
+  "local times": z.object({ at: z.iso.datetime({ precision: 0, local: true }).optional() }),
+};
+for (const [name, schema] of Object.entries(MIXED)) {
+  test(`dates as texts in several spellings are stored, but neither indexed nor searched: ${name}`, async () => {
+    await using mesh = await open();
+    const refusal = /at cannot be indexed or searched.*rewrite/;
+    for (const options of [{ index: ["at"] }, { index: [["other", "at"]] }, { unique: ["at"] }]) {
+      assert.throws(() => mesh.use(table("rows", schema, options)), refusal);
+    }
+    const rows = mesh.use(table("rows", schema));
+    await rows.set("1", { at: time("00Z") });
+    await rows.set("none", {});
+    for (const search of Object.values(SEARCHES)) {
+      for (const at of [time("00Z"), day(1), { in: [time("00Z")] }, { from: "2030" }]) {
+        await assert.rejects(search(rows, { at }), refusal);
+      }
+    }
+    await assert.rejects(keys(rows.find({ order: "-at" })), refusal);
+    assert.deepEqual([await keys(rows.find()), await keys(rows.find({ where: { at: null } }))], [
+      "1,none",
+      "none",
+    ]);
+  });
+}
+
+for (const [name, at] of Object.entries({ dates: z.date(), texts: z.iso.datetime({ precision: 3 }) })) {
+  test(`after a rewrite of mixed precision to ${name}, equality, order and unique agree`, async () => {
+    await using mesh = await open();
+    const old = mesh.use(table("rows", z.object({ at: z.iso.datetime({ offset: true }) })));
+    const stored = {
+      a: time("00Z"),
+      b: time("00.5Z"),
+      c: time("00.510000Z"),
+      d: "2030-01-01T11:00:01+01:00",
+    };
+    for (const [key, at] of Object.entries(stored)) await old.set(key, { at });
+    const rows = mesh.use(table("rows", z.object({ at }), { unique: ["at"] }));
+    await rewrite(rows, (row) => ({ ...row, at: new Date(row.at) }));
+    assert.equal(await keys(rows.find({ order: "at" })), "a,b,c,d");
+    for (const [key, at] of Object.entries(stored)) {
+      assert.equal(await keys(rows.find({ where: { at } })), key);
+      await assert.rejects(rows.set("again", { at: new Date(at) }), { status: "already_exists" });
+    }
+  });
+}
+
+test("a condition on texts of one spelling takes a time in any spelling", async () => {
+  await using mesh = await open();
+  for (
+    const [precision, texts, conditions] of [
+      [0, [time("00Z"), time("01Z"), time("02Z")], [
+        [new Date(time("01Z")), "1"],
+        [time("01.5Z"), ""],
+        [{ from: time("00.001Z") }, "1,2"],
+        [{ from: time("01.000Z"), to: time("01.999Z") }, "1"],
+      ]],
+      [6, [time("00.000001Z"), time("00.500000Z")], [[time("00.5Z"), "1"], [
+        { to: time("00.000001Z") },
+        "0",
+      ]]],
+      [-1, ["2030-01-01T10:00Z", "2030-01-01T10:01Z"], [[time("00Z"), "0"], [{ from: time("01Z") }, "1"]]],
+    ]
+  ) {
+    const rows = mesh.use(table(`rows${precision}`, z.object({ at: z.iso.datetime({ precision }) })));
+    for (const [key, at] of texts.entries()) await rows.set(`${key}`, { at });
+    for (const [at, expected] of conditions) {
+      assert.equal(await keys(rows.find({ where: { at } })), expected, JSON.stringify(at));
+    }
+  }
+});
+
+test("beside a transform, a date that is given as a text is stored in the spelling of dates", async () => {
+  await using mesh = await open();
+  const rows = mesh.use(
+    table("rows", z.object({ at: z.coerce.date(), n: z.int().transform((n) => n * 100) })),
+  );
+  await rows.set("1", { at: "2030-01-01T01:00+01:00", n: 1 });
+  assert.equal(await rows.count({ where: { at: day(1) } }), 1);
 });

@@ -177,7 +177,7 @@ test("a bound that is no date fails every query", async () => {
     at: z.date(),
     note: z.string(),
     due: z.union([z.date(), z.number()]),
-    time: z.iso.datetime().nullish(),
+    time: z.iso.datetime({ precision: 3 }).nullish(),
     day: z.iso.date().optional(),
   });
   await using world = await open({ rows: 0, resource: table("visits", Visit) });
@@ -210,8 +210,8 @@ test("a bound that is no date fails every query", async () => {
       await assert.rejects(Array.fromAsync(visits.find(query)), refusal);
     }
   }
-  assert.equal(await visits.count({ where: { at: { from: "2025", to: "2027-07" } } }), 3);
-  assert.equal(await deleteMany(visits, { where: { at: { to: "2026" } } }), 1);
-  assert.equal(await deleteMany(visits, { where: { at: { to: "2026-07" }, due: { from: 0 } } }), 1);
+  assert.equal(await visits.count({ where: { at: { from: "2025", to: "2027-07-01T00:00Z" } } }), 3);
+  assert.equal(await deleteMany(visits, { where: { at: { to: "2026-01-01T00:00Z" } } }), 1);
+  assert.equal(await deleteMany(visits, { where: { at: { to: "2026-07-01T00:00Z" }, due: { from: 0 } } }), 1);
   assert.equal(await deleteMany(visits, { where: { note: { to: "b" } } }), 1);
 });

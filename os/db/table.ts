@@ -47,8 +47,13 @@ import { MAX_INDEXED_BYTES } from "../store/sql.ts";
 import { checkName, isFieldName, listFieldOf } from "../store/names.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
 import { databases } from "./databases.ts";
-import { dateFieldsOf, missortedDateOf } from "./internal/date_fields.ts";
-import { digestFieldOf, isStoredAsParsed, withIndexableValues } from "./internal/row_values.ts";
+import { dateFieldsOf, missortedDateOf, textSpellingOf } from "./internal/date_fields.ts";
+import {
+  digestFieldOf,
+  isStoredAsParsed,
+  refuseChangedUniqueValues,
+  withIndexableValues,
+} from "./internal/row_values.ts";
 import { type SharedTableState, TableIndexes, UNPARSED_UNIQUE_WARNING } from "./internal/table_indexes.ts";
 import { TablePages } from "./internal/table_pages.ts";
 import { defaultsFor, TableSearch } from "./internal/table_search.ts";
@@ -128,6 +133,7 @@ export function table<T extends object>(
     isBuiltIn: true,
     holdsTimers: true,
     open: (context) => {
+      for (const field of [...indexedFields, ...compoundIndexes.flat()]) textSpellingOf(schema, field);
       const [store, locksStore] = [context.use(databases).of(name), context.use(stores).of(LOCKS_BUCKET)];
       store.offerTimers();
       return new TableCore({
@@ -217,6 +223,11 @@ export class TableCore extends BucketCore {
     });
   }
 
+  override checkConversion(givenJson: string, row: StoredValue): Promise<void> | undefined {
+    if (!this.#sharedState.unique?.length) return undefined;
+    return refuseChangedUniqueValues(this.#sharedState, Object(JSON.parse(givenJson)), row);
+  }
+
   override async storedInput(key: string, input: StoredValue): Promise<StoredValue> {
     const { name, unique = [] } = this.#sharedState;
     const row = await withIndexableValues(input, this.#sharedState);
@@ -264,7 +275,7 @@ export class TableCore extends BucketCore {
    * PostgreSQL. Also refuses a date that would sort wrongly.
    */
   override checkValue(key: string, row: StoredValue, before?: KvEntry): void {
-    const [{ name, index, schema }, value] = [this.#sharedState, row.stored];
+    const [{ name, index }, value] = [this.#sharedState, row.stored];
     const invalidFieldError = (field: string, problem: string) =>
       new MuonError("invalid_argument", `The field ${field} of ${name}/${key} ${problem}`, { id: "muon.db" });
     // Visit the fields only if the JSON may have such a character, because that is much slower than searching the text.
@@ -276,7 +287,7 @@ export class TableCore extends BucketCore {
         throw invalidFieldError(field, "has U+0000 or half a surrogate pair, which a table cannot store");
       });
     }
-    const dateField = missortedDateOf(schema, row, before);
+    const dateField = missortedDateOf(row, before);
     if (dateField !== undefined) {
       throw invalidFieldError(
         dateField,

@@ -327,6 +327,11 @@ export class BucketCore implements Bucket<unknown> {
    */
   checkValue(_key: string, _value: StoredValue, _before?: KvEntry): void {}
 
+  /** Checks a value that the schema has changed. A table overrides this for its unique fields. */
+  checkConversion(_givenJson: string, _value: StoredValue): Promise<void> | undefined {
+    return undefined;
+  }
+
   /**
    * Returns what to store for a value if the schema's output cannot be stored, so that its input is stored instead. A
    * table overrides this.
@@ -365,6 +370,8 @@ export class BucketCore implements Bucket<unknown> {
       checkInvalidDates(invalidDatePaths, checkedValue.read, storeKey);
       if (isUpdate) checkReadsBack(json, checkedValue, storeKey);
       row = checkedValue.isInput ? await this.storedInput(key, checkedValue) : checkedValue;
+      const pendingCheck = row.json === json ? undefined : this.checkConversion(json, row);
+      if (pendingCheck !== undefined) await pendingCheck;
       if (!isUpdate && Number.isSafeInteger(options.revision) && options.revision! > 0) {
         ({ before, unchangedParts } = await this.#readChangedEntry(key, options));
       }

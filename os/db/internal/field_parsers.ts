@@ -44,11 +44,12 @@ export function directParserOf(schema: unknown, field: string): StandardSchemaV1
   return isSchema(parser) ? parser : undefined;
 }
 
-/** Whether a parser is one of valibot's for an ISO date as text. valibot has no JSON Schema that would show this. */
-export function isValibotDateText(parser: unknown): boolean {
-  const { type = "", pipe = [], wrapped }: SchemaDefinition = Object(parser);
-  return ["iso_date", "iso_date_time", "iso_timestamp"].includes(type) || pipe.some(isValibotDateText) ||
-    wrapped !== undefined && isValibotDateText(wrapped);
+/** Returns the actions in the pipe of one of valibot's parsers. valibot has no JSON Schema that would show them. */
+export function valibotActionsOf(
+  parser: unknown,
+): { readonly type: string; readonly requirement?: unknown }[] {
+  const { type = "", pipe, wrapped, requirement } = Object(parser);
+  return [{ type, requirement }, ...[...pipe ?? [], ...wrapped ? [wrapped] : []].flatMap(valibotActionsOf)];
 }
 
 /**

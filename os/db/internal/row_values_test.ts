@@ -11,7 +11,9 @@ import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { withStore } from "../../../tests/support/stores.ts";
 import { asUnknownLibrary } from "../../../tests/support/unknown_library.ts";
 import { stores } from "../../kv/stores.ts";
-import { duplicateField, kv, table } from "../../mod.ts";
+import { deleteMany, duplicateField, kv, table, transaction } from "../../mod.ts";
+
+const OTHER_FORM = { status: "invalid_argument", message: /must be the value as it is stored/ };
 
 type Row = Record<string, string | number>;
 
@@ -94,7 +96,7 @@ test("a field is stored as it was given if another field would read otherwise", 
   assert.equal(await users.set("2", { email: "ANN" }).catch(duplicateField), "email");
 });
 
-test("beside a transform, queries see the values that were passed, and find a unique value as it was passed", async () => {
+test("beside a transform, queries see the values that were passed, and a unique value as it is stored", async () => {
   await using mesh = await connect(optionsOf());
   const digits = z.string().transform((text) => text.replace(/\D/g, ""));
   const [rounded, cents] = [z.number().transform(Math.round), z.number().transform((euros) => euros * 100)];
@@ -103,7 +105,12 @@ test("beside a transform, queries see the values that were passed, and find a un
   const ann = { phone: "+49 1", fax: "+49 2", rank: 1.6, kg: 1.6, name: "Ann", cents: 2 };
   await users.set("1", ann);
   await users.set("2", { phone: "3", fax: "4", rank: 5, kg: 6, name: "Bob", cents: 200 });
-  for (const [field, value] of [...Object.entries(ann), ["name", { from: "A", to: "B" }]]) {
+  for (
+    const [field, value] of [...Object.entries({ ...ann, phone: "491", rank: 2 }), ["name", {
+      from: "A",
+      to: "B",
+    }]]
+  ) {
     const found = await Array.fromAsync(users.find({ where: { [field]: value } }));
     assert.deepEqual([field, found.map(({ key }) => key)], [field, ["1"]]);
   }
@@ -239,7 +246,7 @@ const OPAQUE = {
 };
 
 for (const [name, schema] of Object.entries({ ...WRAPPED, ...OPAQUE })) {
-  test(`where finds a unique text as it was typed, in both stored forms, with ${name}`, async () => {
+  test(`where misses no unique text as it was typed, in both stored forms, with ${name}`, async () => {
     await using mesh = await connect(optionsOf());
     const users = mesh.use(usersOf(schema as z.ZodType));
     const user = { kind: "user", roles: "staff,admin" };
@@ -247,10 +254,12 @@ for (const [name, schema] of Object.entries({ ...WRAPPED, ...OPAQUE })) {
     await mesh.use(raw).set("old", { ...user, email: "Bob@Shop.example" });
     assert.equal((await mesh.use(raw).get("new")).email, "ada@shop.example");
     const keysOf = (email: string) => Array.fromAsync(users.find({ where: { email } }), ({ key }) => key);
-    assert.deepEqual(await keysOf("Ada@Shop.example"), ["new"]);
+    if (name in WRAPPED) assert.deepEqual(await keysOf("Ada@Shop.example"), ["new"]);
+    else await assert.rejects(keysOf("Ada@Shop.example"), OTHER_FORM);
     assert.deepEqual(await keysOf("ada@shop.example"), ["new"]);
     assert.deepEqual(await keysOf("Bob@Shop.example"), ["old"]);
-    const typed = ["ADA@shop.example", "Ada@Shop.example", "Bob@Shop.example", "Eve@Shop.example"];
+    const ada = name in WRAPPED ? "ADA@shop.example" : "ada@shop.example";
+    const typed = [ada, "Bob@Shop.example", "Eve@Shop.example"];
     assert.equal(await users.count({ where: { email: { in: typed } } }), 2);
   });
 }
@@ -264,33 +273,6 @@ for (const [name, schema] of Object.entries(WRAPPED)) {
     assert.equal(await users.count({ where: { email: "Ada@Shop.example" } }), 2);
   });
 }
-
-test("where finds no row whose own schema would keep the value apart", async () => {
-  await using mesh = await connect(optionsOf());
-  const digits = z.string().transform((text) => text.replace(/\D/g, ""));
-  const logins = z.discriminatedUnion("kind", [
-    z.object({ kind: z.literal("address"), email, roles: list }),
-    z.object({ kind: z.literal("phone"), email: digits, roles: list }),
-    z.object({ kind: z.literal("token"), email: z.string(), roles: list }),
-  ]);
-  const users = mesh.use(usersOf(logins));
-  for (const [kind, email] of Object.entries({ address: "Ada@x", phone: "+49 1", token: "abc" })) {
-    await users.set(kind, { kind, email, roles: "staff" });
-  }
-  const keysOf = (email: string) => Array.fromAsync(users.find({ where: { email } }), ({ key }) => key);
-  const found = await Promise.all(["Ada@x", "+49 1", "abc", "ABC"].map(keysOf));
-  assert.deepEqual(found, [["address"], ["phone"], ["token"], []]);
-  for (const other of [usersOf(Plain.transform(same)), table("users", logins)]) {
-    assert.equal(await mesh.use(other).count({ where: { email: "ABC" } }), 0);
-  }
-});
-
-test("a row that the schema refuses confirms no form", async () => {
-  await using mesh = await connect(optionsOf());
-  await mesh.use(raw).set("1", { email: "abc" });
-  assert.equal(await mesh.use(usersOf(Plain.transform(same))).count({ where: { email: "ABC" } }), 0);
-  assert.equal(await mesh.use(usersOf(User.readonly())).count({ where: { email: "ABC" } }), 0);
-});
 
 test("where folds no case if an option of a union keeps the field without declaring it", async () => {
   await using mesh = await connect(optionsOf());
@@ -308,225 +290,99 @@ test("where folds no case if an option of a union keeps the field without declar
   }
 });
 
-test("where finds a unique text that a function of the row trims, or turns into upper case", async () => {
-  await using mesh = await connect(optionsOf());
-  const users = mesh.use(
-    usersOf(Plain.transform((user) => ({ ...tidy(user), email: user.email.trim().toUpperCase() }))),
-  );
-  const typed = Array.from({ length: 300 }, (_, n) => ` user${n} `);
-  for (const email of typed) await users.set(email, { email, roles: "staff" });
-  assert.equal(await users.count({ where: { email: { in: typed } } }), 300);
-});
-
-test("where finds a unique value that a function of the row changes in any other way", async () => {
-  await using mesh = await connect(optionsOf());
-  const digits = (user: { email: string; roles: string }) => ({
-    ...tidy(user),
-    email: user.email.replace(/\D/g, ""),
-  });
-  const users = mesh.use(usersOf(Plain.transform(digits)));
-  const keysOf = (...emails: string[]) =>
-    Array.fromAsync(users.find({ where: { email: { in: emails } } }), ({ key }) => key);
-  assert.deepEqual(await keysOf("+49 1"), []);
-  await users.set("new", { email: "+49 1", roles: "staff" });
-  await mesh.use(raw).set("old", { email: "+49 2", roles: "staff" });
-  assert.equal((await mesh.use(raw).get("new")).email, "491");
-  assert.deepEqual(await keysOf("+49 1", "+49 2", "+49 3"), ["new", "old"]);
-});
-
-type Account = { email: string; login?: string | null | undefined };
-const Address = z.object({ email: z.string() });
-const lettersOf = (text?: string | null): string => (text ?? "").toLowerCase().replace(/[^a-z]/g, "");
-const withLogin = (user: Account): Account => ({ ...user, login: lettersOf(user.email) });
-const withFallback = (user: Account): Account => ({
-  ...user,
-  login: lettersOf(user.login) || lettersOf(user.email),
-});
-
-/** Returns a table with the unique field `login`, and a function that returns the keys that `find` and `count` agree on. */
-function loginsOf(mesh: Awaited<ReturnType<typeof connect>>, schema: unknown) {
-  const users = mesh.use(table("users", schema as z.ZodType<Row>, { unique: ["login"] }));
-  const keysOf = async (...logins: unknown[]): Promise<string[]> => {
-    const where = { login: logins.length === 1 ? logins[0] : { in: logins } } as never;
-    const keys = await Array.fromAsync(users.find({ where }), ({ key }) => key);
-    assert.equal(await users.count({ where }), keys.length);
-    return keys;
-  };
-  return { users, keysOf };
-}
-
-/** Schemas that derive `login` from another field, whatever a row has in it. */
-const DERIVED = {
-  "an undeclared field": Address.transform(withLogin),
-  "an optional field": Address.extend({ login: z.string().nullish() }).transform(withLogin),
-  "a required field": Address.extend({ login: z.string().regex(/^[a-z]+$/i) }).transform(withLogin),
-  "a required field of two types": Address.extend({ login: z.string().min(1).or(z.boolean()) })
-    .transform(withLogin as never),
-  "zod's overwrite": Address.extend({ login: z.string() }).overwrite(withLogin as never),
-  "valibot": v.pipe(v.object({ email: v.string() }), v.transform(withLogin)),
-  "another library": asUnknownLibrary(z.object({ email: z.string() }).transform(withLogin)),
+const digits = z.string().transform((text) => text.replace(/\D/g, ""));
+const Login = z.object({ email: z.string() });
+const withEmail = (change) => Login.transform((row) => ({ email: change(row.email) }));
+const SEARCHES = {
+  find: (users, email) => Array.fromAsync(users.find({ where: { email } })).then(({ length }) => length),
+  count: (users, email) => users.count({ where: { email } }),
+  "a list": (users, email) => users.count({ where: { email: { in: ["0", email] } } }),
+  deleteMany: (users, email) => deleteMany(users, { where: { email } }),
 };
 
-for (const [name, schema] of Object.entries(DERIVED)) {
-  test(`where finds only the row that has a derived unique value, with ${name}`, async () => {
+/** Each has a schema, a stored value, and a value that the schema may turn into it. */
+const DOUBTS = {
+  "a fallback": [z.object({ email: z.string().regex(/^[A-Z0]+$/).catch("EUR") }), "EUR", "dollar"],
+  "removed characters": [z.object({ email: digits }), "127", "12-7"],
+  "a field inside a transformed row": [z.object({ email: digits }).transform(same), "127", "12-7"],
+  "options of a union that disagree": [z.union([z.object({ email }), Login]), "abc", "ABC"],
+  "a function of the row that lowers": [withEmail((text) => text.toLowerCase()), "abc", "Abc"],
+  "a function of the row that trims and raises": [
+    withEmail((text) => text.trim().toUpperCase()),
+    "ABC",
+    " abc ",
+  ],
+  "a function of the row that trims": [withEmail((text) => text.trim()), "Abc", " Abc"],
+};
+for (const [name, [schema, stored, typed]] of Object.entries(DOUBTS)) {
+  test(`each search refuses a unique value that may be stored in another form: ${name}`, async () => {
     await using mesh = await connect(optionsOf());
-    const { users, keysOf } = loginsOf(mesh, schema);
-    for (const [key, login] of Object.entries({ 1: "admin", 2: "bob" })) {
-      await users.set(key, { email: `${login}!`, login: "ignored" });
-      assert.deepEqual(await keysOf(login), [key]);
-      for (const other of ["nobody", login.toUpperCase(), "", null, 7, true]) {
-        assert.deepEqual([other, await keysOf(other)], [other, []]);
-      }
-    }
-    assert.deepEqual(await keysOf("nobody", "bob", "ADMIN"), ["2"]);
-  });
-}
-
-for (
-  const [name, [login, none]] of Object.entries<[z.ZodType, unknown]>({
-    missing: [z.string().min(1).optional(), undefined],
-    null: [z.string().min(1).nullable(), null],
-    empty: [z.string(), ""],
-  })
-) {
-  test(`where finds no row by the fallback for a unique field that is ${name}`, async () => {
-    await using mesh = await connect(optionsOf());
-    const { users, keysOf } = loginsOf(mesh, Address.extend({ login }).transform(withFallback as never));
-    for (const [key, email] of Object.entries({ 1: "Admin", 2: "Bob" })) {
-      await users.set(key, { email, login: none } as Row);
-      assert.deepEqual(await keysOf(` ${email}`), [key]);
-      assert.deepEqual(await keysOf("nobody", "", null, "?", "`"), []);
-    }
-    assert.deepEqual(await keysOf("B.o.b."), ["2"]);
-  });
-}
-
-test("where finds no row by a value that makes its schema fall back to other fields", async () => {
-  const sources = {
-    text: (name) => `${name}@shop`,
-    nested: (name) => ({ names: [name] }),
-    number: (name) => name.length,
-  };
-  const loginOf = (source) =>
-    typeof source === "number" ? `no${source}` : source.names?.[0] ?? source.split("@")[0];
-  for (const sourceOf of Object.values(sources)) {
-    await using mesh = await connect(optionsOf());
-    const schema = z.object({ role: z.enum(["user"]), source: z.any(), login: z.string().min(1) })
-      .transform((user) => ({
-        ...user,
-        login: user.login.includes("@") ? loginOf(user.source) : user.login,
-      }));
-    const { users, keysOf } = loginsOf(mesh, schema);
-    for (const name of ["admin", "bob"]) {
-      await users.set(name, { role: "user", source: sourceOf(name), login: "@" });
-      assert.deepEqual(await keysOf(loginOf(sourceOf(name))), [name]);
-      assert.deepEqual(await keysOf("@", "eve@shop", "admin@"), []);
-    }
-  }
-});
-
-test("where finds a row by its typed value, also if its fallback would be the same", async () => {
-  await using mesh = await connect(optionsOf());
-  const { users, keysOf } = loginsOf(
-    mesh,
-    Address.extend({ login: z.string().optional() }).transform(withFallback),
-  );
-  for (const name of ["A. Admin", "B. Bob"]) {
-    await users.set(name, { email: name, login: name });
-    assert.deepEqual([await keysOf(name), await keysOf("...")], [[name], []]);
-  }
-});
-
-test("where finds the only row by any value that a function of the row turns into its own", async () => {
-  const cases: [z.ZodType, (login: never) => unknown, unknown, unknown][] = [
-    [z.string(), lettersOf, "(A. Bob)", "(A. Rob)"],
-    [z.string().regex(/^id:.+!$/), (text: string) => text.toLowerCase(), "id:Я!", "id:Ю!"],
-    [z.number(), Math.round, 0.2, 0.7],
-    [z.number(), (price: number) => Math.round(price / 10) * 10, 52, 57],
-  ];
-  for (const [login, change, typed, other] of cases) {
-    await using mesh = await connect(optionsOf());
-    const schema = z.object({ login }).transform((row) => ({ login: change(row.login as never) }));
-    const { users, keysOf } = loginsOf(mesh, schema);
-    await users.set("1", { login: typed } as Row);
-    assert.deepEqual([typed, await keysOf(typed), await keysOf(other)], [typed, ["1"], []]);
-  }
-});
-
-test("where finds each row by a code that its field normalizes, although the schema refuses all similar codes", async () => {
-  const hasCheckDigit = (code) => [...code].reduce((sum, digit) => sum + Number(digit), 0) % 10 === 0;
-  const cases = [
-    [z.string().toUpperCase().pipe(z.enum(["EUR", "USD", "CHF"])), ["eur", "usd"], "chf"],
-    [
-      z.string().transform((code) => code.replaceAll("-", "")).refine(hasCheckDigit),
-      ["12-7", "13-6"],
-      "14-5",
-    ],
-  ];
-  for (const [login, codes, unused] of cases) {
-    for (const schema of [z.object({ login }).transform(same), z.preprocess(same, z.object({ login }))]) {
-      await using mesh = await connect(optionsOf());
-      const { users, keysOf } = loginsOf(mesh, schema);
-      for (const code of codes) await users.set(code, { login: code });
-      for (const code of codes) assert.deepEqual(await keysOf(code), [code]);
-      assert.deepEqual(await keysOf(unused, "refused"), []);
-    }
-  }
-});
-
-test("where finds only the row that has a derived number", async () => {
-  await using mesh = await connect(optionsOf());
-  const Seat = z.object({ row: z.number(), login: z.number() });
-  const { users, keysOf } = loginsOf(mesh, Seat.transform(({ row }) => ({ row, login: 100 * row })));
-  for (const row of [1, 2]) await users.set(`${row}`, { row, login: 0 });
-  assert.deepEqual([await keysOf(200), await keysOf(300)], [["2"], []]);
-});
-
-test("where folds no case for a row whose value is derived, beside rows whose value is not", async () => {
-  await using mesh = await connect(optionsOf());
-  const schema = Address.extend({ login: z.string() }).transform((user) =>
-    user.email === "" ? user : withLogin(user)
-  );
-  const { users, keysOf } = loginsOf(mesh, schema);
-  await users.set("1", { email: "", login: "guest" });
-  await users.set("2", { email: "Bob", login: "" });
-  assert.deepEqual([await keysOf("bob"), await keysOf("BOB")], [["2"], []]);
-});
-
-test("a query leaves the objects of an identity map with the values of their rows", async () => {
-  await using mesh = await connect(optionsOf());
-  const objects: Record<string, Row> = { ada: {}, bob: {} };
-  const schema = z.object({ id: z.string(), login: z.string() }).transform(({ id, login }) =>
-    Object.assign(objects[id]!, { id, login: login.trim() })
-  );
-  const { users, keysOf } = loginsOf(mesh, schema);
-  for (const id of ["ada", "bob"]) await users.set(id, { id, login: id });
-  for (
-    const [login, keys] of Object.entries({ " bob": ["bob"], BOB: [], " ada": ["ada"], ADA: [], eve: [] })
-  ) {
-    assert.deepEqual([login, await keysOf(login)], [login, keys]);
-    assert.deepEqual([objects.ada!.login, objects.bob!.login], ["ada", "bob"]);
-  }
-});
-
-test("a query reads the store once, unless the schema of the row has to confirm a form", async () => {
-  await using mesh = await connect(optionsOf());
-  const cases = [[User, "Ada", 0], [User.readonly(), "ada", 0], [User.readonly(), "Ada", 1], [
-    z.any(),
-    "Ada",
-    0,
-  ]];
-  for (const [schema, email, expected] of cases as [z.ZodType, string, number][]) {
     const users = mesh.use(usersOf(schema));
-    await users.count();
-    let finds = 0;
-    Object.assign(await mesh.use(stores).of("").open(), {
-      find: () => (finds++, Promise.resolve([])),
-      count: () => Promise.resolve(0),
-    });
-    await users.count({ where: { email } });
-    assert.equal(finds, expected);
+    await mesh.use(raw).set("1", { email: stored });
+    for (const search of Object.values(SEARCHES)) await assert.rejects(search(users, typed), OTHER_FORM);
+    for (const search of [SEARCHES.find, SEARCHES.count]) assert.equal(await search(users, stored), 1);
+    assert.equal(await users.set("2", { email: typed }).catch(duplicateField), "email");
+  });
+}
+
+test("a query runs the schema of a row only on the stored rows that it returns", async () => {
+  await using mesh = await connect(optionsOf());
+  const seen = [];
+  const users = mesh.use(usersOf(Login.transform((row) => (seen.push(row.email), row))));
+  for (const email of ["aB", "ab"]) await users.set(email, { email });
+  seen.length = 0;
+  assert.deepEqual([await SEARCHES.find(users, "aB"), await SEARCHES.find(users, "eve"), seen], [1, 0, [
+    "aB",
+  ]]);
+});
+
+test("where finds a unique value by the one option of a union that takes it, and a number by its text", async () => {
+  await using mesh = await connect(optionsOf());
+  const users = mesh.use(
+    usersOf(z.union([z.object({ email: z.coerce.number() }), z.object({ email: z.email().toLowerCase() })])),
+  );
+  for (const email of ["Ann@example.com", "5"]) {
+    await users.set(email, { email });
+    assert.equal(await SEARCHES.find(users, email), 1);
   }
+  assert.equal(await SEARCHES.find(users, null), 0);
+});
+
+test("a write is refused if a function of the row changes a unique value in more than case or spacing", async () => {
+  await using mesh = await connect(optionsOf());
+  const onlyDigits = (row) => ({ ...row, email: row.email.replace(/\D/g, "") });
+  for (
+    const schema of [
+      Login.transform(onlyDigits),
+      z.preprocess(onlyDigits, z.any()),
+      asUnknownLibrary(Login.transform(onlyDigits)),
+    ]
+  ) {
+    const users = usersOf(schema);
+    for (
+      const write of [
+        () => mesh.use(users).set("1", { email: "+49 1" }),
+        () => transaction(mesh, (tx) => tx.use(users).set("1", { email: "+49 1" })),
+      ]
+    ) {
+      await assert.rejects(write(), {
+        status: "internal",
+        message: /whole row changes the unique field email/,
+      });
+    }
+    await mesh.use(users).set("1", { email: "491" });
+    assert.equal(await SEARCHES.find(mesh.use(users), "491"), 1);
+  }
+});
+
+test("a unique value that is derived from another field is written, and found as it is stored", async () => {
+  await using mesh = await connect(optionsOf());
+  const users = mesh.use(
+    usersOf(z.object({ name: z.string() }).transform(({ name }) => ({ name, email: `${name}@x` }))),
+  );
+  await users.set("1", { name: "ann", email: "stale@x" });
+  assert.deepEqual([await SEARCHES.find(users, "ann@x"), await SEARCHES.find(users, "stale@x")], [1, 0]);
+  assert.equal(await users.set("2", { name: "ann" }).catch(duplicateField), "email");
 });
 
 test("a text that cannot be a key is a TypeError for the program, and an invalid argument for its caller", async () => {

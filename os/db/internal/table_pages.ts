@@ -10,6 +10,7 @@ import type { StoreCall } from "../../kv/stores.ts";
 import {
   checkStoreSupportsQuery,
   cursorPositionOf,
+  fieldValueOf,
   indexPlansFor,
   PAGE_BYTES,
   storedIndexesOf,
@@ -38,8 +39,6 @@ export interface TableSearchState extends BucketOptions, DeclaredIndexes {
   readonly unique?: readonly string[];
   /** Provides the logger and the clock. @default {queries do not create the indexes} */
   readonly context?: ResourceContext;
-  /** A cached row on which queries test how the schema transforms a value. */
-  sample?: KvEntry | undefined;
   /** The fields that queries have named, and that have no default. */
   fieldsWithoutDefault?: Set<string>;
   /** Warns of the queries that lack an index. */
@@ -139,12 +138,7 @@ export class TablePages {
 
   /** Extends the values in equality conditions with the values that a write would store for them. */
   withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {
-    const anyRow = { table: this.#sharedState.name, where: [], limit: 1 };
-    return withParsedValues(this.#sharedState, where, {
-      findByValues: (field, values) => this.#rowsWith(field, values),
-      sample: async () =>
-        this.#sharedState.sample ??= (await this.use("find", (db, options) => db.find(anyRow, options)))[0],
-    });
+    return withParsedValues(this.#sharedState, where, (field, values) => this.#storedAmong(field, values));
   }
 
   /**
@@ -180,15 +174,15 @@ export class TablePages {
       (sharedState.slowQueries ??= new SlowQueryDetector(sharedState.store, sharedState));
   }
 
-  /** Returns the entries that have any of these stored values in a unique field. */
-  async #rowsWith(field: string, values: readonly DbValue[]): Promise<KvEntry[]> {
+  /** Returns those of the values that rows have stored in a unique field. */
+  async #storedAmong(field: string, values: readonly DbValue[]): Promise<Set<DbValue>> {
     const entries: KvEntry[] = [];
     for (let batchStart = 0; batchStart < values.length; batchStart += TABLE_PAGE_SIZE) {
       const where = [{ field, in: values.slice(batchStart, batchStart + TABLE_PAGE_SIZE) }];
       const query = { table: this.#sharedState.name, where, limit: TABLE_PAGE_SIZE };
       entries.push(...await this.use("find", (db, options) => db.find(query, options)));
     }
-    return entries;
+    return new Set(entries.map((entry) => fieldValueOf(entry, field)));
   }
 
   /**

@@ -7,10 +7,9 @@
 import { text } from "../../../runtime/base/util/bytes.ts";
 import { readValueOf } from "../../kv/alternatives.ts";
 import { losslessJsonOf } from "../../kv/message_values.ts";
-import type { DbCondition, DbFilter, DbQuery, DbValue } from "../../store/db.ts";
+import type { DbQuery, DbValue } from "../../store/db.ts";
 import { byUtf8, type KvEntry } from "../../store/kv.ts";
 import { compareDbValues, fieldValueOf, matchesCondition, parseRow, toDbValue } from "../../store/search.ts";
-import { isDateText } from "./date_fields.ts";
 import { type FieldDefault, fieldDefaultOf } from "./field_defaults.ts";
 import { type SearchPart, type SearchPartOptions, searchPartsOf } from "./search_parts.ts";
 import {
@@ -19,7 +18,6 @@ import {
   type TablePages,
   type TableSearchState,
 } from "./table_pages.ts";
-import { edgesOf, isInTimeRange, isTimeRange, type Range, toWholeSeconds } from "./time_ranges.ts";
 
 /** An entry that a query has found. */
 export interface FoundEntry extends KvEntry {
@@ -66,8 +64,6 @@ export class TableSearch {
   readonly #table: TableSearchState;
   readonly #pages: TablePages;
   readonly #defaults: ReadonlyMap<string, FieldDefault>;
-  /** The query's ranges of dates as texts, which a store cannot compare exactly. */
-  readonly #timeRanges: readonly Range[];
 
   /**
    * @param options `sortDefault`: the value from the query's cursor. It replaces the current default, so that all pages
@@ -83,7 +79,6 @@ export class TableSearch {
     this.#table = table;
     this.#pages = pages;
     this.#defaults = defaults;
-    this.#timeRanges = query.where.filter(isTimeRange).filter(({ field }) => isDateText(table.schema, field));
     const values = query.order && defaults.get(query.order.field)?.values;
     this.sortDefault = values?.length === 1 ? sortDefault ?? toDbValue(values[0]) ?? undefined : undefined;
   }
@@ -93,10 +88,9 @@ export class TableSearch {
     if (this.#isPlain) return yield* this.#pages.find(this.query, options);
     const { index, compound = [] } = this.#table;
     // With an offset, prefer one part, because only then can the store skip the rows.
-    const parts =
-      (await this.#partsOf((field) =>
-        !this.query.offset && (index.includes(field) || compound.flat().includes(field))
-      )).map((part) => this.#timeRanges.length === 0 ? part : { ...part, needsTest: true });
+    const parts = await this.#partsOf((field) =>
+      !this.query.offset && (index.includes(field) || compound.flat().includes(field))
+    );
     const [{ where, has, needsTest, sortValue } = { where: [] }] = parts;
     if (parts.length === 1 && !needsTest && sortValue === undefined) {
       yield* this.#pages.find({ ...this.query, where, has }, options);
@@ -123,34 +117,15 @@ export class TableSearch {
     let count = 0;
     for (const { where, has, needsTest } of await this.#partsOf(() => false)) {
       const filter = { table: this.query.table, where, ...has && { has } };
-      if (!needsTest) count += await this.#pages.count(filter) - await this.#countOutsideTimeRanges(filter);
+      if (!needsTest) count += await this.#pages.count(filter);
       else for await (const page of this.#pages.find(filter)) count += (await this.#matching(page)).length;
     }
-    return Math.max(count, 0);
-  }
-
-  /** Returns how many rows of a filter do not match, because they are just beyond a bound of a time range. */
-  async #countOutsideTimeRanges(filter: DbFilter): Promise<number> {
-    const keys = new Set<string>();
-    for (const range of this.#timeRanges) {
-      const isSame = (condition: DbCondition): boolean =>
-        condition.field === range.field && "from" in condition;
-      for (const edge of filter.where.some(isSame) ? edgesOf(range) : []) {
-        const part = {
-          ...filter,
-          where: filter.where.map((condition) => isSame(condition) ? edge : condition),
-        };
-        for await (const page of this.#pages.find({ ...part, order: await this.#pages.fastestOrder(part) })) {
-          for (const entry of page) if (!await this.matches(entry)) keys.add(entry.key);
-        }
-      }
-    }
-    return keys.size;
+    return count;
   }
 
   /** Whether the store finds exactly the rows of the query. */
   get #isPlain(): boolean {
-    return this.#defaults.size === 0 && this.#timeRanges.length === 0;
+    return this.#defaults.size === 0;
   }
 
   /** Whether an entry meets the conditions of the query. */
@@ -158,20 +133,13 @@ export class TableSearch {
     const row = parseRow(entry.value);
     for (const condition of this.query.where) {
       const value = toDbValue(await this.#valueOf(condition.field, { entry, row }));
-      const isMet = this.#isTimeRange(condition)
-        ? isInTimeRange(value, condition)
-        : matchesCondition(value, condition);
-      if (!isMet) return false;
+      if (!matchesCondition(value, condition)) return false;
     }
     for (const { field, item } of this.query.has ?? []) {
       const list = await this.#valueOf(field, { entry, row });
       if (!Array.isArray(list) || !list.map(toDbValue).includes(item)) return false;
     }
     return true;
-  }
-
-  #isTimeRange(condition: DbCondition): condition is Range {
-    return this.#timeRanges.some((range) => range === condition);
   }
 
   async #matching(entries: readonly KvEntry[]): Promise<KvEntry[]> {
@@ -197,11 +165,7 @@ export class TableSearch {
   }
 
   async #partsOf(prefersSplit: SearchPartOptions["prefersSplit"]): Promise<SearchPart[]> {
-    const { sortDefault: value } = this;
-    const where = this.query.where.map((condition) =>
-      this.#isTimeRange(condition) ? toWholeSeconds(condition) : condition
-    );
-    const query = { ...this.query, where };
+    const { query, sortDefault: value } = this;
     if (this.#defaults.size === 0) return [query];
     return searchPartsOf(query, {
       defaults: this.#defaults,

@@ -85,14 +85,20 @@ export const QUERY_LIMITS = { fields: 16, values: 1_000 } as const;
 const ISO_BEGINNING =
   /^\d{4}(-((0[1-9]|1[0-2])(-((0[1-9]|[12]\d|3[01])(T(\d\d[\d:.]*(Z|[+-][\d:]+)?)?)?)?)?)?)?$/;
 
+/** A sample of the text as which a `Date` is stored. */
+const DATE_SPELLING = "2030-01-01T00:00:00.000Z";
+
 /** Tells a query which fields of a table are dates. */
 export interface DateFields {
   /** Whether a field may be compared with a `Date`. */
   mayBeDate(field: string): boolean;
   /** Whether a field is a date, so that an ISO string with a time and a zone is interpreted as that instant. */
   isDate(field: string): boolean;
-  /** Whether a field is a date that the program, too, has as an ISO text. @default {no field is} */
-  isDateText?(field: string): boolean;
+  /**
+   * Returns a sample of the spelling of a field that the program, too, has as an ISO text. Throws if such a field has
+   * several spellings. @default {no field is such a text}
+   */
+  textSpellingOf?(field: string): string | undefined;
   /** Whether a field of dates also takes numbers. @default {no field does} */
   takesNumbers?(field: string): boolean;
 }
@@ -123,6 +129,7 @@ export function compileQuery(table: string, query: AnyQuery, dates?: DateFields)
   const sortOrder = order === undefined
     ? undefined
     : { field: checkedField(isDescending ? order.slice(1) : order), descending: isDescending };
+  if (sortOrder !== undefined) dates?.textSpellingOf?.(sortOrder.field);
   return {
     table,
     where: fields.flatMap(([field, condition]) =>
@@ -231,9 +238,13 @@ function conditionsOf(
       value,
     );
   };
-  const normalizeTime = (value: DbValue): DbValue => {
+  // A search for a missing value compares no times, so it works with any spelling.
+  const textSpelling = condition === null ? undefined : dates?.textSpellingOf?.(field);
+  const normalizeTime = (value: DbValue, { isEnd = false } = {}): DbValue => {
     const time = storedTimeOf(value);
-    return time !== undefined && time !== value && dates?.isDate(field) ? time : value;
+    if (time === undefined) return value;
+    if (textSpelling !== undefined) return respellTime(String(value), { spelling: textSpelling, isEnd });
+    return time !== value && dates?.isDate(field) ? time : value;
   };
   // Search for both the given string and its normalized time, because a row written with another schema may have the
   // given string.
@@ -241,10 +252,7 @@ function conditionsOf(
     field,
     in: given.flatMap((givenValue) => {
       const value = toStored(path, givenValue);
-      // A program that has dates as texts may have stored a time without the last zeros of its fraction.
-      const other = givenValue instanceof Date && dates?.isDateText?.(field)
-        ? String(value).replace(/\.?0*Z$/, "Z")
-        : normalizeTime(value);
+      const other = normalizeTime(value);
       return other === value ? [value] : [value, other];
     }),
   });
@@ -268,13 +276,21 @@ function conditionsOf(
         undefined,
       );
     }
-    const givenBound = toStored(`${path}.${end}`, condition[end]);
-    const bound = dates?.isDateText?.(field) ? utcTextOf(givenBound) : normalizeTime(givenBound);
-    if (dates !== undefined && isInvalidDateBound(bound, { field, dates })) {
+    const bound = toStored(`${path}.${end}`, condition[end]);
+    if (storedTimeOf(bound) !== undefined) return normalizeTime(bound, { isEnd: end === "to" });
+    const spelling = textSpelling ?? (dates?.isDate(field) ? DATE_SPELLING : undefined);
+    if (
+      spelling === undefined || bound === null || typeof bound === "number" && dates!.takesNumbers?.(field)
+    ) {
+      return bound;
+    }
+    // Dates are stored as ISO texts, so any other text sorts before or after nearly all of them, and a number matches none.
+    if (typeof bound !== "string" || !ISO_BEGINNING.test(bound)) {
       const ruleText =
         `${path}.${end} must be a date, or the beginning of an ISO text, such as 2030 or 2030-02`;
       throw invalidQueryError(ruleText, condition[end]);
     }
+    if (end === "to") checkExactEnd(bound, { path, spelling });
     return bound;
   });
   if (from === null || to === null || typeof (from ?? to) !== typeof (to ?? from)) {
@@ -292,21 +308,40 @@ function conditionsOf(
 }
 
 /**
- * Whether a bound is unusable for a date field. Dates are stored as ISO strings, so any other string sorts before or
- * after nearly all of them, and a number matches none.
+ * Refuses the end of a range that is only the beginning of the field's texts, such as a day for a time. It sorts before
+ * all of that day, although a range includes its ends. It is not widened, because `deleteMany` would delete more.
  */
-function isInvalidDateBound(
-  bound: DbValue,
-  { field, dates }: { readonly field: string; readonly dates: DateFields },
-): boolean {
-  if (bound === null || typeof bound === "string" && ISO_BEGINNING.test(bound)) return false;
-  if (typeof bound === "number" && dates.takesNumbers?.(field)) return false;
-  return dates.isDate(field) || dates.isDateText?.(field) === true;
+function checkExactEnd(end: string, { path, spelling }: Readonly<Record<"path" | "spelling", string>>): void {
+  if (end.length >= spelling.length || /T.*[Z+-]/.test(end)) return;
+  const lastDay = new Date(Date.UTC(Number(end.slice(0, 4)), Number(end.slice(5, 7) || 12), 0)).getUTCDate();
+  const [first, last] = ["0000-01-01T00:00:00.000000000", `0000-12-${lastDay}T23:59:59.999999999`].map((
+    rest,
+  ) =>
+    (end + rest.slice(end.length)).slice(0, spelling.replace("Z", "").length) +
+    (spelling.endsWith("Z") ? "Z" : "")
+  );
+  throw invalidQueryError(
+    `${path}.to must be as exact as its field. Write "${last}" for the end of that period, or "${first}" for its beginning`,
+    end,
+  );
 }
 
-/** Converts an ISO text with an offset to UTC. A text in UTC keeps its fraction of a second, which may be finer. */
-function utcTextOf(value: DbValue): DbValue {
-  return typeof value === "string" && value.endsWith("Z") ? value : storedTimeOf(value) ?? value;
+/**
+ * Writes a time with a zone in a field's spelling. A time that lies between two texts of that spelling becomes the
+ * earlier text at the end of a range, and otherwise a text that sorts between the two.
+ */
+function respellTime(
+  time: string,
+  { spelling, isEnd }: { readonly spelling: string; readonly isEnd: boolean },
+): string {
+  const utcTime = storedTimeOf(time)!;
+  if (!spelling.endsWith("Z")) return utcTime;
+  const length = spelling.length - 1;
+  const text = (utcTime.slice(0, utcTime.indexOf(".") + 1) + (/\.(\d+)/.exec(time)?.[1] ?? "")).padEnd(
+    length,
+    "0",
+  );
+  return `${text.slice(0, length)}Z${!isEnd && /[1-9]/.test(text.slice(length)) ? "+" : ""}`;
 }
 
 /**
