@@ -9,6 +9,7 @@ export {
   longTextsField,
   MAX_INDEXED_BYTES,
   MAX_REPORTED_KEYS,
+  unreadableTextsError,
 } from "./internal/long_texts.ts";
 export { sortableText } from "./internal/sortable.ts";
 export {

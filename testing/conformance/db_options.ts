@@ -266,6 +266,30 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
         await assert.rejects(rows.update("b", () => ({ email: "x" })), DUPLICATE_ERROR);
       },
     );
+
+    runWith("previews", { unique: ["email"] })(
+      "a row with U+0000 or half a surrogate pair is found and unique, or the error has its key",
+      async ({ rows, fill }) => {
+        const invalidTexts = { a: "Hi \ud83d", b: "\udc00", c: "\0", d: "\\\0", e: "\ud83d\\\ude00" };
+        const texts = Object.entries({ ...invalidTexts, f: "\\u0000", g: "\\ud83d" });
+        await fill(Object.fromEntries(texts.map(([key, nickName]) => [key, { email: key, nickName }])));
+        await fill({ h: '{"email":"h","nickName":"\\uD83D\\ude00"}' });
+        const refusal = await skipIfUnsupported(
+          rows.set("new", {}).then(
+            (): undefined => undefined,
+            (error) => error.status === "failed_precondition" ? error : Promise.reject(error),
+          ),
+        );
+        if (refusal !== undefined) {
+          assert.match(refusal.detail, /table previews .*: \["a","b","c","d","e"\]\. No row/);
+          await fill(Object.fromEntries(Object.keys(invalidTexts).map((key) => [key, { email: key }])));
+        }
+        for (const email of "abcdefgh") {
+          assert.deepEqual(await keysOf(rows, { where: { email } }), [email]);
+          await assert.rejects(rows.set("again", { email }), DUPLICATE_ERROR);
+        }
+      },
+    );
   });
 }
 

@@ -20,6 +20,7 @@ import {
   INDEX_BUILD_TIMEOUT,
   type MaintenanceDependencies,
   type PostgresStoreClient,
+  refuseUnreadableRows,
 } from "./schema.ts";
 import { DIALECT, dialectIn, IS_ALIVE_SQL } from "./sql.ts";
 
@@ -47,6 +48,7 @@ export class PostgresConstraints implements UniqueConstraints {
   async create({ table, field }: DbField): Promise<boolean> {
     const missingIndexName = await findMissingIndex(this.#reader, table, `${field}/unique`);
     if (missingIndexName === undefined) return true;
+    await refuseUnreadableRows(this.#maintenance, { table, field });
     const definitionSqlIn = (schema: string): string => {
       const [rankSql, textSql] = fieldExpressionsOf(dialectIn(schema), field);
       return `(nullif(${rankSql}, '-Infinity'), ${textSql}) WHERE ${keyInTableSql(table)}`;

@@ -299,6 +299,23 @@ describe("the store postgres", { skip }, () => {
     assert.deepEqual(listed.map(({ key }) => key), ["b/2"]);
   });
 
+  test("each kind of index names a row that it would leave out, and is built once the row is correct", async () => {
+    await using store = await openStore((await newDatabase()).url);
+    await store.kv.commit([
+      ...put("pages/cut", '{"url":"a","note":"\\ud83d"}'),
+      ...put("other/1", '"\\u0000"'),
+    ]);
+    const fields = ["url", "tags[]", "url,at"];
+    for (const field of fields) {
+      await assert.rejects(store.kv.index("pages", field), {
+        status: "failed_precondition",
+        detail: /\["cut"\]/,
+      });
+    }
+    await store.kv.commit(put("pages/cut", '{"url":"a"}'));
+    for (const field of fields) await store.kv.index("pages", field);
+  });
+
   for (const others of [0, 10_000]) {
     test(`texts that are too long for a new index are named, beside ${others} other rows`, async () => {
       const database = await newDatabase();
@@ -324,7 +341,7 @@ describe("the store postgres", { skip }, () => {
       await assert.rejects(mesh.use(unique).set("1", { url: "a" }), /field url of the table pages.*secret/);
       await assert.rejects(unique.ready(mesh.use(unique)), {
         detail:
-          "The table pages has texts that are too long in its unique field url. The service's log has their keys",
+          "The table pages has texts that prevent the index of its unique field url. The service's log has their keys",
       });
       assert.equal(await psql(database, "SELECT count(*) FROM pg_index WHERE NOT indisvalid"), "0");
       await mesh.use(unique).delete("secret");

@@ -24,8 +24,10 @@ import {
   longTextsError,
   MAX_INDEXED_BYTES,
   MAX_REPORTED_KEYS,
+  unreadableTextsError,
 } from "../../../os/store/sql.ts";
 import { listFieldOf } from "../../../os/store/names.ts";
+import type { DbField } from "../../../os/store/db.ts";
 import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv.ts";
 import { SECOND_SET_CODE } from "../client/default_schema.ts";
 import { compoundIndexDefinition, sortableFunctionSql } from "./compound_index.ts";
@@ -34,6 +36,7 @@ import {
   CREATE_APPLY_FUNCTION_SQL,
   DIALECT,
   dialectIn,
+  IS_ALIVE_SQL,
   LEAVE_FORMAT_1_SQL,
   listFunctionSql,
   NOT_DELETED_SQL,
@@ -286,6 +289,7 @@ export async function indexField(
   maintenance: MaintenanceDependencies,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
+  await refuseUnreadableRows(maintenance, { table, field });
   const listField = listFieldOf(field);
   if (listField !== undefined) return await indexListField(maintenance, { name, table, field: listField });
   const fields = compoundFieldsOf(field);
@@ -303,6 +307,29 @@ export async function indexField(
   await buildIndex(maintenance, { name, definition: definitionSqlIn }).catch(async (error) => {
     throw await explainLongTexts(maintenance, error, { name, table, field });
   });
+}
+
+/**
+ * Throws if a table has rows that `jsonb` refuses, because an index would take all their fields for missing. These rows
+ * have the escape of U+0000, or of a surrogate without its partner.
+ *
+ * @throws {MuonError} `failed_precondition`, with the keys of these rows.
+ */
+export async function refuseUnreadableRows(
+  { client }: MaintenanceDependencies,
+  field: DbField,
+): Promise<void> {
+  // `encode` doubles each backslash. Escaped backslashes and whole pairs are replaced first, from left to right.
+  const validEscapes = String.raw`\\{4}|\\{2}ud[89ab]..\\{2}ud[c-f]..`;
+  const rows = await client.run((session) =>
+    session.query<{ key: string }>(
+      `SELECT key FROM muon_kv WHERE ${keyInTableSql(field.table)} AND ${IS_ALIVE_SQL}
+        AND position(decode('5c75', 'hex') IN value) > 0
+        AND regexp_replace(encode(value, 'escape'), $1::text, '_', 'gi') ~* $2::text
+        ORDER BY key LIMIT ${MAX_REPORTED_KEYS + 1}`,
+      [validEscapes, String.raw`\\{2}u(0000|d[89a-f])`],
+    ), { timeout: INDEX_BUILD_TIMEOUT });
+  if (rows.length > 0) throw unreadableTextsError(field, rows.map(({ key }) => key));
 }
 
 /**

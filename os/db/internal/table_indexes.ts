@@ -170,9 +170,9 @@ export class TableIndexes {
       context?.log.error("a table takes no writes", { table: name, reason: error.detail });
     }
     this.#sharedState.lastDuplicatesMessage = error.detail;
-    const problem = notUniqueField(error) === undefined ? "texts that are too long" : "duplicates";
+    const problem = notUniqueField(error) === undefined ? "texts that prevent the index of" : "duplicates in";
     const message =
-      `The table ${name} has ${problem} in its unique field ${field}. The service's log has their keys`;
+      `The table ${name} has ${problem} its unique field ${field}. The service's log has their keys`;
     return new MuonError("failed_precondition", message, { id: "muon.db" });
   }
 

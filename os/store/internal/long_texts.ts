@@ -1,6 +1,6 @@
 /**
- * The size limit for strings in an index, and the error for rows that exceed it because they were written before their
- * field had an index.
+ * The size limit for strings in an index, and the errors for rows that no index can hold, because they were written
+ * before their field had an index.
  *
  * @module
  */
@@ -25,18 +25,39 @@ const LONG_TEXTS_DETAIL_TYPE = "muon.db.LongTexts";
  *
  * @param fullKeys The full keys of the rows whose strings are too long.
  */
-export function longTextsError({ table, field }: DbField, fullKeys: readonly string[]): MuonError {
+export function longTextsError(field: DbField, fullKeys: readonly string[]): MuonError {
+  return unindexableError(field, fullKeys, {
+    problem: `it has more than ${MAX_INDEXED_BYTES} bytes`,
+    cure: "Shorten",
+  });
+}
+
+/**
+ * Returns the error for a field whose index would leave out rows, because the store cannot read their JSON.
+ *
+ * @param fullKeys The full keys of the rows that have such a character, in any field.
+ */
+export function unreadableTextsError(field: DbField, fullKeys: readonly string[]): MuonError {
+  const problem = "no search finds a row with U+0000 or half a surrogate pair, as";
+  return unindexableError(field, fullKeys, { problem, cure: "Correct" });
+}
+
+function unindexableError(
+  { table, field }: DbField,
+  fullKeys: readonly string[],
+  { problem, cure }: Readonly<Record<"problem" | "cure", string>>,
+): MuonError {
   const keys = fullKeys.slice(0, MAX_REPORTED_KEYS).map((key) => key.slice(table.length + 1));
   const keysText = JSON.stringify(keys) + (keys.length < fullKeys.length ? ", and more" : "");
   return new MuonError(
     "failed_precondition",
-    `The field ${field} of the table ${table} cannot get an index, because it has more than ${MAX_INDEXED_BYTES} bytes ` +
-      `in the rows with these keys: ${keysText}. No row was changed. Shorten these texts, or delete the rows`,
+    `The field ${field} of the table ${table} cannot get an index, because ${problem} ` +
+      `in the rows with these keys: ${keysText}. No row was changed. ${cure} these texts, or delete the rows`,
     { id: "muon.db", details: [{ type: LONG_TEXTS_DETAIL_TYPE, value: { table, field, keys } }] },
   );
 }
 
-/** Returns the field of a {@link longTextsError}, or `undefined` for any other error. */
+/** Returns the field of a {@link longTextsError} or an {@link unreadableTextsError}, and otherwise `undefined`. */
 export function longTextsField(error: unknown): string | undefined {
   return fieldOfErrorDetail(error, LONG_TEXTS_DETAIL_TYPE);
 }
