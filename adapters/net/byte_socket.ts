@@ -16,11 +16,18 @@ import { noConnection } from "../web/dial_error.ts";
 /** A connected socket. */
 export class NetSocket implements ByteSocket {
   readonly #socket: Socket;
+  /** Resolves when the socket has closed, which may be before anyone listens. */
+  readonly #closed: Promise<void>;
   #closeReason = "the peer has closed the connection";
 
   constructor(socket: Socket) {
     this.#socket = socket;
-    socket.on("error", (error) => this.#closeReason = `the connection is lost: ${error.message}`);
+    this.#closed = new Promise((resolve) => socket.once("close", () => resolve()));
+    socket.on("error", (error) => {
+      this.#closeReason = `the connection is lost: ${error.message}`;
+      // Close the socket, because Deno leaves it open if the server refuses the client after the TLS handshake.
+      socket.destroy();
+    });
   }
 
   get buffered(): number {
@@ -32,7 +39,7 @@ export class NetSocket implements ByteSocket {
     socket.on("data", (chunk: Uint8Array) => events.data(plainBytes(chunk)));
     socket.on("drain", () => events.drain());
     socket.on("end", () => socket.destroySoon());
-    socket.on("close", () => events.close(this.#closeReason));
+    void this.#closed.then(() => events.close(this.#closeReason));
     socket.resume();
   }
 
@@ -84,6 +91,8 @@ export async function dialSocket(
     ...nodeTlsOptions(target.host, tls),
     ...(alpn === undefined ? {} : { ALPNProtocols: [alpn] }),
   });
+  // Wrap the socket now, because an error can follow the connection in the same tick.
+  const netSocket = new NetSocket(socket);
   const whenConnected = new Promise((resolve, reject) => {
     socket.once(tls === undefined ? "connect" : "secureConnect", resolve);
     socket.on(
@@ -96,5 +105,6 @@ export async function dialSocket(
     socket.destroy();
     throw error;
   });
-  return new NetSocket(socket.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_DELAY));
+  socket.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_DELAY);
+  return netSocket;
 }
