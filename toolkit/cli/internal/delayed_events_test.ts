@@ -54,10 +54,12 @@ test("muon events finds events for later in the broker and in outboxes, and deli
 
   assert.deepEqual(await find("--id 7"), ["overdue 7 broker"]);
   await service.publish(ended, "from the broker", { id: "8", delay: HOUR });
+  assert.deepEqual(await find("--id 8"), ["ended 8 broker"]);
   await muon("--now 8");
   await until(() => got.length > 1);
-  assert.deepEqual(await find("--id 8"), ["ended 8 outbox kv"], "one command delivers one event");
+  assert.deepEqual([got[1], await find("--id 8")], ["from the broker", []]);
 
+  await trials.set("b", 1, { publish: event(ended, "bob", { id: "8", delay: 3 * HOUR }) });
   await service.stop();
   assert.equal(await muon("--now 8", store), "Delivering 8 of ended now\n");
   assert.deepEqual(await find("--topic ended", store), []);
