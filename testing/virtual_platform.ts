@@ -71,6 +71,7 @@ export function createVirtualSystem(options: VirtualSystemOptions = {}): Virtual
     takesMore: true,
   });
   // Let a test refuse the same effects in the function of a transaction or an update as a real process does.
+  // deno-lint-ignore muon/globals -- an async context is no input or output, so there is nothing to simulate
   const hooks = globalThis.process?.getBuiltinModule?.("node:async_hooks");
   if (hooks !== undefined) supportTransactions({ createVariable: () => new hooks.AsyncLocalStorage() });
   const { clock = new VirtualClock(), seed = 1 } = options;

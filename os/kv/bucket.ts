@@ -6,9 +6,7 @@
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { typeOf } from "../../runtime/codec/codec.ts";
-import { checkTopicName } from "../../runtime/base/model/definition.ts";
 import type { Topic } from "../../runtime/base/model/context.ts";
-import { checkEventId } from "../../runtime/base/model/event.ts";
 import { declareBucket } from "../../runtime/base/schema/declared_buckets.ts";
 import { asProgramsFault, MuonError, textOf } from "../../runtime/base/model/errors.ts";
 import {

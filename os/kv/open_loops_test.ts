@@ -6,7 +6,9 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { z } from "zod";
 import { connect, SILENT } from "../../mod.ts";
+import { sharedBy } from "../../runtime/base/util/shared.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { table, transaction } from "../mod.ts";
 import { OpenLoops } from "./open_loops.ts";
 
@@ -99,3 +101,26 @@ test("the writes of a key keep their order while a loop runs", async () => {
   }
   assert.deepEqual([await rows.get("b"), await rows.get("c")], [undefined, { month: 2 }]);
 });
+
+test("a sorted loop meets a row once, also if a write moves it", () => {
+  const loop = new OpenLoops({ system: { clock: {} } }, "memory:").open("rows/", { isSorted: true });
+  assert.deepEqual(["rows/b", "rows/a", "rows/b"].map((key) => loop.advanceTo(key)), [true, true, false]);
+});
+
+test(
+  "a loop whose iterator was dropped is forgotten",
+  { skip: !globalThis.Bun && "needs Bun.gc" },
+  async () => {
+    const clock = {};
+    const loops = new OpenLoops({ system: { clock } }, "memory:");
+    const kv = { can: {}, get: () => Promise.resolve({}) };
+    for (let n = 0; n < 100; n++) loops.open("rows/").advanceTo("rows/a");
+    const references = sharedBy(clock, "loops  memory:", assert.fail).get("rows");
+    // The collector takes any number on the stack for a reference, so a few loops may stay.
+    await until(() => {
+      globalThis.Bun.gc(true);
+      void loops.hideCreated(kv, [{ key: "rows/0", value }], {});
+      return references.size < 10;
+    });
+  },
+);

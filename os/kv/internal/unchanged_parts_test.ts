@@ -278,6 +278,8 @@ for (const [what, [schema, stored, value, expected]] of Object.entries(SETS)) {
         await assert.rejects(set({ revision: revision - 1 }), { status: "aborted" });
         await set({ revision, keepTtl: true });
         assert.deepEqual(await raw.get("1"), expected);
+        await raw.delete("1");
+        await assert.rejects(set({ revision }), { status: "aborted" });
       }
     }
   });
