@@ -82,6 +82,16 @@ test("a queue without an owner is refused while any node of another service has 
   }
 });
 
+test("with a broker that stores no owners, a queue is refused only while its service runs", async () => {
+  const { create } = services({ broker: "http" });
+  await using mailer = create("mailer", { durable: false });
+  await mailer.start();
+  await assert.rejects(create("billing", { durable: false }).start(), CONFLICT);
+  await mailer.stop();
+  await using billing = create("billing", { durable: false });
+  await billing.start();
+});
+
 test("sharedQueue in one of two services lets them start in any order", async () => {
   for (const options of [[{ sharedQueue: true }, {}], [{}, { sharedQueue: true }]]) {
     const { create } = services();

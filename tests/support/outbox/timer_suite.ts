@@ -64,7 +64,7 @@ async function startTwo(create: CreateStorage) {
       JSON.parse(text(body))
     );
   }
-  return { ...world, shop: shop!, desk: desk!, processes, hooks, published, timers };
+  return { ...world, shop: shop!, desk: desk!, processes, broker, hooks, published, timers };
 }
 
 /** Adds the tests for one kind of storage. */
@@ -92,6 +92,26 @@ export function timerTests(create: CreateStorage): void {
     await world.processes[0]!.mesh.publish("a", "other id", { ...TIMER, id: "other" });
     await world.desk.write("new");
     assert.deepEqual(await world.timers(), ["other topic", "other id", "new"]);
+  });
+
+  test("a write replaces the timer of a broker that cannot list timers", async () => {
+    await using world = await startTwo(create);
+    await world.shop.publish("old");
+    delete world.broker.findScheduled;
+    await world.desk.write("new");
+    assert.deepEqual(await world.timers(), ["new"]);
+  });
+
+  test("a write asks the broker once for a timer, which is then published, and not for other events", async () => {
+    await using world = await startTwo(create);
+    let lookups = 0;
+    world.hooks.beforeFind = () => lookups++;
+    const { write } = world.processes[0]!;
+    await write("a", "timer", { id: "soon", delay: 5_000 });
+    await write("a", "without an id", { delay: 5_000 });
+    await write("a", "now", { id: "now" });
+    await world.until(() => world.published.length === 3, 500);
+    assert.equal(lookups, 1);
   });
 
   test("a write during an outage of the broker replaces its timer afterwards", async () => {
