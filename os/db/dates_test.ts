@@ -495,7 +495,7 @@ for (const [name, at] of Object.entries({ dates: z.date(), texts: z.iso.datetime
     };
     for (const [key, at] of Object.entries(stored)) await old.set(key, { at });
     const rows = mesh.use(table("rows", z.object({ at }), { unique: ["at"] }));
-    await rewrite(rows, (row) => ({ ...row, at: new Date(row.at) }));
+    await rewrite(rows, (row) => ({ ...row, at: row.at && new Date(row.at) }));
     assert.equal(await keys(rows.find({ order: "at" })), "a,b,c,d");
     for (const [key, at] of Object.entries(stored)) {
       assert.equal(await keys(rows.find({ where: { at } })), key);

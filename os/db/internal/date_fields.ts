@@ -77,7 +77,7 @@ export function textSpellingOf(schema: StandardSchemaV1, field: string): string 
     `and as "${
       spellings[1]
     }". Declare it as a date, or with one spelling, as z.iso.datetime({ precision: 3 }) ` +
-    `has. Then convert the stored rows: rewrite(table, (row) => ({ ...row, ${field}: new Date(row.${field}) }))`;
+    `has. Then convert the stored rows: rewrite(table, (row) => ({ ...row, ${field}: row.${field} && new Date(row.${field}) }))`;
   throw new MuonError("invalid_argument", message, { id: "muon.db" });
 }
 
