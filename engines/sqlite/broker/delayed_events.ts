@@ -24,7 +24,7 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
       file.writeDurably(({ sql }) => {
         sql("INSERT OR REPLACE INTO later(topic, id, key, at, header, body) VALUES(?, ?, ?, ?, ?, ?)")
           .run(topic, id, key ?? null, at, JSON.stringify(header), body);
-      }, { signal, topic }),
+      }, { signal, topic, messages: [{ id, header, body }] }),
 
     cancel: (topic, id, occurrence = "") =>
       file.writeDurably(({ sql }) =>

@@ -10,18 +10,21 @@ import type { Timer } from "../../../runtime/base/system/clock.ts";
 import { type SqlDatabase, sqlFailure } from "../../../runtime/base/system/database.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { System } from "../../../runtime/base/system/platform.ts";
+import { untilAborted } from "../../../runtime/base/util/async.ts";
+import type { Message } from "../../../runtime/broker/broker.ts";
 import {
   ChangeNotifier,
   DISK_RETENTION,
   nextRetention,
   type TopicRole,
 } from "../../../runtime/broker/create_broker.ts";
+import { DiskReserve } from "./disk_reserve.ts";
 import { EventHistory } from "./history.ts";
 import { Repairs } from "./repairs.ts";
 import { prepareTables, type StatementCache, statementsOf } from "./schema.ts";
-import { shrinkDatabaseFile } from "./space.ts";
+import { freeBytesOf, shrinkDatabaseFile } from "./space.ts";
 import { EventStore } from "./store.ts";
-import { fileError, replacedError, retryWhileLocked, SqliteWriter } from "../client/writer.ts";
+import { diskFullError, fileError, replacedError, retryWhileLocked, SqliteWriter } from "../client/writer.ts";
 import { folderToCreate } from "../../../runtime/base/system/file_path.ts";
 
 /** How often a subscriber polls the file if no change is reported, in ms. */
@@ -33,6 +36,8 @@ const POLL_INTERVAL = 1_000;
 const SWEEP_INTERVAL = 600_000;
 /** Pause between two steps of a retention sweep, in ms. It lets other processes write. */
 const SWEEP_STEP_PAUSE = 10;
+/** An estimate of what an event needs in the file beside its body, in bytes. */
+const ROW_OVERHEAD_BYTES = 512;
 
 /** Options of {@link EventsFile}. */
 export interface EventsFileOptions {
@@ -61,6 +66,8 @@ export interface OpenFile {
   readonly history: EventHistory;
   /** Restores tables and position counters that other programs have removed. */
   readonly repairs: Repairs;
+  /** Frees space when the disk is full. */
+  readonly reserve: DiskReserve;
   /** Returns the prepared statements of the file. */
   readonly sql: StatementCache;
   /**
@@ -137,14 +144,27 @@ export class EventsFile implements AsyncDisposable {
     return this.isCurrent(openedFile) ? openedFile : await this.open();
   }
 
-  /** Runs `work` in a transaction, and resolves when the transaction has been flushed to disk. */
+  /**
+   * Runs `work` in a transaction, and resolves when the transaction has been flushed to disk.
+   *
+   * @param options `messages` are those that `work` adds to the file.
+   */
   writeDurably<T>(
     work: (openedFile: OpenFile) => T,
-    options: { readonly signal?: AbortSignal | undefined; readonly topic?: string } = {},
+    options: {
+      readonly signal?: AbortSignal | undefined;
+      readonly topic?: string;
+      readonly messages?: readonly Message[];
+    } = {},
   ): Promise<T> {
-    const { signal, topic } = options;
+    const { signal, topic, messages } = options;
     const openedFile = this.#openedFile;
     if (openedFile === undefined) return this.open().then(() => this.writeDurably(work, options));
+    const admission = messages === undefined || openedFile.reserve.admit(messages.reduce(addStoredBytes, 0));
+    if (admission === false) return Promise.reject(diskFullError(this.path));
+    if (admission !== true) {
+      return untilAborted(admission, signal).then(() => this.writeDurably(work, options));
+    }
     if (topic !== undefined) this.retain(openedFile, topic, "publisher");
     return openedFile.writer.write(() => work(openedFile), { durable: true, signal, notify: true }).catch(
       (error) => {
@@ -225,6 +245,7 @@ export class EventsFile implements AsyncDisposable {
     this.changeNotifier.close();
     const openedFile = await this.#pendingOpen?.catch((): undefined => undefined);
     await openedFile?.writer.idle();
+    await openedFile?.reserve.idle();
     this.#watcher?.[Symbol.dispose]();
     this.#database?.close();
     // Reset the state, because dead letters can still be read after disposal, which opens the file again.
@@ -249,10 +270,20 @@ export class EventsFile implements AsyncDisposable {
         repairs.run();
       });
       const store = new EventStore(sql);
-      const writer = new SqliteWriter({
+      const history = new EventHistory(sql);
+      const reserve: DiskReserve = new DiskReserve({
+        path: `${path}-reserve`,
+        files: platform.files!,
+        clock: system.clock,
+        deleteEvents: () => this.#sweepFullFile(database, { writer, history }),
+        flush: () => writer.write(() => {}).catch(() => {}),
+        freeBytes: () => freeBytesOf(database),
+      });
+      const writer: SqliteWriter = new SqliteWriter({
         database,
         path,
         system,
+        onFull: () => void reserve.freeSpace(),
         began: () => {
           repairs.run();
           store.begin();
@@ -272,7 +303,8 @@ export class EventsFile implements AsyncDisposable {
       return this.#openedFile = {
         store,
         writer,
-        history: new EventHistory(sql),
+        history,
+        reserve,
         repairs,
         sql,
         number: ++this.#openedFileCount,
@@ -280,6 +312,34 @@ export class EventsFile implements AsyncDisposable {
     } catch (error) {
       database.close();
       throw error;
+    }
+  }
+
+  async #sweepFullFile(
+    database: SqlDatabase,
+    { writer, history }: Pick<OpenFile, "writer" | "history">,
+  ): Promise<void> {
+    const { log, system: { clock } } = this.#options;
+    const deleting = history.sweepFullFile(clock.wall(), (topic, events) =>
+      log.warn(
+        "the disk is full, so events that all queues have passed are deleted early: free some space, or keep them " +
+          "with --broker_retention",
+        { topic, events },
+      ));
+    const isInUse = (): boolean => !this.#isClosed && this.#database === database;
+    try {
+      // Copy the log into the file before each step, so that the step reuses the log's space.
+      do database.exec("PRAGMA wal_checkpoint(RESTART)"); while (
+        isInUse() && !await writer.write(() => deleting.next().done)
+      );
+      for (const shrinking = shrinkDatabaseFile(database); isInUse() && !shrinking.next().done;) {
+        await this.nextTick();
+      }
+    } catch (error) {
+      // Ignore a lock and a disk that is still full: the next write that fails tries again.
+      const isExpected = sqlFailure(error) === "locked" ||
+        fileError(error, this.path).status === "resource_exhausted";
+      if (!isExpected && isInUse()) log.warn("old events not deleted", { path: this.#path, error });
     }
   }
 
@@ -309,6 +369,10 @@ export class EventsFile implements AsyncDisposable {
     if (hasMoreSteps) this.#scheduleSweep(SWEEP_STEP_PAUSE, sweep);
     else this.#scheduleSweep(SWEEP_INTERVAL * (1 + random.next()) / 2);
   }
+}
+
+function addStoredBytes(total: number, { body }: Message): number {
+  return total + body.length + ROW_OVERHEAD_BYTES;
 }
 
 /** The remaining steps of a retention sweep. */

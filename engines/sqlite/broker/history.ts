@@ -20,6 +20,9 @@ import { messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
  */
 const UNNAMED_QUEUE_TTL = 7 * 86_400_000;
 
+/** The maximum number of events that one step deletes on a full disk, where SQLite's log cannot grow. */
+const ROWS_PER_STEP_IF_FULL = 64;
+
 /** How far a reader has read in a topic. */
 export interface ReaderProgress {
   /** The last position that the reader has passed. */
@@ -142,26 +145,51 @@ export class EventHistory {
       while (deleteOrphanedWork.run(id, id, id, STEP_LIMITS.rows).changes > 0) yield;
     }
     for (const { name } of sql("SELECT name FROM topic").all()) {
-      yield* this.#deleteExpiredEvents(String(name), now);
+      const cutoffTime = (): number => now - this.#retentionOf(String(name));
+      yield* this.#deletePassedEvents(String(name), { cutoffTime, rowsPerStep: STEP_LIMITS.rows });
     }
   }
 
   /**
-   * Deletes the expired events of a topic, except events that a queue still has to handle, and events that a dead
-   * letter refers to.
+   * Deletes expired events. In the topics that have a named queue and no set retention, it deletes the events of any age
+   * that all queues have passed. Run each step of the generator in its own transaction.
+   *
+   * @param onDeleted Called after the last step for each such topic that has lost events, with their number.
    */
-  *#deleteExpiredEvents(topic: string, now: number): Generator<void, void> {
+  *sweepFullFile(now: number, onDeleted: (topic: string, events: number) => void): Generator<void, void> {
+    const namedQueue = this.#sql("SELECT 1 FROM queue WHERE topic=? AND name IS NOT NULL");
+    for (const topic of this.#sql("SELECT name FROM topic").all().map(({ name }) => String(name))) {
+      const isEarly = (): boolean =>
+        this.retention(topic) === UNSET_RETENTION && namedQueue.get(topic) !== undefined;
+      const cutoffTime = (): number => isEarly() ? Infinity : now - this.#retentionOf(topic);
+      const events = yield* this.#deletePassedEvents(topic, {
+        cutoffTime,
+        rowsPerStep: ROWS_PER_STEP_IF_FULL,
+      });
+      yield;
+      if (events > 0 && isEarly()) onDeleted(topic, events);
+    }
+  }
+
+  /**
+   * Deletes the events of a topic up to a time, except events that a queue still has to handle, and events that a dead
+   * letter refers to. Returns their number. Each step asks for the time again, because the retention may change.
+   */
+  *#deletePassedEvents(
+    topic: string,
+    options: { readonly cutoffTime: () => number; readonly rowsPerStep: number },
+  ): Generator<void, number> {
     const sql = this.#sql;
-    for (let afterPosition = 0;; yield) {
-      const cutoffTime = now - this.#retentionOf(topic);
+    for (let afterPosition = 0, deletedCount = 0;; yield) {
+      const cutoffTime = options.cutoffTime();
       const slowestQueuePosition =
         sql("SELECT min(next) AS next FROM queue WHERE topic=?").get(topic)!.next ?? this.head;
-      for (let rows = 0, bytes = 0; rows < STEP_LIMITS.rows && bytes < STEP_LIMITS.bytes; rows++) {
+      for (let rows = 0, bytes = 0; rows < options.rowsPerStep && bytes < STEP_LIMITS.bytes; rows++) {
         const nextEvent = this.#nextEvent(topic, afterPosition);
         if (
           nextEvent === undefined || Number(nextEvent.time) > cutoffTime ||
           Number(nextEvent.position) > Number(slowestQueuePosition)
-        ) return;
+        ) return deletedCount;
         afterPosition = Number(nextEvent.position);
         bytes += Number(nextEvent.bytes);
         const { changes } = sql(`DELETE FROM event WHERE position=? AND
@@ -169,6 +197,7 @@ export class EventHistory {
           NOT EXISTS(SELECT 1 FROM queue q JOIN work w ON w.queue=q.id WHERE q.topic=? AND w.position=?)`)
           .run(afterPosition, afterPosition, topic, afterPosition);
         if (changes === 0) continue;
+        deletedCount++;
         sql(`INSERT INTO deleted(topic, position, time) VALUES(?, ?, ?) ON CONFLICT DO
           UPDATE SET position=excluded.position, time=excluded.time WHERE excluded.position>position`)
           .run(topic, afterPosition, nextEvent.time!);

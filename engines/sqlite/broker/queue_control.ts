@@ -4,6 +4,7 @@
  * @module
  */
 
+import { MuonError } from "../../../runtime/base/model/errors.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { SqlValue } from "../../../runtime/base/system/database.ts";
 import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/rules.ts";
@@ -37,28 +38,43 @@ export async function controlSqliteQueue(
   file: EventsFile,
   { topic, queue, clock }: { readonly topic: string; readonly queue: string; readonly clock: Clock },
 ): Promise<QueueControl | undefined> {
-  const { sql, store, history, writer } = await file.current();
+  const { sql, store, history, writer, reserve } = await file.current();
   const queueRow = file.repairAndRead(() =>
     sql("SELECT id FROM queue WHERE topic=? AND name=?").get(topic, queue)
   );
   if (queueRow === undefined) return undefined;
   const id = Number(queueRow.id);
-  const write = <T>(work: () => T): Promise<T> => writer.write(work, { durable: true, notify: true });
 
-  /** Moves the queue past the events that it has not read, up to a position. Returns their number. */
+  /** Writes durably. On a full disk, it tries again with the reserve's space, because a purge is what frees the disk. */
+  async function write<T>(work: () => T): Promise<T> {
+    const options = { durable: true, notify: true };
+    try {
+      return await writer.write(work, options);
+    } catch (error) {
+      const { status, notProcessed } = MuonError.from(error);
+      if (status !== "resource_exhausted" || !notProcessed) throw error;
+      await reserve.freeSpace();
+      return await writer.write(work, options);
+    }
+  }
+
+  /**
+   * Moves the queue past the events that it has not read, up to a position. Returns their number. Each step counts and
+   * moves in one transaction, because a sweep may delete the events that the queue has passed.
+   */
   async function skipUnread(through: number): Promise<number> {
-    let after = await write(() => {
-      const next = Number(sql("SELECT next FROM queue WHERE id=?").get(id)?.next ?? through);
-      sql("UPDATE queue SET next=max(next, ?) WHERE id=?").run(through, id);
-      return next;
-    });
-    const countPage = sql(`SELECT count(*) AS n, max(position) AS last FROM (SELECT position FROM event
-      WHERE topic=? AND position>? AND position<=? ORDER BY position LIMIT ${COUNT_PAGE_SIZE})`);
-    for (let total = 0;; await file.nextTick()) {
-      const { n, last } = file.repairAndRead(() => countPage.get(topic, after, through)!);
-      total += Number(n);
-      if (Number(n) < COUNT_PAGE_SIZE) return total;
-      after = Number(last);
+    const countPage = sql(
+      `SELECT count(*) AS n, max(position) AS last FROM (SELECT position FROM event WHERE topic=? AND
+      position>(SELECT next FROM queue WHERE id=?) AND position<=? ORDER BY position LIMIT ${COUNT_PAGE_SIZE})`,
+    );
+    for (let total = 0;;) {
+      const count = await write(() => {
+        const { n, last } = countPage.get(topic, id, through)!;
+        if (last !== null) sql("UPDATE queue SET next=? WHERE id=?").run(last!, id);
+        return Number(n);
+      });
+      total += count;
+      if (count < COUNT_PAGE_SIZE) return total;
     }
   }
 
@@ -148,7 +164,7 @@ export async function controlSqliteQueue(
 
     async purge(through) {
       const { position, redrives } = parsePurgeMark(through!);
-      let last = Math.min(position, file.repairAndRead(() => history.head));
+      let last = position;
       for (let total = await skipUnread(last);;) {
         const positions = await write(() => removeStarted({ position: last, redrives }));
         total += positions.length;

@@ -16,11 +16,21 @@ const PAGES_PER_STEP = 1_024;
  */
 const MAX_VACUUM_BYTES = 16_777_216;
 
+/** Returns the size of the file's free pages, in bytes, or 0 if the file cannot be read. */
+export function freeBytesOf(database: SqlDatabase): number {
+  try {
+    const sql = "SELECT freelist_count * page_size AS bytes FROM pragma_freelist_count, pragma_page_size";
+    return Number(database.prepare(sql).get()!.bytes);
+  } catch {
+    return 0;
+  }
+}
+
 /** Shrinks the file in steps. Call this function outside of transactions. It throws if another process is writing. */
 export function* shrinkDatabaseFile(database: SqlDatabase): Generator<void, void> {
   const readPragma = (name: string): number => Number(database.prepare(`PRAGMA ${name}`).get()![name]);
   const bytes = (pages: number): number => pages * readPragma("page_size");
-  if (bytes(readPragma("freelist_count")) <= MAX_SPARE_BYTES) return;
+  if (freeBytesOf(database) <= MAX_SPARE_BYTES) return;
   if (readPragma("auto_vacuum") === 0) {
     if (bytes(readPragma("page_count") - readPragma("freelist_count")) > MAX_VACUUM_BYTES) return;
     database.exec("PRAGMA auto_vacuum=INCREMENTAL; VACUUM");

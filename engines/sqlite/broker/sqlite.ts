@@ -107,13 +107,17 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     letters: deadLetters,
     schedule: sqliteSchedule(file, clock),
     publish: (topic, message, { signal }) =>
-      file.writeDurably(({ store }) => store.append(topic, message, clock.wall()), { signal, topic }),
+      file.writeDurably(({ store }) => store.append(topic, message, clock.wall()), {
+        signal,
+        topic,
+        messages: [message],
+      }),
     async publishAll(messages, { signal }) {
       const openedFile = await file.open();
       for (const { topic } of messages) file.retain(openedFile, topic, "publisher");
       return await file.writeDurably(
         ({ store }) => messages.map(({ topic, message }) => store.append(topic, message, clock.wall())),
-        { signal },
+        { signal, messages: messages.map(({ message }) => message) },
       );
     },
 

@@ -314,6 +314,59 @@ describe("sqlite broker", () => {
     assert.deepEqual(kept.map(({ message }) => message.id), ["1", "2"]);
   });
 
+  test("a full file gives up the events that all queues have passed, and no others", async () => {
+    using at = directory();
+    const path = join(at.path, "events.db");
+    const clock = fileClock();
+    const lines = [];
+    const log = lineLogger((line) => lines.push(line), { time: false });
+    const small = { ...platform, openDatabase: (file: string) => openSmall(file) } as typeof platform;
+    const system = { clock, platform: small, random: seeded(1) };
+    await using broker = createSqliteBroker({ system, path, log });
+    await using retaining = createSqliteBroker({
+      system: { ...system, random: seeded(2) },
+      path,
+      retention: 86_400_000,
+    });
+    const verdicts = { dead: { deadLetter: "bad" }, retry: { retry: 3_600_000 } };
+    let count = 0;
+    for (const topic of ["junk", "retained", "behind", "unnamed"]) {
+      const queue = topic === "unnamed" ? undefined : "q";
+      await broker.subscribe(topic, ({ message }) => (count++, verdicts[message.id]), { queue });
+    }
+    await (await broker.subscribe("behind", () => {}, { queue: "stopped" })).drain();
+    await retaining.publish("retained", messageOf("1"));
+    for (const topic of ["behind", "unnamed", "unheard"]) await broker.publish(topic, messageOf("1"));
+    for (const id of ["dead", "retry"]) await broker.publish("junk", messageOf(id));
+    await turn(clock, () => count === 5 && broker.deadLetters.size === 1);
+    const large = { ...messageOf("large"), body: new Uint8Array(100_000) };
+    const isPublished = () => broker.publish("junk", large).then(() => true, () => false);
+    await broker.publish("junk", large);
+    await broker.publish("junk", large);
+    await turn(clock, () => count === 7);
+    await (await broker.controlQueue("junk", "q")).setPaused(true);
+    await broker.publish("junk", messageOf("waiting"));
+
+    await assert.rejects(broker.publish("junk", { ...large, body: new Uint8Array(200_000) }), /disk is full/);
+    await turn(clock, () => lines.some((line) => /deleted early/.test(line)));
+    assert.match(lines.filter((line) => /deleted early/.test(line)).join("|"), /^[^|]*junk[^|]*\b2\b[^|]*$/);
+    const database = await platform.openDatabase(path);
+    const left = database.prepare("SELECT topic || ' ' || id AS name FROM event").all().map(({ name }) =>
+      name
+    );
+    database.close();
+    assert.deepEqual(left.toSorted(), [
+      "behind 1",
+      "junk dead",
+      "junk retry",
+      "junk waiting",
+      "retained 1",
+      "unheard 1",
+      "unnamed 1",
+    ]);
+    assert.deepEqual([await isPublished(), await isPublished()], [true, true]);
+  });
+
   test("an events file that is deleted while in use is reported, and a new one is used at once", {
     skip: NEEDS_POSIX,
   }, async () => {

@@ -71,6 +71,8 @@ export interface SqliteWriterOptions {
   readonly began: () => void;
   /** Called after a commit that includes a write with `notify`. */
   readonly committed: () => void;
+  /** Called when writes have failed because the disk is full. @default {nothing is called} */
+  readonly onFull?: () => void;
 }
 
 /** Collects writes, commits them together, and waits for the disk once for all of them. */
@@ -207,6 +209,7 @@ export class SqliteWriter {
     const { path, kind } = this.#options;
     const failure = fileError(error, path, { kind });
     for (const { reject } of writes) reject(failure);
+    if (sqlFailure(error) === "full") this.#options.onFull?.();
   }
 }
 
@@ -233,6 +236,13 @@ const OUT_OF_FILES_ADVICE = ["unavailable", RAISE_FILE_LIMIT] as const;
 
 const CANNOT_CREATE_ADVICE =
   "this user may not create it: give another file with FLAG, or move the default one with XDG_STATE_HOME";
+
+/** Creates the error for events that are refused because the disk is almost full. */
+export function diskFullError(path: string): MuonError {
+  const [status, advice] = ADVICE_BY_FAILURE.full;
+  const { name, id } = EVENTS_FILE_KIND;
+  return new MuonError(status, `The ${name} "${path}": ${advice}`, { id, notProcessed: true });
+}
 
 /** Creates the error for a caller whose file was deleted or replaced while it was in use. */
 export function replacedError(path: string, { name, id }: FileKind = EVENTS_FILE_KIND): MuonError {

@@ -264,3 +264,36 @@ export const OWNED_QUEUE: Part = {
     await assert.rejects(service.start(), /belongs to the service "owner"/);
   },
 };
+
+/** A postponed event, and a dead letter that is delivered again. Neither has used an attempt. */
+export const UNATTEMPTED: Part = {
+  since: "next",
+  async write(muon, options) {
+    await using service = muon.createService({ ...options, name: "limited" }).subscribe(
+      "limited",
+      (event) => event === "letter" ? { deadLetter: "no address" } : { retry: SOON, counted: false },
+      { queue: "limited" },
+    );
+    await service.start();
+    const queue = service.queue("limited", "limited");
+    for (const event of ["letter", "postponed"]) await service.publish("limited", event);
+    await until(async () => (await queue.waiting()).events.map(({ state }) => state).join() === "delayed", {
+      what: "the postponed event",
+    });
+    await service.stop();
+    await using mesh = await muon.connect(options);
+    await mesh.deadLetters.redrive((await lettersOf(mesh, "limited"))[0]!);
+    return {};
+  },
+  async check(muon, options) {
+    const received: string[] = [];
+    await using service = muon.createService({ ...options, name: "limited" }).subscribe(
+      "limited",
+      (event, ctx: Context) => void received.push(`${event} ${ctx.eventAttempt}`),
+      { queue: "limited" },
+    );
+    await service.start();
+    await until(() => received.length === 2, { what: "both events" });
+    assert.deepEqual(received.toSorted(), ["letter 1", "postponed 1"]);
+  },
+};

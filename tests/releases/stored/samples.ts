@@ -5,7 +5,16 @@
  */
 
 import type { MeshOptions } from "../../../mod.ts";
-import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, OWNED_QUEUE, QUEUE, RETRY } from "./broker_parts.ts";
+import {
+  BLOCKED_KEY,
+  DEAD_LETTER,
+  FOR_LATER,
+  HISTORY,
+  OWNED_QUEUE,
+  QUEUE,
+  RETRY,
+  UNATTEMPTED,
+} from "./broker_parts.ts";
 import { DATES, DATES_IN_ROWS, DEFAULT_DATES } from "./date_parts.ts";
 import { CHANGE_LOG, LEFT_TICKET } from "./deno_parts.ts";
 import type { ENGINES } from "./engines.ts";
@@ -128,6 +137,7 @@ export const BROKER: Sample = broker([
   FOR_LATER,
   PAUSED_QUEUE,
   OWNED_QUEUE,
+  UNATTEMPTED,
 ]);
 
 /** The sample of an outbox in a program's own database. */
