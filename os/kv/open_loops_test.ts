@@ -1,4 +1,5 @@
 /** A loop never meets the entries that its own process has created since it began. */
+// test: once
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
