@@ -110,7 +110,7 @@ describe("nsq broker", { skip }, () => {
       log: SILENT,
       broker: `${server.url}?envelope=marked`,
     })
-      .subscribe("in", (event) => void got.push(event), { queue: "q" });
+      .subscribe("in", (event) => void got.push(event), { queue: "q", durable: false });
     await service.start();
     await post(server, "/pub?topic=in", bare);
     await service.publish("in", 2);
@@ -123,7 +123,7 @@ describe("nsq broker", { skip }, () => {
     const [foreign, got] = [[], []];
     const options = { name: "s", registry: "memory", log: SILENT };
     await using service = createService({ ...options, broker: server.url })
-      .subscribe("in", (event) => void got.push(event), { queue: "q" });
+      .subscribe("in", (event) => void got.push(event), { queue: "q", durable: false });
     await using raw = createService({ ...options, broker: `${server.url}?format=raw` });
     await Promise.all([service.start(), raw.start()]);
     await post(server, "/pub?topic=in", '{"n":1}');
@@ -251,7 +251,7 @@ describe("nsq broker", { skip }, () => {
     const broker = `nsq://?lookupd=${lookupd.address}`;
     const got = [];
     await using service = createService({ name: "s", registry: "memory", broker, log: SILENT })
-      .subscribe("t", (event) => void got.push(event), { queue: "q" });
+      .subscribe("t", (event) => void got.push(event), { queue: "q", durable: false });
     const started = service.start();
     await using first = await startServer("nsq", { args });
     await started;

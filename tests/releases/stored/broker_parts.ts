@@ -58,18 +58,21 @@ export const HISTORY: Part = {
 };
 
 /** A queue that has handled one event, and has not begun the next. */
-const queuePart = (queueOptions: { readonly durable?: boolean }): Part => ({
+const queuePart = (
+  queueOptions: { readonly durable?: boolean },
+  ordered: { readonly key?: string },
+): Part => ({
   since: "7c65f33",
   async write(muon, options) {
     let handled = false;
     await using service = muon.createService({ ...options, name: "stock" })
       .subscribe("order.Shipped", () => void (handled = true), { queue: "stock", ...queueOptions });
     await service.start();
-    await service.publish("order.Shipped", order(1), { key: "ada" });
+    await service.publish("order.Shipped", order(1), ordered);
     await until(() => handled, { what: "the first event" });
     await service.stop();
     await using mesh = await muon.connect(options);
-    await mesh.publish("order.Shipped", order(2), { key: "ada", id: "second", metadata: { tenant: "beta" } });
+    await mesh.publish("order.Shipped", order(2), { ...ordered, id: "second", metadata: { tenant: "beta" } });
     return {};
   },
   async check(muon, options) {
@@ -84,10 +87,10 @@ const queuePart = (queueOptions: { readonly durable?: boolean }): Part => ({
     assert.deepEqual(received, [[order(2), "second", "beta"]]);
   },
 });
-export const QUEUE: Part = queuePart({});
-/** A queue on NSQ must say that it is not durable. */
+export const QUEUE: Part = queuePart({}, { key: "ada" });
+/** A queue on NSQ must say that it is not durable, and its events have no key. */
 const ON_NSQ = { durable: false };
-export const NSQ_QUEUE: Part = queuePart(ON_NSQ);
+export const NSQ_QUEUE: Part = queuePart(ON_NSQ, {});
 
 /** An event that waits for its retry. Its attempts show in the dead letter that it becomes. */
 export const RETRY: Part = {
