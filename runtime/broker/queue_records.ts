@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../base/model/errors.ts";
-import type { ReadFrom } from "./broker.ts";
+import type { ReadFrom } from "../base/model/event.ts";
 
 /**
  * How long the queues of a topic count as deployed together, and how far before the first one they begin, in ms. The

@@ -75,7 +75,7 @@ export async function withdrawTimer(
   const timers = await broker.findScheduled?.({ topic, id, limit: 1 });
   if (timers?.length === 0 || !await isStored()) return;
   try {
-    await broker.cancel?.(topic, id, timers?.[0]!.message.header[OCCURRENCE_HEADER]);
+    await broker.cancel?.(topic, id, timers?.[0]?.message.header[OCCURRENCE_HEADER]);
   } catch (error) {
     // On the edge, a broker tells only at its first use that it has no timers.
     if (MuonError.from(error).status !== "unimplemented") throw error;
