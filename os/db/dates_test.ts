@@ -537,3 +537,11 @@ test("beside a transform, a date that is given as a text is stored in the spelli
   await rows.set("1", { at: "2030-01-01T01:00+01:00", n: 1 });
   assert.equal(await rows.count({ where: { at: day(1) } }), 1);
 });
+
+test("a time as a bound of days means its day in UTC", async () => {
+  await using mesh = await open();
+  const rows = mesh.use(table("rows", z.object({ at: z.iso.date() })));
+  for (const n of [1, 2, 3]) await rows.set(`${n}`, { at: `2030-01-0${n}` });
+  const at = { from: "2030-01-01T12:00Z", to: "2030-01-03T00:30+01:00" };
+  assert.equal(await keys(rows.find({ where: { at } })), "2");
+});

@@ -375,6 +375,19 @@ test("a write is refused if a function of the row changes a unique value in more
   }
 });
 
+test("a function of the row may fill a missing unique value, remove one, or change its case", async () => {
+  await using mesh = await connect(optionsOf());
+  const changes = { missing: [undefined, "guest"], removed: ["-", null], lowered: ["Ann", "ann"] };
+  const users = mesh.use(usersOf(
+    z.object({ key: z.string(), email: z.string().nullish() })
+      .transform(({ key }) => ({ key, email: changes[key][1] })),
+  ));
+  for (const [key, [given, stored]] of Object.entries(changes)) {
+    await users.set(key, { key, email: given });
+    assert.equal((await mesh.use(raw).get(key)).email, stored);
+  }
+});
+
 test("a unique value that is derived from another field is written, and found as it is stored", async () => {
   await using mesh = await connect(optionsOf());
   const users = mesh.use(
@@ -406,4 +419,11 @@ test("a text that cannot be a key is a TypeError for the program, and an invalid
   }
   assert.doesNotMatch(lines.join(), /error/i);
   await assert.rejects(shop.read({}), { status: "internal" });
+});
+
+test("where finds a unique number, and a missing value, behind a function of the row", async () => {
+  await using mesh = await connect(optionsOf());
+  const users = mesh.use(usersOf(z.object({ email: z.number().optional() }).transform(same)));
+  for (const [key, email] of [5, undefined].entries()) await users.set(`${key}`, { email });
+  assert.deepEqual(await Promise.all([5, 6, null].map((email) => SEARCHES.find(users, email))), [1, 0, 1]);
 });
