@@ -28,6 +28,7 @@ const REFUSALS: Readonly<Record<Exclude<ChangeResult, "done" | "missing">, strin
 
 /** A page of waiting events, with the position of each. */
 export interface PositionedEvents extends WaitingEvents {
+  /** The events. `position` tells events with the same id apart. */
   readonly events: readonly (WaitingEvents["events"][number] & { readonly position: string })[];
 }
 
@@ -141,7 +142,8 @@ export class QueueOperator implements Queue {
   /** Returns the position of the only waiting event that has an id, or `undefined` if none has it. */
   async #findEvent(control: QueueControl, id: string): Promise<string | undefined> {
     const positions: string[] = [];
-    for (let after: string | undefined; positions.length < MAX_NAMED_EVENTS;) {
+    let after: string | undefined;
+    while (positions.length < MAX_NAMED_EVENTS) {
       const page = await control.list!({ after, limit: PAGE_SIZE.most });
       for (const { position, message } of page) {
         if (id === message.id || id === `${message.id}@${position}`) positions.push(position);

@@ -19,14 +19,14 @@ function played() {
     path: "reserve",
     clock,
     files: {
-      stat: async () => disk.hasReserve ? {} : undefined,
-      remove: async () => void (disk.hasReserve = false),
-      async writeAtomic() {
+      stat: () => Promise.resolve(disk.hasReserve ? {} : undefined),
+      remove: () => Promise.resolve(disk.hasReserve = false),
+      writeAtomic() {
         if (disk.error) throw Object.assign(new Error("refused"), { code: disk.error });
         disk.hasReserve = true;
       },
     },
-    deleteEvents: async () => void disk.deletions++,
+    deleteEvents: () => Promise.resolve(disk.deletions++),
     flush: async () => {},
     freeBytes: () => disk.freeBytes,
   });

@@ -13,8 +13,7 @@ import { type BrokerHarness, messageIdsOf, messageOf, type Run, sorted, TOPIC, u
 
 /** The queue under test. */
 export const QUEUE = "mailer";
-/** An hour in ms: a delay that no test waits for. */
-export const HOUR = 3_600_000;
+const HOUR = 3_600_000;
 
 /** Defines the tests of pausing, listing and purging, and of the age of events that are not due. */
 export function testQueueControl(run: Run): void {
@@ -103,6 +102,11 @@ export function testQueueControl(run: Run): void {
       const { events, next } = await queue.waiting({ after: firstPage.next });
       assert.equal(firstPage.events.length, pageSize);
       assert.deepEqual([events.map(({ id }) => id), next], [[`${pageSize}`, `${pageSize + 1}`], undefined]);
+      // The search for an id goes on after a short page.
+      await queue.changeEvent("delete", { id: `${pageSize}` });
+      assert.deepEqual((await queue.waiting({ after: firstPage.next })).events.map(({ id }) => id), [
+        `${pageSize + 1}`,
+      ]);
     },
   );
 

@@ -10,7 +10,7 @@ import type { Delivery, DeliveryResult } from "../../../runtime/broker/broker.ts
 import type { QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import { notApplicable } from "../not_applicable.ts";
 import { type BrokerHarness, messageIdsOf, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
-import { fillQueue, HOUR, operatorOf, optionsOf, QUEUE } from "./queue_control.ts";
+import { fillQueue, operatorOf, optionsOf, QUEUE } from "./queue_control.ts";
 
 /** Defines the tests of the states of waiting events. */
 export function testWaitingEvents(run: Run): void {
@@ -65,7 +65,7 @@ export function testWaitingEvents(run: Run): void {
     const { here, there } = harness;
     operatorOf(here, "list");
     let isHandled = false;
-    await there.subscribe(TOPIC, async ({ message, attempt }): Promise<DeliveryResult> => {
+    await there.subscribe(TOPIC, ({ message, attempt }): DeliveryResult => {
       if (isHandled) return;
       if (message.id === "limited") return { retry: 1, counted: false };
       if (attempt === 1) return { retry: 1 };
