@@ -313,7 +313,8 @@ function conditionsOf(
  */
 function checkExactEnd(end: string, { path, spelling }: Readonly<Record<"path" | "spelling", string>>): void {
   if (end.length >= spelling.length || /T.*[Z+-]/.test(end)) return;
-  const lastDay = new Date(Date.UTC(Number(end.slice(0, 4)), Number(end.slice(5, 7) || 12), 0)).getUTCDate();
+  const month = `${end.slice(0, 4)}-${end.slice(5, 7) || 12}`;
+  const lastDay = [31, 30, 29, 28].find((day) => dateOf(`${month}-${day}T00:00Z`)?.getUTCDate() === day);
   const [first, last] = ["0000-01-01T00:00:00.000000000", `0000-12-${lastDay}T23:59:59.999999999`].map((
     rest,
   ) =>
