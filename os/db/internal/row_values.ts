@@ -207,10 +207,12 @@ function isRespelling(a: DbValue, b: DbValue): boolean {
   return foldText(String(a)) === foldText(String(b));
 }
 
-/** Returns a string as it is, in lower case and in upper case, each with and without its surrounding space. */
+/** Returns a string as it is, in lower case and in upper case, each also trimmed, and without any separator. */
 function spellingsOf(value: DbValue): DbValue[] {
   if (typeof value !== "string") return value === null ? [] : [value];
-  return [value, value.trim()].flatMap((text) => [text, text.toLowerCase(), text.toUpperCase()]);
+  return [value, value.trim(), value.replaceAll(/[^\p{L}\p{N}]/gu, "")].flatMap((
+    text,
+  ) => [text, text.toLowerCase(), text.toUpperCase()]);
 }
 
 /** Returns the schema's output for a value, or `undefined` if the schema refuses the value. */

@@ -375,6 +375,16 @@ test("a write is refused if a function of the row changes a unique value in more
   }
 });
 
+test("a search is refused if a function of the row may have stored the value without its separators", async () => {
+  const strip = (row) => ({ ...row, email: row.email.replaceAll(/[ -]/g, "") });
+  const users = usersOf(z.object({ email: z.string() }).transform(strip));
+  await using mesh = await connect(optionsOf());
+  await mesh.use(raw).set("old", { email: "9783161" });
+  const count = (email: string) => mesh.use(users).count({ where: { email } });
+  await assert.rejects(count("978-3 161"), OTHER_FORM);
+  assert.deepEqual([await count("9783161"), await count("978-4")], [1, 0]);
+});
+
 test("a function of the row may fill a missing unique value, remove one, or change its case", async () => {
   await using mesh = await connect(optionsOf());
   const changes = { missing: [undefined, "guest"], removed: ["-", null], lowered: ["Ann", "ann"] };
