@@ -137,6 +137,7 @@ ${
       "XREADGROUP",
     )
   }
+${requirePermissions("XPENDING", "XRANGE", "ZSCORE")}
 local wanted, at, room = ARGV[2], now(), ${PAGE_BYTES}
 local delivered, scanned = lastDelivered(), 0
 while isAfter(wanted, delivered) do

@@ -9,6 +9,7 @@ import { text } from "../../../runtime/base/util/bytes.ts";
 import type { RedisScript } from "../client/redis.ts";
 import type { Keyspace } from "./keys.ts";
 import { RUN_EVEN_IF_FULL_LUA } from "./queue_scripts.ts";
+import { requirePermissions } from "./rights.ts";
 
 /** The Lua script for these records, by name. */
 export const QUEUE_RECORD_SCRIPTS: Readonly<Record<string, RedisScript>> = {
@@ -19,6 +20,7 @@ export const QUEUE_RECORD_SCRIPTS: Readonly<Record<string, RedisScript>> = {
   muonRecord: {
     numberOfKeys: 1,
     lua: `${RUN_EVEN_IF_FULL_LUA}
+${requirePermissions("HGET")}
 redis.call(ARGV[1], KEYS[1], ARGV[2], ARGV[3])
 return redis.call('HGET', KEYS[1], ARGV[2])`,
   },

@@ -48,6 +48,7 @@ const TAKE_DUE_COMMANDS: readonly CheckableCommand[] = [
   "SISMEMBER",
   "HGETALL",
   "XREADGROUP",
+  "ZSCORE",
 ];
 
 /**

@@ -31,6 +31,7 @@ const SAMPLE_ARGUMENTS = {
   "XGROUP SETID": "KEYS[1], '', '0'",
   XLEN: "KEYS[1]",
   XPENDING: "KEYS[1], ''",
+  XRANGE: "KEYS[1], '-', '+'",
   XREADGROUP: "'GROUP', '', '', 'STREAMS', KEYS[1], '>'",
   XTRIM: "KEYS[1], 'MINID', '0'",
   ZADD: "KEYS[1], '0', ''",
@@ -38,6 +39,7 @@ const SAMPLE_ARGUMENTS = {
   ZRANGE: "KEYS[1], '0', '0'",
   ZRANGEBYLEX: "KEYS[1], '-', '+'",
   ZREM: "KEYS[1], ''",
+  ZSCORE: "KEYS[1], ''",
 } as const;
 
 /** A command whose permission a script can check. */

@@ -37,6 +37,10 @@ async function useQueue(space, admin) {
   );
   await take(first);
   await store.recover(first, []);
+  const [postponed] = await take(first);
+  await store.retry(first, postponed, { delay: 0, uncounted: true });
+  await store.take(first, { count: 9, share: Object.assign(new RetryShare(), { capacity: 0 }) });
+  await store.recover(first, []);
   const [, ...others] = await take(first);
   await admin.xdel(events, others[0].position, others[1].position);
   await store.renew(first, -1);
@@ -53,7 +57,12 @@ async function useQueue(space, admin) {
   await take(second);
   await store.publish([{ topic: "t", message: messageOf("unread") }]);
   await store.renew(second, -1);
-  const control = (script, ...args) => space.call(script, [...space.groupKeys("t", "q"), "q", ...args]);
+  const control = (script, ...args) =>
+    space.call(script, [...space.groupKeys("t", "q"), space.key("postponed", "t", "q"), "q", ...args]);
+  for (const action of ["run", "delete"]) {
+    await store.publish([{ topic: "t", message: messageOf(action) }]);
+    await control("muonChange", (await admin.xrevrange(events, "+", "-", "COUNT", 1))[0][0], action);
+  }
   for (const flag of [1, 0]) await control("muonPause", flag);
   const [, last] = await control("muonSkip", "9999999999999-0");
   for (const which of ["blocked", "all"]) await control("muonPurge", "0-0", last, which);
@@ -68,16 +77,17 @@ async function useQueue(space, admin) {
     "q",
   ]);
   await space.call("muonRetain", [space.key("retention"), "t", 1]);
+  await space.call("muonRecord", [space.key("first-queue"), "HSET", "t", 1]);
   await space.call("muonTurn", [space.key("turn"), 60_000]);
 
   const later = ["later", "times", "stored", events, space.key("topics"), "t"];
   const add = (id) => space.call("muonLaterAdd", [...later, id, 0, "{}", "", "", 60_000]);
   await add("a");
   await add("a");
-  await space.call("muonLaterCancel", [...later, "a"]);
+  await space.call("muonLaterCancel", [...later, "a", ""]);
   await add("a");
   await add("b");
-  await space.call("muonLaterCancel", [...later, "b"]);
+  await space.call("muonLaterCancel", [...later, "b", ""]);
   await space.call("muonLaterNow", [...later, "a"]);
   await space.call("muonLaterRelease", later);
 }
