@@ -150,5 +150,10 @@ export type {
   SocketAcceptance,
 } from "../runtime/base/http/native_server.ts";
 export type { SiteNeeds, SiteProtocol } from "../runtime/base/http/protocol_router.ts";
-export type { QueueControl, WaitingMessage, WaitingState } from "../runtime/broker/queue_control.ts";
+export type {
+  ChangeResult,
+  QueueControl,
+  WaitingMessage,
+  WaitingState,
+} from "../runtime/broker/queue_control.ts";
 export type { Queue, WaitingEvents, WaitingQuery } from "../runtime/mesh/queue.ts";
