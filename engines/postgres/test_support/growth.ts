@@ -28,7 +28,7 @@ export async function busyNode(url: string, name: string): Promise<BusyNode> {
     system: { ...machine, clock: { ...machine.clock } },
     log: SILENT,
   });
-  for (const topic of "abc") service.subscribe(topic, () => {}, { queue: "shop" });
+  for (const topic of "abc") service.subscribe(topic, () => {}, { queue: "shop", sharedQueue: true });
   await service.start();
   const rows = service.use(notes);
   await rows.watch("setting")[Symbol.asyncIterator]().next();
