@@ -545,3 +545,31 @@ test("a time as a bound of days means its day in UTC", async () => {
   const at = { from: "2030-01-01T12:00Z", to: "2030-01-03T00:30+01:00" };
   assert.equal(await keys(rows.find({ where: { at } })), "2");
 });
+
+const MADE_DATES = {
+  zod: z.object({ at: z.string().transform((text) => new Date(text)) }),
+  valibot: v.object({ at: v.pipe(v.string(), v.toDate()) }),
+};
+for (const [library, Visit] of Object.entries(MADE_DATES)) {
+  test(`a date that a transform of ${library} makes is found by each spelling of its time`, async () => {
+    await using mesh = await open();
+    for (const kind of ["index", "unique"]) {
+      const rows = mesh.use(table(kind, Visit, { [kind]: ["at"] }));
+      await rows.set("a", { at: "2030-02-28T10:00:00Z" });
+      const count = (at) => rows.count({ where: { at } });
+      for (const time of ["2030-02-28T10:00:00Z", "2030-02-28T11:00+01:00", new Date("2030-02-28T10:00Z")]) {
+        assert.deepEqual([await count(time), await count({ from: time, to: time })], [1, 1], `${time}`);
+      }
+      assert.deepEqual([await count("2030-02-28T10:00:01Z"), await count({ from: "2030-02-28" })], [0, 1]);
+      await assert.rejects(count({ to: "2030-02-28" }), /to must be as exact as its field/);
+    }
+  });
+}
+
+test("a field of days refuses a Date as its bound, with each library", async () => {
+  await using mesh = await open();
+  for (const Visit of [z.object({ at: z.iso.date() }), v.object({ at: v.pipe(v.string(), v.isoDate()) })]) {
+    const where = { at: { from: day(1) } };
+    await assert.rejects(mesh.use(table("visits", Visit)).count({ where }), /the form that the field stores/);
+  }
+});

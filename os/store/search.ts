@@ -25,6 +25,7 @@ export {
 } from "./internal/memory_search.ts";
 export {
   type AnyQuery,
+  asStoredTime,
   checkedField,
   compileQuery,
   type Condition,

@@ -16,7 +16,7 @@ import { isProtobufMessage } from "../../kv/message_values.ts";
 import { comparisonTextOf, foldText, type StoredValue } from "../../kv/stored_value.ts";
 import type { DbCondition, DbValue } from "../../store/db.ts";
 import { MAX_INDEXED_BYTES } from "../../store/sql.ts";
-import { DIGEST_SUFFIX, isSearchableText, toDbValue } from "../../store/search.ts";
+import { asStoredTime, DIGEST_SUFFIX, isSearchableText, toDbValue } from "../../store/search.ts";
 import { isFieldName } from "../../store/names.ts";
 import { acceptsDate, dateFieldsOf } from "./date_fields.ts";
 import { type FieldParsers, fieldParsersOf, WHOLE_ROW } from "./field_parsers.ts";
@@ -111,10 +111,11 @@ export async function withParsedValues(
   storedAmong: StoredValuesReader,
 ): Promise<readonly DbCondition[]> {
   return await Promise.all(where.map(async (condition) => {
-    if (!("in" in condition)) return condition;
     const { field } = condition;
     const [paths, isUnique] = [fieldParsersOf(schema, field), unique.includes(field)];
+    if (!("in" in condition)) return await withParsedBounds(condition, paths);
     const formsOfValues = await Promise.all(condition.in.map(async (given) => {
+      if (await isReadAsDate(given, paths)) return [given, asStoredTime(given as string)];
       const [form = given, ...otherForms] = await storedFormsOf(given, paths);
       // Search for no other result, such as a fallback or that of one option of a union. It would find foreign rows.
       if (otherForms.length === 0 && isRespelling(given, form)) return [given, form];
@@ -126,6 +127,26 @@ export async function withParsedValues(
     }
     return { field, in: [...new Set(formsOfValues.flat())] };
   }));
+}
+
+/** Gives the bounds of a range the stored spelling, if a transform of the field makes dates of them. */
+async function withParsedBounds<Range extends DbCondition>(
+  range: Range,
+  paths: readonly FieldParsers[],
+): Promise<Range> {
+  const { field, from, to } = range as DbCondition & { readonly from?: DbValue; readonly to?: DbValue };
+  return {
+    ...range,
+    ...await isReadAsDate(from, paths) && { from: asStoredTime(from as string) },
+    ...await isReadAsDate(to, paths) && { to: asStoredTime(to as string, `where.${field}`) },
+  };
+}
+
+/** Whether a value is a text of which the field's own parser makes a `Date`. Only its result shows that of a transform. */
+async function isReadAsDate(value: DbValue | undefined, paths: readonly FieldParsers[]): Promise<boolean> {
+  const parser = paths.length === 1 ? paths[0]!.find((step) => step !== WHOLE_ROW) : undefined;
+  return typeof value === "string" && /^\d{4}(?:-|$)/.test(value) && parser !== undefined &&
+    await tryParseWith(parser, value) instanceof Date;
 }
 
 /**
@@ -174,7 +195,8 @@ export async function refuseChangedUniqueValues(
 function otherFormError(field: string): MuonError {
   const message =
     `where.${field} must be the value as it is stored, because the schema may store it in another form. ` +
-    "Convert it as the schema does. If only its case or spacing differs, let one schema of the field itself convert it";
+    "Convert it as the schema does. If only its case or spacing differs, let one schema of the field itself convert it. " +
+    "To search for exactly this value, write { from: value, to: value }";
   return new MuonError("invalid_argument", message, { id: "muon.db" });
 }
 

@@ -383,6 +383,7 @@ test("a search is refused if a function of the row may have stored the value wit
   const count = (email: string) => mesh.use(users).count({ where: { email } });
   await assert.rejects(count("978-3 161"), OTHER_FORM);
   assert.deepEqual([await count("9783161"), await count("978-4")], [1, 0]);
+  assert.equal(await mesh.use(users).count({ where: { email: { from: "978-3 161", to: "978-3 161" } } }), 0);
 });
 
 test("a function of the row may fill a missing unique value, remove one, or change its case", async () => {

@@ -232,7 +232,7 @@ function conditionsOf(
   const path = `where.${field}`;
   const toStored = (path: string, value: unknown): DbValue => {
     if (!(value instanceof Date) || dates === undefined) return checkedValue(path, value);
-    if (dates.mayBeDate(field)) return checkedDate(path, value);
+    if (dates.mayBeDate(field) && (textSpelling?.includes("T") ?? true)) return checkedDate(path, value);
     throw invalidQueryError(
       `${path} must have the form that the field stores, such as "2030-02-01" for a day`,
       value,
@@ -305,6 +305,20 @@ function conditionsOf(
   if (type === "string") conditions.push({ field, from: from ?? "", ...(to === undefined ? {} : { to }) });
   if (conditions.length === 0) throw invalidQueryError(`${path} needs from, to or in`, condition);
   return conditions;
+}
+
+/**
+ * Returns a text of a condition as a field of dates stores that time. Any other text stays as it is.
+ *
+ * @param endPath The text's place in the query, if it ends a range.
+ * @throws {MuonError} `invalid_argument`, if such an end is less exact than a date.
+ */
+export function asStoredTime(text: string, endPath?: string): string {
+  const time = storedTimeOf(text);
+  if (time === undefined && endPath !== undefined && ISO_BEGINNING.test(text)) {
+    checkExactEnd(text, { path: endPath, spelling: DATE_SPELLING });
+  }
+  return time ?? text;
 }
 
 /**
