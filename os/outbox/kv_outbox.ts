@@ -37,7 +37,6 @@ import {
   decodeOutboxEntry,
   duePrefixOf,
   enqueueStepOf,
-  eventKeysOf,
   type EventName,
   leaseKey,
   leftForServicePrefixOf,
@@ -423,21 +422,18 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   async reassign(from: string, to: string): Promise<number> {
     const kv = await this.#openKv();
     let movedCount = 0;
-    // Move the entries of the lane last. They are the newest, and must replace delayed events with the same id.
     for (const kind of ["misdirected", ...from === to ? [] : ["later", "lanes"] as const] as const) {
       for (const { key } of await listInCommitOrder(kv, outboxPrefixOf(kind, from))) {
         const entry = await kv.get(key);
         const event = entry && decodeOutboxEntry(entry.value);
-        if (event === undefined || (event.at !== undefined && to === ANY_BROKER)) continue;
-        const indexDeletionSteps = kind === "later"
-          ? [{ key: eventKeysOf(from, event).due(event.at ?? 0), value: null }]
-          : [];
-        const steps = [
-          { key, value: null, revision: entry!.revision },
-          ...indexDeletionSteps,
-          enqueueStepOf({ ...event, broker: to }),
-        ];
-        if (await commitInChunks(kv, steps)) movedCount++;
+        if (event === undefined) continue;
+        const wasMoved = event.at === undefined
+          ? await commitInChunks(kv, [
+            { key, value: null, revision: entry!.revision },
+            enqueueStepOf({ ...event, broker: to }),
+          ])
+          : to !== ANY_BROKER && await this.#timers.reassign(event, { from, to });
+        if (wasMoved) movedCount++;
       }
     }
     return movedCount;

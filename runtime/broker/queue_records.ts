@@ -64,7 +64,7 @@ export function foreignQueueError(
     "failed_precondition",
     `The queue "${queue}" of "${topic}" belongs to the service "${owner}", so "${service}" would take its events. Give ` +
       "each service its own queue. If they are meant to share it, add sharedQueue: true to the subscription. If " +
-      `"${service}" replaces "${owner}", run: muon events --release ${queue} --topic ${topic}`,
+      `"${service}" replaces "${owner}", run: muon events --release ${queue}`,
     { id: "muon.broker" },
   );
 }

@@ -34,6 +34,12 @@ export function withWithdrawal(timer: WaitingEvent): WaitingEvent {
   return { ...timer, header: { ...timer.header, [WITHDRAWS_HEADER]: "1" } };
 }
 
+/** Returns a timer that withdraws nothing. */
+export function withoutWithdrawal(timer: WaitingEvent): WaitingEvent {
+  const { [WITHDRAWS_HEADER]: _, ...header } = timer.header;
+  return { ...timer, header };
+}
+
 /** Returns the topic and the id of the rows that withdraw a timer. */
 export function withdrawalNameOf({ topic, id }: EventName): EventName {
   return { topic: WITHDRAWAL_TOPIC, id: uniqueIdOf(topic, { id, header: {} })! };

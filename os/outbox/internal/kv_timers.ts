@@ -18,6 +18,7 @@ import type { Clock } from "../../../runtime/base/system/clock.ts";
 import { EMPTY } from "../../../runtime/base/util/bytes.ts";
 import type { Kv, KvEntry, KvStep } from "../../store/kv.ts";
 import type { BrokerAliases } from "./broker_aliases.ts";
+import { withoutWithdrawal } from "./broker_timers.ts";
 import {
   brokerOfKey,
   commitInChunks,
@@ -152,6 +153,27 @@ export class KvTimers {
       if (await this.#removeTimer(address, name, { publishes: false })) wasFound = true;
     }
     return wasFound;
+  }
+
+  /**
+   * Moves a timer to another broker. If a later write has set it for that broker, the timer is only deleted. Returns
+   * whether the timer existed.
+   */
+  async reassign(name: EventName, { from, to }: Readonly<Record<"from" | "to", string>>): Promise<boolean> {
+    const kv = await this.#openKv();
+    for (;;) {
+      const [source, target] = [await readTimerEntries(kv, from, name), await readTimerEntries(kv, to, name)];
+      const [entry, namesake] = [source.unseen ?? source.indexed, target.unseen ?? target.indexed];
+      const event = entry && decodeOutboxEntry(entry.value);
+      if (event === undefined) return false;
+      // Withdraw nothing at the new broker, where `publish` may have set a later timer.
+      const move = {
+        ...enqueueStepOf({ ...withoutWithdrawal(event), broker: to }),
+        revision: target.unseen?.revision ?? 0,
+      };
+      const isReplaced = namesake !== undefined && namesake.revision > entry!.revision;
+      if (await commitInChunks(kv, isReplaced ? source.deletion : [...source.deletion, move])) return true;
+    }
   }
 
   async #brokerAddressesOf(ownBroker: string): Promise<readonly string[]> {

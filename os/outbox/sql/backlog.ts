@@ -8,6 +8,7 @@ import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/r
 import { ANY_BROKER } from "../../../runtime/base/model/event.ts";
 import type { EventName } from "../outbox_entries.ts";
 import { type Backlog, BacklogCounter } from "../outbox_store.ts";
+import { brokersWithEvents } from "./broker_ids.ts";
 import { readEvents } from "./pages.ts";
 import {
   dueTimeOfMark,
@@ -158,12 +159,11 @@ export async function deleteTimer(table: SqlTable, timer: EventName): Promise<bo
   }
 }
 
-/** Deletes the due events with a topic and an id from the lanes of some brokers. */
-export async function deleteDueEvents(
-  table: SqlTable,
-  { topic, id }: EventName,
-  brokers: readonly string[],
-): Promise<void> {
+/** Deletes the due events with a topic and an id from the lanes of all brokers of the namespace. */
+export async function deleteDueEvents(table: SqlTable, { topic, id }: EventName): Promise<void> {
+  const brokers = (await brokersWithEvents(table)).filter((broker) =>
+    broker.split("#")[1] === table.namespace
+  );
   for (const mark of brokers.map((broker) => waitingMarkOf(broker))) {
     const query = `SELECT position FROM muon_outbox WHERE ${table.sql.mark} = $1 AND topic = $2 AND id = $3`;
     for (const row of await table.read([query, mark, topic, id])) {

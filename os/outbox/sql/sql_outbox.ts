@@ -291,10 +291,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   /** Deletes a timer and its withdrawals, outside of the program's transactions. Returns whether there was a timer. */
   async cancelTimer(timer: EventName): Promise<boolean> {
     await this.prepare();
-    await deleteDueEvents(this, withdrawalNameOf(timer), [
-      this.#options.brokerName(),
-      ...this.#brokerAliases.names,
-    ]);
+    await deleteDueEvents(this, withdrawalNameOf(timer));
     return await deleteTimer(this, timer);
   }
 

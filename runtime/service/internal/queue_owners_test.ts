@@ -5,7 +5,7 @@ import { inMemory } from "../../../testing.ts";
 
 const CONFLICT = /"billing" and "mailer" both have the queue "orders" of "placed".*sharedQueue: true/;
 
-const FOREIGN = /queue "orders" of "placed" belongs to the service "mailer".*--release orders --topic placed/;
+const FOREIGN = /queue "orders" of "placed" belongs to the service "mailer".*--release orders/;
 
 function services(options) {
   const shared = { ...inMemory({ isolated: true }), log: SILENT, ...options };

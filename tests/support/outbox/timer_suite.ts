@@ -114,6 +114,21 @@ export function timerTests(create: CreateStorage): void {
     assert.equal(lookups, 1);
   });
 
+  for (const set of ["write", "publish"] as const) {
+    test(`reassigning the timer of an old broker loses none that was set later: ${set}`, async () => {
+      await using world = await startTwo(create);
+      const broker = { ...world.broker, address: "old", findScheduled: () => Promise.reject(down()) };
+      const old = await world.process("old", undefined, { broker });
+      await old.write("a", "old", TIMER);
+      await old.stop();
+      await world.shop[set]("new");
+      await world.processes[0]!.reassign("redis://old:6379", "redis://a:6379");
+      const timers = await world.timers();
+      assert.equal(timers[0], "new");
+      if (set === "write") assert.equal(timers.length, 1);
+    });
+  }
+
   test("a write during an outage of the broker replaces its timer afterwards", async () => {
     await using world = await startTwo(create);
     await world.shop.publish("old");

@@ -105,6 +105,26 @@ test("muon events shows a queue without members, also after a move to another br
   assert.doesNotMatch(await muon("events --broker http"), /old-mailer/);
 });
 
+test("muon events releases a queue in all topics of its owner, but not those of two owners", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const code = { registry: "memory", broker: `sqlite:${join(folder, "events.db")}` };
+  const start = async (name, ...topics) => {
+    await using service = createService({ ...code, name, logLevel: "error" });
+    for (const topic of topics) service.subscribe(topic, () => {}, { queue: "mails" });
+    await service.start();
+  };
+  const release = (flags = "") => runMuon(`events --timeout 30s --release mails${flags}`, { code });
+  await start("mailer", "placed", "paid");
+  await start("other", "seen");
+  assert.match(await release(), /Several topics have a queue mails/);
+  await assert.rejects(start("post", "placed"), /belongs to/);
+  assert.match(await release(" --topic seen"), /mails of seen from other/);
+  await assert.rejects(start("post", "paid"), /belongs to/);
+  assert.match(await release(), /from mailer/);
+  await start("post", "placed", "paid");
+});
+
 test("muon health and muon doctor ask the nodes although the broker cannot be opened", async () => {
   const create = () => Promise.reject(new Error("its server is down"));
   const code = { registry: "memory", plugins: [definePlugin({ kind: "broker", name: "down", create })] };

@@ -6,7 +6,7 @@
 
 import { countText } from "../view/count.ts";
 import type { QueueState } from "../../../runtime/broker/broker.ts";
-import { brokerOf, brokersForTopic } from "../../../runtime/broker/routes.ts";
+import { brokersForTopic } from "../../../runtime/broker/routes.ts";
 import { checkQueueAbility, QueueOperator } from "../../../runtime/events/queue_operator.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { shell } from "../../shell.ts";
@@ -140,22 +140,33 @@ async function printWaiting(
   io.out(`\nThe next page:  ${sanitize(command)}${first === undefined ? "" : ` --first ${first}`}\n`);
 }
 
-async function releaseQueue(io: Io, commandLine: CommandLine, request: QueueRequest): Promise<void> {
-  const broker = await commandLine.broker();
-  const noOwnersError = new CommandError("This broker stores no owner of a queue", {
-    status: "unimplemented",
-    next: "stop the service that has the queue; another can then have it",
-  });
-  if (broker.owners === undefined) throw noOwnersError;
-  const { topic, queue } = await findQueue(commandLine, request);
-  const { owners } = brokerOf(broker, topic);
-  if (owners === undefined) throw noOwnersError;
-  const owner = await owners.get(topic, queue);
-  await owners.release(topic, queue);
-  const queueText = `queue ${queue} of ${topic}`;
+/** Releases a queue in all its topics, unless they have different owners. */
+async function releaseQueue(io: Io, commandLine: CommandLine, { queue, topic }: QueueRequest): Promise<void> {
+  const routedBroker = await commandLine.broker();
+  const broker = routedBroker.externalRoutes?.own ?? routedBroker;
+  const { owners } = broker;
+  if (owners === undefined) {
+    throw new CommandError("This broker stores no owner of a queue", {
+      status: "unimplemented",
+      next: "stop the service that has the queue; another can then have it",
+    });
+  }
+  const topics = (await broker.queues!()).filter((state) => state.queue === queue).map((state) => state.topic)
+    .filter((name) => name === (topic ?? name));
+  if (topics.length === 0) throw missingQueueError(broker.name, queue);
+  const ownerNames = await Promise.all(topics.map((name) => owners.get(name, queue)));
+  const [owner, otherOwner] = new Set(ownerNames.filter((name) => name !== undefined));
+  if (otherOwner !== undefined) {
+    throw wrongUse(
+      `Several topics have a queue ${queue}`,
+      shell`muon events --release ${queue} --topic ${topics[0]!}`,
+    );
+  }
+  for (const name of topics) await owners.release(name, queue);
+  const queueText = `queue ${queue} of ${topics.join(", ")}`;
   printResult(
     io,
-    { released: { topic, queue, owner } },
+    { released: { topics, queue, owner } },
     owner === undefined
       ? `The ${queueText} has no owner`
       : `Released the ${queueText} from ${owner}. It keeps its events for the next service that starts with it`,
