@@ -93,13 +93,13 @@ export class EdgeSettings implements ResourceSettings {
     this.host = edgeHost;
     this.options = options;
     this.#inCode = new CodeSettings(options.settings, {
-      optionFlags: Object.values(EDGE_OPTIONS).flatMap(({ flag }) => flag ?? []),
+      optionFlags: Object.values(EDGE_OPTIONS).flatMap(({ flag }): string | never[] => flag ?? []),
       known: ["kv", "db"],
     });
     this.#variables = options.environment === false ? {} : environment;
     this.#plugins = [...options.plugins ?? [], ...this.host?.plugins ?? []];
     for (const [name, option] of Object.entries(EDGE_OPTIONS)) {
-      if (option.flag === undefined || option.edge === undefined) continue;
+      if (!("edge" in option) || option.edge === undefined) continue;
       const kind = option.edge === true ? option.kind as PlainKind : option.edge;
       const found = findSetting(option.flag, option, this.#sources);
       const value = found && parsePlainValue(kind, found.values, found.from);

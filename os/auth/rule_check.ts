@@ -30,7 +30,7 @@ function nameProblem(rule: Rule, records: readonly ServiceRecord[]): string | un
     // Accept a topic or `muon.sidecar` as the service: the gateway and sidecars also check topics against the rules,
     // and a sidecar has no registry record of its own.
     const topics = records.flatMap(({ endpoints }) =>
-      endpoints.flatMap(({ metadata }) => metadata.topic ?? [])
+      endpoints.flatMap(({ metadata }): string | never[] => metadata.topic ?? [])
     );
     if (rule.endpoint === "*" && [...topics, "muon.sidecar"].includes(rule.service)) return undefined;
     return `no service ${rule.service} is registered${
@@ -47,7 +47,10 @@ function nameProblem(rule: Rule, records: readonly ServiceRecord[]): string | un
     [name, member].some((candidate) => matches(rule.endpoint.toLowerCase(), candidate.toLowerCase()))
   );
   const names = endpoints.map(({ name, metadata }) => metadata.topic ?? name);
-  const closestMember = nearest(rule.endpoint, endpoints.flatMap(({ metadata }) => metadata.member ?? []));
+  const closestMember = nearest(
+    rule.endpoint,
+    endpoints.flatMap(({ metadata }): string | never[] => metadata.member ?? []),
+  );
   const suggestedEndpoint = caseInsensitiveMatch ??
     endpoints.find(({ metadata }) => closestMember !== undefined && metadata.member === closestMember);
   const advice = suggestedEndpoint === undefined

@@ -236,7 +236,7 @@ export class BucketCore implements Bucket<unknown> {
         "Write afterwards, or make all writes with tx.use(bucket) in one transaction, which transaction(tx, …) joins",
         this.#draft?.transaction,
       );
-      if (options.publish === undefined) return start(takeOptions(options) as CapturedWriteOptions);
+      if (options.publish === undefined) return start(takeOptions(options) as Omit<WriteOptions, "publish">);
       const { ttl, keepTtl, revision, lease } = options;
       const capturedEvent = this.#options.store.take(options.publish);
       const pendingWrite = start(

@@ -78,7 +78,10 @@ async function jsonWithMessages(
   try {
     const json = losslessJsonOf(value);
     const result = await parseStored(schema, decodedJson(json));
-    if (result.issues === undefined && paths.every((path) => isRestored(result.value, path))) return json;
+    if (
+      result.issues === undefined && "value" in result &&
+      paths.every((path) => isRestored(result.value, path))
+    ) return json;
   } catch {
     // Fall back to plain JSON, because a transform may throw for an encoding that it does not know.
   }

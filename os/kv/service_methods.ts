@@ -186,7 +186,8 @@ export function checkedStep(step: KvStep, ctx: Context): KvStep {
 }
 
 function bytesOf(value: unknown): Uint8Array | null {
-  if (value === null || isBytes(value)) return value;
+  if (value === null) return null;
+  if (isBytes(value)) return value;
   try {
     if (typeof value === "string") return fromBase64(value);
   } catch {

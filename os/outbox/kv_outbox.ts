@@ -342,7 +342,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
 
   async settle({ published, refused, postponed }: BatchOutcome): Promise<void> {
     const kv = await this.#openKv();
-    await commitInChunks(kv, published.map(({ position: key }) => ({ key, value: null })));
+    await commitInChunks(kv, published.map(({ position: key }): KvStep => ({ key, value: null })));
     for (const [entry, refusalInfo] of refused) {
       const { position, order: revision, event } = entry;
       if (refusalInfo.leftTo !== undefined && event?.key !== undefined) {

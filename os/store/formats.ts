@@ -146,7 +146,9 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
       marker.record(entries.find(({ key }) => key === marker.key));
     }
     const changes = report.changes.slice(markers.length)
-      .map((queryChanges) => queryChanges.flatMap((change) => this.#withoutMarkers(change) ?? []));
+      .map((queryChanges) =>
+        queryChanges.flatMap((change): KvChange | never[] => this.#withoutMarkers(change) ?? [])
+      );
     return { changes, revision: report.revision };
   };
 
@@ -325,7 +327,7 @@ class FormatMarker {
   }
 
   async check(): Promise<void> {
-    await (this.#firstRead ??= this.#read().then(() => void this.#rereadPeriodically(), (error) => {
+    await (this.#firstRead ??= this.#read().then((): void => void this.#rereadPeriodically(), (error) => {
       this.#firstRead = undefined;
       throw error;
     }));

@@ -130,7 +130,7 @@ export class LockStore {
 
   /** Releases a lock. Returns whether it was still held. */
   async release(fence: Fence): Promise<boolean> {
-    const steps = [{ ...fenceConditionOf(fence), value: null }];
+    const steps: KvStep[] = [{ ...fenceConditionOf(fence), value: null }];
     return await this.store.use((kv, options) => kv.commit(steps, options)) !== undefined;
   }
 
@@ -158,7 +158,7 @@ export class LockStore {
     const { log, system } = this.#context;
     const waiter = new LockWaiter(this.store, claim.lock, system);
     const leaveQueue = () => {
-      const queueExit = waiter.leave().then(() => void this.#pendingQueueExits.delete(queueExit));
+      const queueExit = waiter.leave().then((): void => void this.#pendingQueueExits.delete(queueExit));
       this.#pendingQueueExits.add(queueExit);
     };
     // Start leaving the queue as soon as the signal aborts, because a closing mesh waits only for waiters that have

@@ -88,10 +88,11 @@ export class EdgeDispatcher {
     const { request, head, peer, upgrade } = edgeRequest;
     const { site } = this;
     if (site !== undefined && this.#isForSite(edgeRequest, site)) return site.respond(request, edgeRequest);
-    const socket = upgrade !== undefined && asksForSocket(head) ? this.#router.socket(head) : undefined;
-    if (socket !== undefined && "refusal" in socket) {
-      return site?.respond(request, edgeRequest) ?? toResponse(socket.refusal);
+    const socketRoute = upgrade !== undefined && asksForSocket(head) ? this.#router.socket(head) : undefined;
+    if (socketRoute !== undefined && "refusal" in socketRoute) {
+      return site?.respond(request, edgeRequest) ?? toResponse(socketRoute.refusal);
     }
+    const socket = socketRoute && "protocol" in socketRoute ? socketRoute : undefined;
     const protocol: Protocol | undefined = socket?.protocol ?? this.#router.http(head);
     if (protocol === undefined || protocol.yields?.(head) && site?.hasRoute(head)) {
       return site?.respond(request, edgeRequest) ?? toResponse(this.#router.notFound(head));

@@ -26,7 +26,7 @@ export async function runDueJobs(
     stopping,
     system,
     components: { log, recorder },
-    stats: [],
+    stats: [] as never[],
   };
   const nextDueTimes = services.flatMap((service) =>
     (service.definition.jobs ?? []).map(async (definition) => {

@@ -131,7 +131,7 @@ export class EdgeMeshFactory {
         limits,
         namespace,
         registry,
-        tls: undefined,
+        tls: undefined as undefined,
         acceptDataLoss: options.acceptDataLoss,
         caller,
         os: this.os,

@@ -69,7 +69,7 @@ export function indexColumnsOf(field: string): readonly [text: string, number: s
 
 /** Returns the fields that have both of their index columns among `columns`, sorted. */
 export function indexedFieldsIn(columns: readonly string[]): string[] {
-  return columns.flatMap((column) => /^(\w+)_text$/.exec(column)?.[1] ?? [])
+  return columns.flatMap((column): string | never[] => /^(\w+)_text$/.exec(column)?.[1] ?? [])
     .filter((field) => columns.includes(indexColumnsOf(field)[1])).sort();
 }
 

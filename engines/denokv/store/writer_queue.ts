@@ -60,7 +60,7 @@ export class WriterQueue {
     const now = clock.now();
     this.#firstTriedAt ??= now;
     if (this.#ticketsAhead.length > 0 || now - this.#firstTriedAt >= DELAY_BEFORE_TICKET) {
-      await this.#pause().catch(() => this.#tickets = []);
+      await this.#pause().catch((): unknown => this.#tickets = []);
     } else if (now >= this.#nextReadAt) {
       this.#nextReadAt = now + TICKET_READ_INTERVAL.busy;
       // Read the tickets in parallel with the attempt, so that a lone writer loses no time.

@@ -217,7 +217,7 @@ class ElasticDb implements Db {
       const mappings = await this.#indexes.mappings(
         `/${this.#options.prefix}.*/_mapping?expand_wildcards=open,closed`,
       );
-      return [...new Set(mappings?.flatMap(({ _meta }) => _meta?.muon?.table ?? []))];
+      return [...new Set(mappings?.flatMap(({ _meta }): string | never[] => _meta?.muon?.table ?? []))];
     });
     // Load the few keys that have no table, and yield each at its sorted position between the tables.
     const tablelessEntries = tables.includes("")

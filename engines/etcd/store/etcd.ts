@@ -126,9 +126,11 @@ export class EtcdKv implements Kv {
     );
     const leaseOf = ({ key }: KvStep) => previousLeases.get(this.#encodeKey(key).key);
     this.#revokeUnusedLeases(
-      steps.flatMap((step, i) => step.keepTtl ? leases[i] : step.value === undefined ? [] : leaseOf(step)),
+      steps.flatMap((step, i): string | undefined | never[] =>
+        step.keepTtl ? leases[i] : step.value === undefined ? [] : leaseOf(step)
+      ),
     );
-    const leasesToRenew = steps.filter(isExtension).flatMap((step) => leaseOf(step) ?? []);
+    const leasesToRenew = steps.filter(isExtension).flatMap((step): string | never[] => leaseOf(step) ?? []);
     const renewalResults = await Promise.all(
       leasesToRenew.map((lease) => this.#client.keepAlive(lease, signal)),
     );

@@ -81,7 +81,12 @@ export class ReplyParser {
     const casToken = Number(match?.[3] ?? 0);
     if (match === null || !Number.isSafeInteger(casToken)) throw malformedReplyError();
     if (match[2] === undefined) {
-      const reply = { code: match[1] ?? match[5]!, cas: casToken, reason: match[6] ?? "", value: undefined };
+      const reply: Reply = {
+        code: match[1] ?? match[5]!,
+        cas: casToken,
+        reason: match[6] ?? "",
+        value: undefined,
+      };
       this.#onReply(match[4] === undefined ? reply : { ...reply, expires: match[4] !== "-1" });
       return lineEnd + 1;
     }

@@ -358,7 +358,7 @@ export class PostgresKv extends SqlStore implements Db, WithOrigin {
     return this.#reader.run((session) => {
       const runStatement = () => session.prepared<Row>(statement, parameters);
       return options?.poll
-        ? session.mayHold(...ifFound).then((mayHold) => mayHold ? runStatement() : [])
+        ? session.mayHold(...ifFound).then((mayHold): Promise<Row[]> | Row[] => mayHold ? runStatement() : [])
         : runStatement();
     }, options);
   }

@@ -146,7 +146,9 @@ export class RunningSearches implements AsyncDisposable {
     const { reader, log } = this.#options;
     const tagTextsJson = JSON.stringify(tags.map(({ text }) => text));
     const canceledRows = await reader.run((session) => session.query(CANCEL_SQL, [tagTextsJson]), { signal })
-      .catch((error) => log.debug("a search that nobody waits for could not be ended", { error }));
+      .catch((error): undefined =>
+        void log.debug("a search that nobody waits for could not be ended", { error })
+      );
     return Boolean(canceledRows?.length);
   }
 }

@@ -33,7 +33,7 @@ export function sqliteQueueRecords(
         )
       ),
     release: (topic, queue) =>
-      file.writeDurably(({ sql }) =>
+      file.writeDurably(({ sql }): undefined =>
         void sql("UPDATE queue SET service=NULL WHERE topic=? AND name=?").run(topic, queue)
       ),
   };
@@ -52,7 +52,7 @@ export function sqliteQueueRecords(
       return time === undefined ? undefined : Number(time);
     },
     record: (topic, time) =>
-      file.writeDurably(({ sql }) =>
+      file.writeDurably(({ sql }): undefined =>
         void sql("INSERT OR REPLACE INTO topic(name, retention) VALUES(?, ?)").run(
           firstQueueRowOf(topic),
           time,

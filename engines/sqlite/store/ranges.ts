@@ -37,7 +37,7 @@ export function indexRangesOf(
     const values = [...new Set(condition.in)];
     return values.length > 1 ? [{ among: values }] : values.map((value) => ({ is: value ?? -Infinity }));
   }
-  const { from, to } = condition ?? {};
+  const { from, to } = (condition ?? {}) as Partial<Exclude<DbCondition, { readonly in: unknown }>>;
   return [descending ? { first: to, last: from } : { first: from, last: to }];
 }
 

@@ -260,7 +260,7 @@ class QueryExecution {
       });
     }));
     if (paths.length === 0 || isInKeyOrder && !paths.some(({ ordered: isOrdered }) => isOrdered)) {
-      const ranges = [{ is: undefined, after: isInKeyOrder ? after?.key : undefined }];
+      const ranges: SqliteIndexRange[] = [{ is: undefined, after: isInKeyOrder ? after?.key : undefined }];
       paths.unshift(path({ index: undefined, ordered: isInKeyOrder, ranges }));
     }
     return paths;

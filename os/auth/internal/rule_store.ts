@@ -73,7 +73,9 @@ export class RuleStore {
     for (;;) {
       // Treat an entry with invalid JSON as an empty rule, so that it can be replaced, too.
       const entry = await this.#rules.get(id).catch((error) =>
-        error instanceof SyntaxError ? { value: {} as Rule, revision: undefined } : Promise.reject(error)
+        error instanceof SyntaxError
+          ? { value: {} as Rule, revision: undefined as undefined }
+          : Promise.reject(error)
       );
       const oldRule = entry && fromStoredFormat(Object(entry.value));
       const newRule = await edit(oldRule);

@@ -90,7 +90,7 @@ export class StoreAuth implements AuthProvider {
     const { address, caller } = context;
     this.issuer = address && secureUrl(address, "The URL in --auth store:URL").href.replace(/\/$/, "");
     const store = caller.use(stores).of(AUTH_BUCKET);
-    const onChange = () => void this.#changeCount++;
+    const onChange = (): void => void this.#changeCount++;
     this.#context = context;
     this.#audience = caller.use(audience);
     this.#secrets = new JsonDocuments(store, SECRETS_PREFIX);

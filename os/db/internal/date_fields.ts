@@ -62,7 +62,7 @@ export function missortedDateOf(
  *   take one time for several values.
  */
 export function textSpellingOf(schema: StandardSchemaV1, field: string): string | undefined {
-  const parsers = fieldParsersOf(schema, field).flatMap((path) =>
+  const parsers = fieldParsersOf(schema, field).flatMap((path): StandardSchemaV1 | never[] =>
     path.find((step) => step !== WHOLE_ROW) ?? []
   );
   const spellingsOfOptions = parsers.length === 0

@@ -61,7 +61,7 @@ async function parseWith(parsers: FieldParsers, value: unknown): Promise<unknown
     for (const parser of parsers) {
       if (parser === WHOLE_ROW) continue;
       const result = await parser["~standard"].validate(value);
-      if (result.issues !== undefined) return undefined;
+      if (result.issues !== undefined || !("value" in result)) return undefined;
       value = result.value;
     }
     return value;

@@ -242,7 +242,7 @@ async function tryParseWith(schema: StandardSchemaV1, value: unknown): Promise<u
   try {
     const json = JSON.stringify(value);
     const result = await parseStored(schema, { value, again: () => JSON.parse(json) });
-    return result.issues === undefined ? result.value : undefined;
+    return result.issues === undefined && "value" in result ? result.value : undefined;
   } catch {
     return undefined; // A transform may throw.
   }

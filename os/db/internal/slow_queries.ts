@@ -161,7 +161,7 @@ export class SlowQueryDetector {
         }
       )),
       ...has.filter(({ field }) => index.includes(`${field}[]`)).map((item) => ({
-        where: [],
+        where: [] as never[],
         has: [item],
         isOrdered: false,
       })),

@@ -243,10 +243,10 @@ async function readTimerEntries(kv: Kv, address: string, name: EventName): Promi
     return { unseen: laneEntry, indexed: indexedEntry, deletion: [] };
   }
   const dueAt = indexedEntry && decodeOutboxEntry(indexedEntry.value)?.at;
-  const deletionSteps = [
+  const deletionSteps: KvStep[] = [
     { key: keys.unseen, value: null, revision: laneEntry?.revision ?? 0 },
     { key: keys.later, value: null, revision: indexedEntry?.revision ?? 0 },
-    ...dueAt === undefined ? [] : [{ key: keys.due(dueAt), value: null }],
+    ...dueAt === undefined ? [] : [{ key: keys.due(dueAt), value: null as null }],
   ];
   return { unseen: laneEntry, indexed: indexedEntry, deletion: deletionSteps };
 }

@@ -214,7 +214,9 @@ export class BrokerPublishers {
       clock.track?.(whenEnded);
     }
     await sequencer.finished;
-    return [...entriesByBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
+    return [...entriesByBroker.keys()].flatMap((state): BatchOutcome | never[] =>
+      this.#takeResult(state) ?? []
+    );
   }
 
   /**
@@ -224,7 +226,7 @@ export class BrokerPublishers {
    */
   findOverdue(lane: string, waiting: readonly OutboxEntry[]): readonly OverdueEntries[] {
     const now = this.#dependencies.context.system.clock.now();
-    return [...this.#groupByBroker(waiting)].flatMap(([state, entries]) => {
+    return [...this.#groupByBroker(waiting)].flatMap(([state, entries]): OverdueEntries | never[] => {
       const { position } = entries[0]!;
       if (state.blocked.get(lane)?.position !== position) state.blocked.set(lane, { position, since: now });
       const isOverdue = now - state.blocked.get(lane)!.since >= PUBLISH_TIMEOUT;
@@ -275,7 +277,9 @@ export class BrokerPublishers {
    */
   anyEnded(): Promise<void> {
     return Promise.race(
-      [...this.#statesByBroker.values()].flatMap(({ pagePart }) => pagePart?.ended ?? []),
+      [...this.#statesByBroker.values()].flatMap(({ pagePart }): Promise<void> | never[] =>
+        pagePart?.ended ?? []
+      ),
     );
   }
 

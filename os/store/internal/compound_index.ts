@@ -162,7 +162,7 @@ function lastFieldRangesOf(condition: DbCondition | undefined, descending: boole
   if (condition !== undefined && "in" in condition) {
     return [...new Set(condition.in)].map((value) => ({ first: value, last: value }));
   }
-  const { from, to } = condition ?? {};
+  const { from, to } = (condition ?? {}) as Partial<Exclude<DbCondition, { readonly in: unknown }>>;
   return [descending ? { first: to, last: from } : { first: from, last: to }];
 }
 

@@ -122,7 +122,7 @@ export function compileQuery(table: string, query: AnyQuery, dates?: DateFields)
     throw invalidQueryError("offset must be a whole number from 0", offset);
   }
   const fields = Object.entries<unknown>(where);
-  const has = fields.flatMap(([field, condition]) =>
+  const has = fields.flatMap(([field, condition]): DbItem | never[] =>
     isHas(condition) ? itemOf(checkedField(field), condition) : []
   );
   const isDescending = typeof order === "string" && order.startsWith("-");
@@ -375,7 +375,8 @@ export function isSearchableText(text: string): boolean {
 
 function checkedValue(path: string, value: unknown): DbValue {
   if (typeof value === "boolean" || Number.isFinite(value)) return Number(value);
-  if (value === null || typeof value === "string" && isSearchableText(value)) return value;
+  if (value === null) return null;
+  if (typeof value === "string" && isSearchableText(value)) return value;
   throw invalidQueryError(`${path} must be a valid text, a finite number, a boolean or null`, value);
 }
 

@@ -165,7 +165,9 @@ export class SqlUniqueFields {
     for (let mayHaveMore = true; mayHaveMore;) {
       const keys = await this.#constraints.expired(filter, EXPIRED_ROWS_PER_COMMIT);
       // Delete on the condition of revision 0, which protects a row that was written again meanwhile.
-      if (keys.length > 0) await this.#rows.commit(keys.map((key) => ({ key, value: null, revision: 0 })));
+      if (keys.length > 0) {
+        await this.#rows.commit(keys.map((key): KvStep => ({ key, value: null, revision: 0 })));
+      }
       mayHaveMore = keys.length === EXPIRED_ROWS_PER_COMMIT;
     }
   }

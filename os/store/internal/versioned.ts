@@ -224,7 +224,9 @@ export class VersionedKv implements Kv {
     const rawEntries = (await this.#backend.scan(prefix, options)).filter(({ key }) =>
       key.startsWith(prefix)
     );
-    return rawEntries.flatMap((versioned) => decode(versioned) ?? []).sort((a, b) => byUtf8(a.key, b.key));
+    return rawEntries.flatMap((versioned): DecodedEntry | never[] => decode(versioned) ?? []).sort((a, b) =>
+      byUtf8(a.key, b.key)
+    );
   }
 
   async *#readRange(prefix: string, options: KvListOptions): AsyncGenerator<DecodedEntry, void> {
@@ -289,9 +291,9 @@ export class VersionedKv implements Kv {
       changedKeys.clear();
       const scannedEntries = needsFullScan
         ? await this.#scan(prefix)
-        : (await Promise.all([...keys].map((key) => this.#backend.read(key)))).flatMap((versioned) =>
-          decode(versioned) ?? []
-        );
+        : (await Promise.all([...keys].map((key) => this.#backend.read(key)))).flatMap((
+          versioned,
+        ): DecodedEntry | never[] => decode(versioned) ?? []);
       const unexpiredEntries = scannedEntries.filter(({ expires }) => expires > this.#clock.wall());
       if (knownEntries !== undefined) yield* applyAndDiff(knownEntries, { keys, alive: unexpiredEntries });
       else {

@@ -27,7 +27,9 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   const phases = new Phases({ clock, log });
   const errors: unknown[] = [];
   // Leave the durable queues first. They lose no event, while a handler that begins now may be cut.
-  const whenQueuesLeft = parts.subscriptions.drainDurable(signal).catch((error) => void errors.push(error));
+  const whenQueuesLeft = parts.subscriptions.drainDurable(signal).catch((error): void =>
+    void errors.push(error)
+  );
   // Hand over a shared port before the node deregisters, because the last requests may call other services of this
   // process.
   if (runtimeOptions.open?.reusePort) await handOver(parts, signal);
