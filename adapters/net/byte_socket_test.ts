@@ -1,3 +1,4 @@
+// test: every runtime
 import assert from "node:assert/strict";
 import { createServer } from "node:net";
 import { test } from "node:test";
