@@ -286,7 +286,13 @@ export function stringify(value: unknown): string | undefined {
       if (!(inner instanceof Map || inner instanceof Set || isError(inner))) {
         // Look in the parent to see whether this value was an error: `toJSON` has already run, so only the parent still
         // holds the original.
-        return hasErrorProperty(inner) && isError(this[key]) ? withoutHttpErrorProperties(inner) : inner;
+        const original = this[key];
+        if (!isError(original)) return inner;
+        if (hasErrorProperty(inner)) return withoutHttpErrorProperties(inner);
+        // The JSON of a `MuonError` has no stack, and only that shows where a fault of the program lies.
+        return "status" in inner && inner.status === "internal"
+          ? { ...inner, stack: stackOf(original) }
+          : inner;
       }
       if (copied.has(inner)) return redact(messageOf(inner));
       copied.add(inner);

@@ -79,7 +79,7 @@ test("muon trace takes that id, names the calling service, and prints stacks as 
   assert.ok(!printed.includes("\\n") && !printed.includes("\x1b"), printed);
 });
 
-test("a value that a table refuses is a warning with the handler's stack, and does not call onError", async () => {
+test("a value that a table refuses is an error with the handler's stack, and calls onError", async () => {
   const [{ lines, log }, reported] = [recorded(), []];
   await using service = createService({
     ...inMemory({ isolated: true }),
@@ -87,12 +87,16 @@ test("a value that a table refuses is a warning with the handler's stack, and do
     onError: (error) => reported.push(error),
   }).handle(Front);
   await service.start();
-  for (const method of ["bill", "fail"]) {
-    await assert.rejects(service.client("front")[method](), { status: "invalid_argument" });
-  }
+  await assert.rejects(service.client("front").bill(), { status: "internal" });
+  await assert.rejects(service.client("front").fail(), { status: "invalid_argument" });
   const [own, ofInput] = lines.filter(({ message }) => message === "call failed");
-  assert.deepEqual([own.level, ofInput.level, ofInput.stack, reported], ["warn", "info", undefined, []]);
-  assert.match(own.stack, /find_a_failure_test/);
+  assert.deepEqual([own.level, ofInput.level, ofInput.error, reported.length], [
+    "error",
+    "info",
+    undefined,
+    1,
+  ]);
+  assert.match(own.error.stack, /find_a_failure_test/);
 });
 
 test("an endless stream whose gateway stops is canceled, and has not failed", async () => {
