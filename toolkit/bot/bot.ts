@@ -12,6 +12,7 @@ import { COMMANDS, findCommand } from "../cli/commands.ts";
 import { showCommandHelp } from "../cli/commands/help.ts";
 import {
   checkChangeAllowed,
+  isExposed,
   type RemoteUser,
   runAsRemoteUser,
   writeRemoteUserFailure,
@@ -131,7 +132,7 @@ export class Bot {
     for (const service of services.filter(({ name }) => !name.startsWith(this.#prefix))) {
       const methods = methodsOf(service.records)
         .filter((method) =>
-          exposure.allows(service, method) && (mayChange || method.metadata.readOnly === "true")
+          isExposed(exposure, service.records, method) && (mayChange || method.metadata.readOnly === "true")
         );
       if (methods.length > 0) {
         usageRows.push([`${service.name} METHOD [INPUT]`, `Calls ${methods.map(methodNameOf).join(", ")}`]);

@@ -175,7 +175,7 @@ export function exposedMethod(
 ): EndpointRecord {
   const serviceRecord = records[0]!;
   const endpoint = findMethod(records, methodName);
-  if (endpoint === undefined || !remoteUser.exposure.allows(serviceRecord, endpoint)) {
+  if (endpoint === undefined || !isExposed(remoteUser.exposure, records, endpoint)) {
     throw new CommandError(`${serviceRecord.name} ${methodName} is not exposed here`, {
       next: "--expose of the sidecar or bot names the methods that may be called",
       status: "permission_denied",
@@ -186,6 +186,15 @@ export function exposedMethod(
   }
   remoteUser.onCall?.({ record: serviceRecord, method: endpoint });
   return endpoint;
+}
+
+/** Whether a method is exposed. Its guards are compared with those of the other methods of its own version. */
+export function isExposed(
+  exposure: Exposure,
+  records: readonly ServiceRecord[],
+  method: EndpointRecord,
+): boolean {
+  return exposure.allows(records.find(({ endpoints }) => endpoints.includes(method)) ?? records[0]!, method);
 }
 
 /**

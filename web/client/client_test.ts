@@ -79,6 +79,7 @@ before(async () => {
     await testGateway({
       mesh: stack.use(await connect(memory)),
       expose: "lab,!lab.hidden",
+      expect: ["lab"],
       limits: { maxItems: 500 },
       authorize({ header }) {
         if (header("authorization") !== "Bearer good") throw new MuonError("unauthenticated", "who?");

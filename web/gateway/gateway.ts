@@ -8,7 +8,8 @@ import { READINESS_PATH } from "../rest/readiness_probe.ts";
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock, ServiceRecord } from "../../plugin.ts";
 import { isUnlisted } from "../../runtime/base/model/record/foreign_nodes.ts";
-import { Exclusions, gatewayExposureOf } from "./internal/gateway_exposure.ts";
+import { Exclusions } from "./internal/exclusions.ts";
+import { meshExposureOf } from "./mesh_exposure.ts";
 import { checkOptionNames } from "../../runtime/base/util/unknown_options.ts";
 import { type Limits, limitsOf } from "../../runtime/base/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
@@ -43,8 +44,8 @@ export interface GatewayOptions extends AdmissionOptions {
   readonly expose?: string | Exposure;
   /**
    * The names of services that are expected to start. Until all of them have registered, a request without a route gets
-   * 503 instead of 404. If the site has a `prefix`, this holds only for the paths below it. If the list has entries,
-   * each exclusion in `expose` must match one of these services, or one of their methods.
+   * 503 instead of 404. If the site has a `prefix`, this holds only for the paths below it. Each exclusion in `expose`
+   * must match one of these services, or one of their methods.
    *
    * @default {[]}
    */
@@ -175,7 +176,9 @@ export async function openGateway(
   const { authorize, rate = web.rate, trustedProxies = web.trustedProxies, handlers = [] } = options;
   const clock = options.clock ?? (await systemOfRuntime()).clock;
   const limits = limitsOf(options.limits);
-  const exposure = typeof expose === "object" ? expose : gatewayExposureOf(expose, log);
+  const exposure = typeof expose === "object"
+    ? expose
+    : meshExposureOf(expose, { log, checksExclusions: true });
   const onRoutesChanged = (routes: Routes, records: readonly ServiceRecord[]): void => {
     const seenRecords = records.filter((record) => !isUnlisted(record));
     site.refuseMethods([...site.checkRoutes(), ...exclusions.problemsOf(routes.methods, seenRecords)]);

@@ -111,7 +111,7 @@ describe("the gateway", () => {
   });
 
   test("serves methods that --expose names at /service/method", async () => {
-    await using api = await open({ expose: "shop.*,!shop.catalog.put" });
+    await using api = await open({ expose: "shop.*,!shop.catalog.put", expect: ["shop.catalog"] });
     assert.equal((await api.post("/shop.catalog/cheap", { max: 1.5 })).text, '[{"sku":"tea","price":1.5}]');
     assert.equal((await api.ask("/shop.catalog/cheap?max=3")).text, '[{"sku":"tea","price":3}]');
     assert.equal((await api.post("/shop.catalog/put", { sku: "a", price: 1 })).status, 404);

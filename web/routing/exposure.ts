@@ -1,6 +1,6 @@
 /**
- * Decides which methods of the mesh may be called from outside, through `muon api`, `muon mcp` and `muon bot`. A method
- * that is not exposed cannot be reached through these commands.
+ * Decides which methods of the mesh may be called from outside, by the patterns of `expose`. The tools that
+ * serve other processes add the rules of `web/gateway/mesh_exposure.ts`.
  *
  * @module
  */

@@ -52,7 +52,7 @@ export function apiCommand({ web, withScope, onStarted }: ApiCommandOptions = {}
     examples: [
       "api",
       "api --api_web web.ts",
-      "api --expose 'shop.*,!shop.payments'",
+      "api --expose 'shop.*,!shop.payments' --api_expect shop.orders,shop.payments",
       "api --api_address 0.0.0.0:8080 --api_host api.example.com --api_auth keys:keys.txt --insecure",
     ],
     details:

@@ -6,7 +6,9 @@ import { Bot, BOT_NAMESPACE } from "../../bot/bot.ts";
 import { serveChat } from "../../bot/chat.ts";
 import type { ChatAdapter, ChatAdapterContext } from "../../bot/chat_adapter.ts";
 import { runShell } from "../../bot/shell.ts";
-import { exposureOf } from "../../../web/routing/exposure.ts";
+import { Catalog } from "../../../web/gateway/catalog.ts";
+import { meshExposureOf } from "../../../web/gateway/mesh_exposure.ts";
+import { type Exposure, exposureOf } from "../../../web/routing/exposure.ts";
 import { openOps, STATS_ADDRESS_FLAG } from "../../serving/ops.ts";
 import { defineCommand, listOf, refuseArguments, wrongUse } from "../command.ts";
 import { reportBug } from "../internal/errors.ts";
@@ -44,17 +46,18 @@ export default defineCommand({
   details: "In a chat, write  @muon health  or  @muon orders get id=o1.\n" +
     "Set tokens as variables: MUON_SLACK_TOKEN, MUON_SLACK_APP_TOKEN, MUON_DISCORD_TOKEN.",
   flags: FLAGS,
+  logLevel: "warn",
   serves: true,
   needs: "mesh",
   async run(io, commandLine) {
     const { flags, system: { clock } } = commandLine;
     refuseArguments("bot", commandLine.words, (name) => shell`muon bot --inputs ${name}`);
     const inputNames = [...new Set(listOf(flags.inputs))];
-    const createBot = (exposePatterns: string | undefined, allowsChanges: boolean, isOutsideCaller = false) =>
+    const createBot = (exposure: Exposure, allowsChanges: boolean, isOutsideCaller = false) =>
       new Bot(
         {
           commandLine,
-          exposure: exposureOf(exposePatterns),
+          exposure,
           mayMakeChanges: allowsChanges,
           isOutsideCaller,
           callsAreChanges: true,
@@ -62,7 +65,8 @@ export default defineCommand({
         },
         flags.bot_namespace,
       );
-    const bot = createBot(flags.expose, flags.allow_changes, true);
+    const exposure = meshExposureOf(flags.expose, { log: commandLine.log });
+    const bot = createBot(exposure, flags.allow_changes, true);
     const allowedUserIds = listOf(flags.bot_allow);
     const endController = new AbortController();
     const signal = AbortSignal.any([io.signal, endController.signal]);
@@ -84,7 +88,12 @@ export default defineCommand({
           };
         }),
       );
-      await using _ = await openOps(commandLine, { mesh: await commandLine.mesh() });
+      const mesh = await commandLine.mesh();
+      await using _ops = await openOps(commandLine, { mesh });
+      // Only exclusions need the list of services, so that a shell also opens while the registry is unreachable.
+      await using _catalog = flags.expose?.includes("!")
+        ? await Catalog.open({ mesh, clock, changed: ({ records }) => exposure.update(records) })
+        : undefined;
       const chatPromises = chatInputs.map(async ({ input: chatAdapter, context: adapterContext }) => {
         if (allowedUserIds.length === 0) {
           adapterContext.log("nobody may use the bot yet: write to it, and add your id to --bot_allow");
@@ -92,9 +101,10 @@ export default defineCommand({
         await serveChat(chatAdapter, { bot, allowed: allowedUserIds, context: adapterContext });
         return 0;
       });
-      // Give the terminal user a bot without restrictions, because that user can run every command anyway.
       if (inputNames.includes("terminal") || inputNames.length === 0) {
-        chatPromises.push(runShell({ ...io, signal }, { bot: createBot("*", true), line: commandLine }));
+        // Only `--expose` restricts the terminal user, who can run every command anyway.
+        const terminalBot = createBot(flags.expose === undefined ? exposureOf("*") : exposure, true);
+        chatPromises.push(runShell({ ...io, signal }, { bot: terminalBot, line: commandLine }));
       }
       const exitCodes = await Promise.all(chatPromises);
       io.signal.throwIfAborted();

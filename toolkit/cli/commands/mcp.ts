@@ -3,7 +3,7 @@ import { countText } from "../view/count.ts";
 import type { Registry } from "../../../plugin.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { Catalog } from "../../../web/gateway/catalog.ts";
-import { exposureOf } from "../../../web/routing/exposure.ts";
+import { meshExposureOf } from "../../../web/gateway/mesh_exposure.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
 import { createPerCallerHandler } from "../../mcp/callers.ts";
 import { McpHttpHandler } from "../../mcp/http.ts";
@@ -45,6 +45,7 @@ export default defineCommand({
     ...OPS_FLAGS,
   },
   serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
+  logLevel: "warn",
   serves: true,
   needs: "mesh",
   async run(io, commandLine) {
@@ -63,7 +64,7 @@ export default defineCommand({
         "muon help mcp",
       );
     }
-    const exposure = exposureOf(exposePatterns);
+    const exposure = meshExposureOf(exposePatterns, { log: commandLine.log });
     const sdk = await loadMcpSdk();
     const mesh = await commandLine.mesh();
     const { clock } = commandLine.system;
@@ -74,7 +75,14 @@ export default defineCommand({
     }
     const identifyCaller = await createCallerIdentifier(commandLine, { server: "mcp", mesh });
     let onCatalogChange = () => {};
-    await using catalog = await Catalog.open({ mesh, clock, changed: () => onCatalogChange() });
+    await using catalog = await Catalog.open({
+      mesh,
+      clock,
+      changed({ records }) {
+        exposure.update(records);
+        onCatalogChange();
+      },
+    });
     const toolOptions = { catalog, mesh, clock, exposure, allowChanges, maxResult: maxResultLength };
     const tools = new MeshTools(toolOptions);
     const registryHintInfo = {

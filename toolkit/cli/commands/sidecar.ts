@@ -7,6 +7,7 @@ import { routedIfStored } from "../../../os/router/for_tools.ts";
 import { sleep } from "../../../plugin.ts";
 import { parseOrigin } from "../../../runtime/base/http/cors.ts";
 import { Catalog } from "../../../web/gateway/catalog.ts";
+import { meshExposureOf } from "../../../web/gateway/mesh_exposure.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
@@ -111,9 +112,8 @@ export default defineCommand({
     const listensOnLoopback = isLoopback(parseAddress(address).hostname);
     const areClientsTrusted = listensOnLoopback && token === undefined && authSetting === undefined &&
       tls?.clientCa === undefined;
-    const exposure = exposureOf(flags.expose ?? (areClientsTrusted ? "*" : undefined), {
-      areInMesh: areClientsTrusted,
-    });
+    const exposure = meshExposureOf(flags.expose, { log: commandLine.log, areInMesh: areClientsTrusted });
+    const mayCallEveryMethod = areClientsTrusted && flags.expose === undefined;
     const programSettings = await readProgramSettings(commandLine);
 
     // Give the sidecar's own service a free port, because `--server_address` and `--server_advertise` describe the
@@ -131,7 +131,11 @@ export default defineCommand({
       await service.start();
       return service;
     }, "muon help sidecar");
-    await using catalog = await Catalog.open({ mesh: service, clock });
+    await using catalog = await Catalog.open({
+      mesh: service,
+      clock,
+      changed: ({ records }) => exposure.update(records),
+    });
     const sidecarServer = new SidecarServer({
       service,
       catalog,
@@ -142,7 +146,7 @@ export default defineCommand({
       secretHeaders: token === undefined ? [] : ["authorization", "cookie"],
       remoteUser: {
         commandLine,
-        exposure,
+        exposure: mayCallEveryMethod ? exposureOf("*", { areInMesh: true }) : exposure,
         mayMakeChanges: areClientsTrusted || flags.allow_changes,
         service: { ...sidecarAddressOptions, id: undefined },
         reportBug: (error) => reportBug(io, error),

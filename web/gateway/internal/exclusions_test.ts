@@ -34,7 +34,7 @@ test("a gateway does not start with an exclusion that can mean no expected servi
       statusesWith(exclusion, ["shop.payments"]),
       /exclusion .* matches none of the expected/,
     );
-    assert.match(await statusesWith(exclusion, []), / 204 204$/);
+    await assert.rejects(statusesWith(exclusion, []), /exclusion .* matches none of the expected/);
   }
   assert.equal(await statusesWith("!shop.payments", ["shop.payments"]), "204 404 204");
 });
