@@ -18,6 +18,7 @@ import {
   toJsonRepresentation,
   unionMembersOf,
 } from "../../web/openapi/json_schema.ts";
+import { checkFields } from "../inspect/unknown_fields.ts";
 import { withNativeTypes } from "../../runtime/base/schema/json_input.ts";
 import { Shape } from "../../runtime/base/schema/json_shape.ts";
 import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
@@ -29,7 +30,8 @@ export interface ToolArguments {
   /**
    * Converts the arguments of a tool call to the method's input.
    *
-   * @throws {MuonError} `invalid_argument` if bytes are not base64, or the items of a stream are not a list.
+   * @throws {MuonError} `invalid_argument` if a field is unknown, bytes are not base64, or the items of a stream are
+   *   not a list.
    */
   inputOf(args: Schema): unknown;
 }
@@ -42,6 +44,10 @@ const NOT_DESCRIBED_NOTICE =
   "The arguments are not described. The tool checks them, and its error says what is wrong.";
 /** The fields of a schema that allows anything. */
 const ANY_FIELDS: Fields = { properties: new Map(), required: new Set() };
+/** The arguments of the tools whose arguments are not the fields of their input. */
+const NO_ARGUMENTS: Schema = { type: "object", properties: {} };
+const ONLY_INPUT: Schema = { type: "object", properties: { input: {} } };
+const ONLY_ITEMS: Schema = { type: "object", properties: { items: {} } };
 
 /**
  * Returns the tool arguments for a method. They are the fields of its input, if possible. Otherwise the whole input is
@@ -52,7 +58,10 @@ export function toolArgumentsOf(
   described: EndpointDescription | undefined,
 ): ToolArguments {
   const originalSchema = described?.input ?? schemaOfValueRecord(endpoint.request);
-  const restoreNativeTypes = (value: unknown) => withNativeTypes(Shape.of(originalSchema), value);
+  const toInput = (value: unknown) => {
+    checkFields(value, described?.input);
+    return withNativeTypes(Shape.of(originalSchema), value);
+  };
   const rootSchema = makeNestable(originalSchema);
   const { $defs, ...input } = rootSchema;
   const asObjectSchema = (schema: Schema) => ({
@@ -64,15 +73,17 @@ export function toolArgumentsOf(
   if (kind === "client" || kind === "bidi") {
     return {
       schema: asObjectSchema({ properties: { items: { type: "array", items: input } }, required: ["items"] }),
-      inputOf({ items = [] }) {
+      inputOf(args) {
+        checkFields(args, ONLY_ITEMS);
+        const { items = [] } = args;
         if (!Array.isArray(items)) throw new MuonError("invalid_argument", "items must be a list");
-        return streamOf(items.map(restoreNativeTypes));
+        return streamOf(items.map(toInput));
       },
     };
   }
   const isOptional = described?.inputOptional === true;
   if (described?.input && isVoid(described, "input")) {
-    return { schema: asObjectSchema({ properties: {} }), inputOf: () => undefined };
+    return { schema: asObjectSchema({ properties: {} }), inputOf: (args) => checkFields(args, NO_ARGUMENTS) };
   }
   const resolvedSchema = resolveSchemaRefs(input, rootSchema);
   const fields = Object.keys(resolvedSchema).length === 0 ? ANY_FIELDS : fieldsOf(resolvedSchema, rootSchema);
@@ -81,7 +92,10 @@ export function toolArgumentsOf(
   ) {
     return {
       schema: asObjectSchema({ properties: { input }, ...isOptional ? {} : { required: ["input"] } }),
-      inputOf: (args) => restoreNativeTypes(args.input),
+      inputOf(args) {
+        checkFields(args, ONLY_INPUT);
+        return toInput(args.input);
+      },
     };
   }
   const { anyOf: _any, oneOf: _one, allOf: _all, required: _required, ...rest } = resolvedSchema;
@@ -105,8 +119,7 @@ export function toolArgumentsOf(
       properties: Object.fromEntries(fields.properties),
       ...fields.required.size === 0 || isOptional ? {} : { required: [...fields.required] },
     }),
-    inputOf: (args) =>
-      omitsEmptyInput && Object.keys(args).length === 0 ? undefined : restoreNativeTypes(args),
+    inputOf: (args) => omitsEmptyInput && Object.keys(args).length === 0 ? undefined : toInput(args),
   };
 }
 

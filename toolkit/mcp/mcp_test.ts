@@ -236,6 +236,10 @@ describe("over stdin and stdout", () => {
     assert.equal(JSON.parse(found.text).name, "many_report17");
     const call = { name: "call_tool", arguments: { name: "many_report17" } };
     assert.equal(textOf(await client.callTool(call)).text, "17");
+    for (const misplaced of [{ dryRun: true }, { arguments: '{"dryRun":true}' }]) {
+      const result = await client.callTool({ ...call, arguments: { ...call.arguments, ...misplaced } });
+      assert.match(textOf(result).text, /pass all arguments of the tool in the object arguments/);
+    }
   });
 });
 

@@ -148,12 +148,11 @@ export class MeshTools {
     if (methods.length > MAX_LISTED_TOOLS) {
       if (name === FIND_TOOL.name) return searchTools(methods, String(args.query ?? ""));
       if (name === CALL_TOOL.name) {
-        const { name: innerName, arguments: innerArgs } = args;
-        return await this.#runTool(methods, {
-          name: String(innerName),
-          given: isObject(innerArgs) ? innerArgs : {},
-          signal,
-        });
+        const { name: innerName, arguments: given = {}, ...misplaced } = args;
+        if (!isObject(given) || Object.keys(misplaced).length > 0) {
+          return errorResult("invalid_argument: pass all arguments of the tool in the object arguments");
+        }
+        return await this.#runTool(methods, { name: String(innerName), given, signal });
       }
     }
     return await this.#runTool(methods, { name, given: args, signal });

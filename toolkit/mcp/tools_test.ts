@@ -391,3 +391,36 @@ test("a tool gets the description of the nodes that have replaced the old nodes"
   await mcp.service.stop();
   await until(async () => await shown() === "new");
 });
+
+test("an argument beside input or items, or for a method without input, is refused", async () => {
+  const ran = [];
+  @Service("stock")
+  class Stock {
+    @Method({ input: z.array(z.object({ id: z.int() })) })
+    drop(input) {
+      ran.push(input);
+    }
+    @Method({ input: z.object({ id: z.int() }), kind: "client" })
+    async dropAll(inputs) {
+      ran.push(await Array.fromAsync(inputs));
+    }
+    @Method({ input: z.void() })
+    clear() {
+      ran.push("clear");
+    }
+  }
+  await using mcp = await serve([Stock]);
+  for (
+    const [name, given, field] of [
+      ["drop", { input: [], dryRun: true }, "dryRun"],
+      ["drop", { input: [{ id: 1, dryRun: true }] }, "0.dryRun"],
+      ["dropAll", { items: [], dryRun: true }, "dryRun"],
+      ["dropAll", { items: [{ id: 1 }, { id: 2, dryRun: true }] }, "dryRun"],
+      ["clear", { dryRun: true }, "dryRun"],
+    ]
+  ) {
+    const { content } = await mcp.call(`stock_${name}`, given);
+    assert.equal(content[0].text, `invalid_argument: The method has no field ${field}`);
+  }
+  assert.deepEqual(ran, []);
+});

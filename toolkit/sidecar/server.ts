@@ -31,6 +31,7 @@ import type { Recheck } from "../../runtime/server/guard.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";
 import { CommandError, type EventPublisher } from "../cli/command.ts";
 import { checkChangeAllowed, exposedMethod, type RemoteUser } from "../cli/remote_user.ts";
+import { checkFields } from "../inspect/unknown_fields.ts";
 import { COMMAND_PATH } from "../cli/proxy.ts";
 import { findNode, findService } from "../cli/services.ts";
 import {
@@ -149,7 +150,13 @@ export class SidecarServer {
     this.#callServer = new RestServer({
       clock,
       limits: LIMITS,
-      accept: createForwarder({ mesh, log: SILENT, details: true, clock }),
+      accept: createForwarder({
+        mesh,
+        log: SILENT,
+        details: true,
+        clock,
+        checkInput: (input, method) => checkFields(input, this.#schemaLoader.completeInputOf(method)),
+      }),
     });
     this.#events = new RestServer({
       clock,

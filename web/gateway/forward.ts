@@ -54,6 +54,8 @@ export interface ForwardOptions {
    * @default {the mesh reopens an endless or resumable stream, and its reader does not notice}
    */
   readonly streams?: RunningStreams;
+  /** Throws to refuse the input of a request. @default {only the service checks it} */
+  readonly checkInput?: (input: unknown, target: ExposedMethod) => void;
 }
 
 /** Longest timeout that a caller from outside can ask for, in ms, unless the method's own timeout is longer. */
@@ -103,6 +105,7 @@ export function createForwarder(options: ForwardOptions): Forward {
     const value = target.tagged
       ? taggedCodec.decode(call.body!)
       : withNativeTypes(Shape.of(target.input), inputCodec.decode(call.body!));
+    options.checkInput?.(value, target);
     const encodeOutput = (output: unknown) => jsonOfOutput(output, target.tagged ? taggedCodec : outputCodec);
     const input = call.upload ? withUpload(value, target.upload!.field, call.upload) : value;
     const meshCall = mesh.call(

@@ -6,6 +6,7 @@
  */
 
 import type { Clock } from "../../plugin.ts";
+import type { Schema } from "../../runtime/base/schema/json_shape.ts";
 import type { Catalog } from "./catalog.ts";
 import { serviceUnavailableError } from "../routing/missing_services.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
@@ -25,6 +26,7 @@ export class SchemaLoader {
    * the time of the next attempt.
    */
   readonly #missingSchemasByMethod = new WeakMap<ExposedMethod, Promise<void> | number>();
+  readonly #completeInputs = new WeakSet<Schema>();
   #versionPosition = 0;
 
   constructor(catalog: Pick<Catalog, "describe">, clock: Clock) {
@@ -78,6 +80,11 @@ export class SchemaLoader {
       chosen;
   }
 
+  /** Returns the schema of a method's input, unless only the abbreviated one is known. */
+  completeInputOf({ input }: ExposedMethod): Schema | undefined {
+    return this.#completeInputs.has(input) ? input : undefined;
+  }
+
   #awaitSchemas(method: ExposedMethod): Promise<void> | undefined {
     const state = this.#missingSchemasByMethod.get(method);
     if (state === undefined) return undefined;
@@ -103,7 +110,7 @@ export class SchemaLoader {
         continue;
       }
       const { input, output } = description.endpoints.find(({ name }) => name === method.endpoint) ?? {};
-      if (input && Object.keys(input).length > 0) method.input = input;
+      if (input && Object.keys(input).length > 0) this.#completeInputs.add(method.input = input);
       if (output && method.download !== undefined) method.download = output;
       this.#missingSchemasByMethod.delete(method);
     }

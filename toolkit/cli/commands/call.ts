@@ -15,7 +15,7 @@ import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readStreamInputItems } from "../input.ts";
 import { describeRecord, pinToNodeOptions, withAllMethods } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
-import { checkFields } from "../internal/unknown_fields.ts";
+import { checkFields } from "../../inspect/unknown_fields.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 
@@ -94,7 +94,11 @@ export default defineCommand({
       const schema = endpoint !== undefined && !hasOnlyFlatFields(value, fieldNames ?? [])
         ? (await describeEndpoint())?.input
         : undefined;
-      if (schema) checkFields(value, Shape.of(schema), { next: `muon get ${serviceName}` });
+      try {
+        checkFields(value, schema);
+      } catch (error) {
+        throw wrongUse(MuonError.from(error).detail, `muon get ${serviceName}`);
+      }
       return toNativeTypes(value);
     };
     let input = methodKind === "client" || methodKind === "bidi"

@@ -10,6 +10,10 @@ import { type CallOptions, type Decision, type Mesh, MuonError } from "../../../
 import { isOsService } from "../../../os/auth/auth.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";
 import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
+import type { Node } from "../../../plugin.ts";
+import type { Schema } from "../../../runtime/base/schema/json_shape.ts";
+import { type CommandLineWithTimeout, describeRecord } from "../../inspect/describe_record.ts";
+import { checkFields } from "../../inspect/unknown_fields.ts";
 import { pinToNodeOptions } from "../../cli/nodes.ts";
 import { findNode, findService } from "../../cli/services.ts";
 import { jsonLine, jsonText } from "../../cli/view/json.ts";
@@ -53,9 +57,9 @@ export async function streamTestCall(
     throw new MuonError("invalid_argument", "the token must be printable ASCII");
   }
   const mesh = await line.mesh();
-  const nodeOptions = typeof node === "string" && node !== ""
-    ? pinToNodeOptions(findNode(await findService(mesh.registry, service, signal), node))
-    : {};
+  const chosenNode = typeof node === "string" && node !== ""
+    ? findNode(await findService(mesh.registry, service, signal), node)
+    : undefined;
   const traceId = toHex(randomBytes(16));
   // Mark the trace as sampled, so that all services record their spans and the page can show the trace.
   const metadata = { traceparent: `00-${traceId}-${toHex(randomBytes(8))}-01` };
@@ -70,9 +74,16 @@ export async function streamTestCall(
     };
     let error: unknown;
     try {
+      const schema = await inputSchemaOf(line, {
+        service: service as string,
+        endpoint: endpoint as string,
+        node: chosenNode,
+        signal,
+      });
+      for (const item of Array.isArray(inputs) ? inputs : [input]) checkFields(item, schema);
       const callInput = Array.isArray(inputs) ? toAsyncIterable(inputs) : input;
       const call = mesh.call(service as string, endpoint as string, callInput, {
-        ...nodeOptions,
+        ...chosenNode && pinToNodeOptions(chosenNode),
         ...asJson === true && { contentType: "application/json" },
         ...token === ""
           ? tokenCallOptions(mesh, service as string)
@@ -111,6 +122,28 @@ export async function streamTestCall(
   return new Response(body, {
     headers: { "content-type": "application/x-ndjson", "cache-control": "no-store" },
   });
+}
+
+/** Fetches the schema of an endpoint's input from the version of the chosen node, or else from the latest that has it. */
+async function inputSchemaOf(
+  line: CommandLine,
+  { service, endpoint, node, signal }: {
+    readonly service: string;
+    readonly endpoint: string;
+    readonly node: Node | undefined;
+    readonly signal: AbortSignal;
+  },
+): Promise<Schema | null | undefined> {
+  // The call itself reports a service that is missing.
+  const records = await findService(await line.registry(), service, signal).catch(() => []);
+  const record = records.findLast(({ nodes, endpoints }) =>
+    node === undefined
+      ? endpoints.length === 0 || endpoints.some(({ name }) => name === endpoint)
+      : nodes.some(({ id }) => id === node.id)
+  );
+  const description = record &&
+    (await describeRecord(line as CommandLineWithTimeout, record, signal)).describe;
+  return description?.endpoints.find(({ name }) => name === endpoint)?.input;
 }
 
 /**
