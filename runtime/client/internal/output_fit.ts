@@ -6,7 +6,7 @@
  */
 
 import { isObject } from "../../base/model/record/record.ts";
-import { type Shape, typesOf, valuesOf } from "../../base/schema/json_shape.ts";
+import { type Shape, typesOf } from "../../base/schema/json_shape.ts";
 
 /** The types of a schema that a value may stand for, by its `typeof`. In JSON, dates, bytes and bigints have no own type. */
 const SCHEMA_TYPES: Readonly<Record<string, readonly string[]>> = {
@@ -17,8 +17,8 @@ const SCHEMA_TYPES: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * Returns the first part of a value that does not fit a shape, in words, or `undefined` if all parts fit. Bounds, patterns
- * and further fields are ignored.
+ * Returns the first part of a value that does not fit a shape, in words, or `undefined` if all parts fit. Bounds, patterns,
+ * further fields and new values of an enum are ignored.
  *
  * @param path The name of the value in the result.
  */
@@ -28,12 +28,7 @@ export function misfitOf(wholeShape: Shape, value: unknown, path: string): strin
   const types = schemaTypesOf(value);
   const members = shape.members.filter((member) => typesOf(member).some((type) => types.includes(type)));
   if (members.length === 0) return types.length === 0 ? undefined : `${path} has another type`;
-  if (value === null || typeof value !== "object") {
-    const isListed = members.some((member) =>
-      valuesOf(member)?.some((listed) => `${listed}` === `${value}`) ?? true
-    );
-    return isListed ? undefined : `${path} has an unknown value`;
-  }
+  if (value === null || typeof value !== "object") return undefined;
   if (isObject(value)) {
     const missingNames = members.map(({ required }) =>
       Array.isArray(required)

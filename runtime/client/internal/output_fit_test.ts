@@ -24,7 +24,7 @@ test("a value fits if it has all that the caller's type promises", () => {
   ) assert.equal(misfit(schema, value), undefined, JSON.stringify(Object.keys(value ?? {})));
 });
 
-test("a missing field, another type or an unlisted value is named", () => {
+test("a missing field or another type is named", () => {
   for (
     const [schema, value, expected] of [
       [z.object({ blocked: z.boolean() }), { isBlocked: true }, "output.blocked is missing"],
@@ -34,8 +34,19 @@ test("a missing field, another type or an unlisted value is named", () => {
       [z.object({ a: z.object({ b: z.int() }) }), { a: null }, "output.a has another type"],
       [z.object({ a: z.object({ b: z.int() }) }), { a: [] }, "output.a has another type"],
       [z.array(z.union([Paid, Open])), [{ kind: "open" }, { kind: "paid" }], "output.1.cents is missing"],
-      [z.union([Paid, Open]), { kind: "void", cents: 1 }, "output.kind has an unknown value"],
+      [z.enum(["paid"]), 1, "output has another type"],
+      [
+        z.union([Paid, Paid.extend({ kind: z.literal("open") })]),
+        { kind: "void" },
+        "output.cents is missing",
+      ],
       [z.record(z.string(), z.boolean()), { a: 1 }, "output.a has another type"],
     ]
   ) assert.equal(misfit(schema, value), expected);
+});
+
+test("a new value of an enum fits", () => {
+  assert.equal(misfit(z.array(z.enum(["paid"])), ["paid", "refunded"]), undefined);
+  assert.equal(misfit(z.object({ level: z.literal([1, 2]) }), { level: 3 }), undefined);
+  assert.equal(misfit(z.union([Paid, Open]), { kind: "void", cents: 1 }), undefined);
 });
