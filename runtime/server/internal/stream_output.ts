@@ -13,6 +13,7 @@ import { giveBack } from "../../base/util/message_buffer.ts";
 import type { ServerCall } from "../server_call.ts";
 import { sizeWithoutBase64, tooLarge } from "../../base/http/body.ts";
 import { utf8 } from "../../base/util/bytes.ts";
+import { hasReplacementCharacter, SplitCharacters } from "./split_characters.ts";
 
 /**
  * Sends the items of a stream until it ends or the caller has disconnected. Then closes the stream.
@@ -63,7 +64,7 @@ export async function sendStream(
       : undefined;
     const source = mappedStream === undefined ? items : mappedStream.source;
     let sentItems = 0;
-    let halfCharacter = "";
+    const splitCharacters = new SplitCharacters();
     while (!isFinished) {
       runningIterator = source;
       const nextResult = source.next();
@@ -77,15 +78,14 @@ export async function sendStream(
         item = mappedStream.transform(value);
         if (isPromise(item)) item = await item;
       }
-      if (typeof item === "string") {
-        // Move the first half of a surrogate pair to the text with the second, because UTF-8 has only whole characters.
-        const text = halfCharacter !== "" && /^[\udc00-\udfff]/.test(item) ? halfCharacter + item : item;
-        halfCharacter = isHighSurrogate(text.charCodeAt(text.length - 1)) ? text.slice(-1) : "";
-        item = halfCharacter === "" ? text : text.slice(0, -1);
-      }
+      if (typeof item === "string") item = splitCharacters.join(item);
       let body: Uint8Array;
       try {
         body = marshal.encodeToSend?.(item) ?? marshal.encode(item);
+        // Search an object for half a character only if the codec has replaced one, which is rare.
+        if (typeof item === "object" && !(item instanceof Uint8Array) && hasReplacementCharacter(body)) {
+          body = marshal.encode(splitCharacters.join(item));
+        } else if (typeof item !== "string") splitCharacters.skip();
       } catch (error) {
         throw unencodableOutputError(context.endpoint, error);
       }
@@ -121,10 +121,6 @@ export function checkOutputSize(output: unknown, body: Uint8Array | string, limi
 /** Returns the error for an output that the codec cannot encode. */
 export function unencodableOutputError(endpoint: string, cause: unknown): MuonError {
   return new MuonError("internal", `Cannot encode the output of ${endpoint}: ${messageOf(cause)}`, { cause });
-}
-
-function isHighSurrogate(code: number): boolean {
-  return code >= 0xd800 && code <= 0xdbff;
 }
 
 function isGenerator(items: AsyncIterator<unknown> | undefined): boolean {
