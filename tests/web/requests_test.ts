@@ -139,6 +139,7 @@ class Shop {
   @Method({ http: "GET /files/:name", input: z.object({ name: z.string() }), output: File, download: true })
   file({ name }) {
     if (name === "gone") throw new MuonError("not_found", "no Basic subscription at ftp://ada:hunter2@files");
+    if (name === "cut") name = "a😀".slice(0, 2);
     return { name, type: "image/png", data: name === "empty.png" ? new Uint8Array() : Uint8Array.of(0, 255) };
   }
   @Method({ http: "GET /report", input: z.object({ fail: z.boolean() }), output: z.string(), download: true })
@@ -401,6 +402,10 @@ const TABLE = [
   [
     "GET /files/%C3%BC%0D%22",
     responds({ "content-disposition": `attachment; filename="___"; filename*=UTF-8''%C3%BC%0D%22` }),
+  ],
+  [
+    "GET /files/cut",
+    responds({ "content-disposition": `attachment; filename="a_"; filename*=UTF-8''a%EF%BF%BD` }),
   ],
   [
     "GET /files/empty.png",

@@ -127,7 +127,7 @@ export class DownloadCall extends HttpCall {
 function attachmentHeader(name: string): string {
   const asciiName = name.replace(/[^\x20-\x7e]|["\\%]/g, "_");
   if (asciiName === name) return `attachment; filename="${name}"`;
-  const encodedName = encodeURIComponent(name).replace(
+  const encodedName = encodeURIComponent(name.toWellFormed()).replace(
     /['()*]/g,
     (char) => `%${char.charCodeAt(0).toString(16)}`,
   );
