@@ -6,6 +6,8 @@
 
 import type { Context } from "../../runtime/base/model/context.ts";
 import { valueText } from "../../runtime/base/model/errors.ts";
+import { LIMITS } from "../../runtime/base/model/policy.ts";
+import { serializable } from "../../runtime/base/util/serializable.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 
 /** The context of a step. */
@@ -42,6 +44,8 @@ export function reportProgress(ctx: Pick<Context, "signal">, value: unknown): vo
   if (json === undefined) {
     throw new TypeError(`A progress must be a JSON value: current value is ${valueText(value)}`);
   }
+  // Refuse what `JSON.stringify` would change silently, such as `NaN` or a `Map`.
+  serializable(value, { format: "JSON", maxDepth: LIMITS.maxDepth });
   // Encode only a long text, because a UTF-16 unit takes at most three bytes.
   if (3 * json.length > MAX_PROGRESS_BYTES && utf8(json).length > MAX_PROGRESS_BYTES) {
     throw new RangeError(

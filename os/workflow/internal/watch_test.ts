@@ -48,6 +48,8 @@ describe("the progress of a run", () => {
     reportProgress(ctx, "x".repeat(1_022));
     assert.throws(() => reportProgress(ctx, "é".repeat(512)), /1024 bytes as JSON: this one has 1026/);
     assert.throws(() => reportProgress(ctx, undefined), /must be a JSON value/);
+    assert.throws(() => reportProgress(ctx, { share: 0 / 0 }), /at share: it is NaN/);
+    assert.throws(() => reportProgress(ctx, new Set([1])), /it is a Set/);
     assert.throws(() => reportProgress(0.5 as never, undefined), /needs the context/);
   });
 });
