@@ -149,12 +149,18 @@ function fromText(text: string, shape: Shape): unknown {
 
 /**
  * Whether converting a string to a number would lose its spelling, although the schema also accepts the string. For
- * example, `007` may be a postcode.
+ * example, `007` may be a postcode. Zeros at the end of a fraction do not count, so that the prices `19.99` and `19.90`
+ * get the same type, unless the schema lists the string.
  */
 function losesSpelling(text: string, value: unknown, { members, types }: Shape): boolean {
   if (typeof value !== "number" && (typeof value !== "bigint" || types.has("bigint"))) return false;
-  return members.length > 1 && String(Number(value)) !== text &&
-    members.some((member) => acceptsString(member, text));
+  const spelling = String(Number(value));
+  if (members.length === 1 || text === spelling) return false;
+  const addsZeros = text.startsWith(spelling) &&
+    (spelling.includes(".") ? /^0+$/ : /^\.0+$/).test(text.slice(spelling.length));
+  return members.some((member) =>
+    acceptsString(member, text) && (!addsZeros || valuesOf(member) !== undefined)
+  );
 }
 
 function acceptsString(member: Schema, text: string): boolean {

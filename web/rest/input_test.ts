@@ -71,15 +71,18 @@ test("JSON for a workflow's message with bytes is the message, unless it has oth
   assert.equal(atob(started(`{"name":"a","rows":[]}`).data), `{"name":"a","rows":[]}`);
 });
 
-test("a text that the schema takes becomes a number only if the number is written so", () => {
+test("a text that the schema takes becomes a number only if the number is written so, apart from trailing zeros", () => {
   const read = (other, text) =>
     ofQuery(
       jsonSchema(z.object({ a: z.union([z.number(), other]) }), "input").schema,
       `a=${encodeURIComponent(text)}`,
     ).a;
-  for (const text of ["007", "1.50", "1e3", "0x10", " 1", "+1", "-0", "12345678901234567890"]) {
+  for (const text of ["007", "07.50", "1.", "1e3", "0x10", " 1", "+1", "-0", "12345678901234567890"]) {
     assert.equal(read(z.string().min(1), text), text);
   }
+  const prices = ["19.99", "19.90", "20.00", "0.50", "-1.50", "100"];
+  assert.deepEqual(prices.map((text) => read(z.string().min(1), text)), [19.99, 19.9, 20, 0.5, -1.5, 100]);
+  assert.equal(read(z.enum(["1.10", "1.20"]), "1.10"), "1.10");
   const percent = z.string().min(1).refine((text) => text.endsWith("%"));
   const piped = z.string().max(5).pipe(z.enum(["max"]));
   const withDate = z.object({ a: z.union([z.number(), percent]), at: z.date() });
@@ -116,14 +119,14 @@ test("a number wins over a text that valibot checks in a way that JSON Schema do
       };
     };
     const standard = { ...union["~standard"], jsonSchema: { input } };
-    return ofQuery(jsonSchema({ "~standard": standard }, "input").schema, "a=1.50").a;
+    return ofQuery(jsonSchema({ "~standard": standard }, "input").schema, "a=01.5").a;
   };
   const percent = v.pipe(v.string(), v.check((text) => text.endsWith("%")));
   const checked = [percent, v.pipe(percent, v.nonEmpty()), v.pipe(v.string(), v.picklist(["max"]))];
   assert.deepEqual(checked.map(read), [1.5, 1.5, 1.5]);
   assert.deepEqual([v.string(), v.pipe(v.string(), v.maxLength(9), v.title("a"))].map(read), [
-    "1.50",
-    "1.50",
+    "01.5",
+    "01.5",
   ]);
 });
 
