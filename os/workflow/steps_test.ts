@@ -123,7 +123,6 @@ describe("a step", () => {
     const [what, output, reason] of [
       ["too large", new Uint8Array(262_144), /262149 bytes, more than 262144/],
       ["no data", { close() {} }, /close/],
-      ["unreadable", JSON.parse('{"__proto__":1}'), /__proto__/],
     ]
   ) {
     test(`whose output is ${what} fails for good, and is undone`, async () => {

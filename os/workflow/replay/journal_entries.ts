@@ -144,8 +144,7 @@ export function encodeValue(value: unknown, label: string): Uint8Array {
   try {
     const bytes = marshal.encode(value);
     if (bytes.length <= MAX_VALUE_BYTES) {
-      // Decode the bytes as a check, because the decoder refuses some values that the encoder writes, such as the key
-      // `__proto__`.
+      // Decode the bytes as a check, because the fast encoder does not apply all limits of the decoder.
       marshal.decode(bytes);
       return bytes.slice();
     }

@@ -8,6 +8,7 @@
 import { toBase64 } from "./bytes.ts";
 import { isError, messageOf } from "../model/errors.ts";
 import { isPromise } from "./async.ts";
+import { setField } from "./set_field.ts";
 
 /** Options of {@link serializable}. */
 export interface SerializableOptions {
@@ -207,14 +208,16 @@ class ValueConverter {
       const key = this.path[pathIndex] = keys[i]!;
       const item = fields[key];
       if (isInstance && isMethod(item)) continue;
-      if (!this.#isJson && key === "__proto__") throw new Refusal('the key "__proto__" is not allowed');
+      if (key === "__proto__" && this.#isBasicBinaryFormat) {
+        throw new Refusal('the key "__proto__" is not allowed');
+      }
       const convertedValue = this.convert(item, depthLeft - 1, key);
       const name = this.#isJson || key.isWellFormed() ? key : key.toWellFormed();
       if (copy === undefined && (convertedValue !== item || name !== key)) {
         copy = createEmptyRecord();
-        for (const earlierKey of keys.slice(0, i)) copy[earlierKey] = fields[earlierKey];
+        for (const earlierKey of keys.slice(0, i)) setField(copy, earlierKey, fields[earlierKey]);
       }
-      if (copy !== undefined) copy[name] = convertedValue;
+      if (copy !== undefined) setField(copy, name, convertedValue);
     }
     this.path.pop();
     return copy ?? value;

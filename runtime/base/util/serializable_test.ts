@@ -122,10 +122,6 @@ describe("values in CBOR and in JSON", () => {
       }
       assert.ok(marshal.encode(twice).length > 2 ** 16, "a list may stand in several places");
     }
-    assert.throws(
-      () => CBOR.encode(JSON.parse('{"a":{"__proto__":1}}')),
-      /at a\.__proto__: the key "__proto__" is not/,
-    );
   });
 
   test("a text that was cut within an emoji has U+FFFD in CBOR, and stays in JSON, whatever its length", () => {

@@ -56,8 +56,7 @@ const REUSE_BUFFER_MODE = (cborx as unknown as { readonly REUSE_BUFFER_MODE: num
  * - A decoded `Uint8Array` is a copy, or a view of the message if it is most of it.
  * - A `number` beyond 32 bits is written as a float. An integer of 64 bits is read as a `bigint`.
  * - Tag 259 distinguishes a `Map` from an object. Numeric keys of an object are strings, as in JavaScript.
- * - {@link readCbor} refuses bignums over 64 bytes, cbor-x's records and other tags, the key `__proto__`, and bytes
- *   after the value.
+ * - {@link readCbor} refuses bignums over 64 bytes, cbor-x's records and other tags, and bytes after the value.
  *
  * @param options `maxDepth`: how deep values may be nested.
  * @throws {RangeError} If `maxDepth` is not a whole number from 1 to 1,000.

@@ -186,10 +186,13 @@ describe("cbor", () => {
     }
   });
 
-  test("the key __proto__ is rejected, similar keys are accepted", () => {
-    refused(concat([hex("a1 69"), utf8("__proto__"), hex("a0")]), /a map's key is "__proto__"/);
-    refused(concat([hex("bf 78 09"), utf8("__proto__"), hex("a0 ff")]), /a map's key is "__proto__"/);
-    assert.equal(({} as { polluted?: boolean }).polluted, undefined);
+  test("the key __proto__ is a field, as in JSON.parse, and changes no prototype", () => {
+    const expected = JSON.parse('{"__proto__":{"a":1}}');
+    for (const [head, end] of [["a1 69", ""], ["bf 78 09", " ff"]]) {
+      const value = marshal.decode(concat([hex(head), utf8("__proto__"), hex(`a1 61 61 01${end}`)]));
+      assert.deepEqual(Object.entries(value), Object.entries(expected));
+      assert.equal(Object.getPrototypeOf(value), Object.prototype);
+    }
     for (const key of ["_proto__", "__proto_", "i__proto__", "x__proto__", "__proto_i"]) {
       assert.deepEqual(marshal.decode(marshal.encode({ [key]: 1 }).slice()), { [key]: 1 });
     }

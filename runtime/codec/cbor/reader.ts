@@ -6,6 +6,7 @@
  * @module
  */
 
+import { setField } from "../../base/util/set_field.ts";
 import { EMPTY } from "../../base/util/bytes.ts";
 import { MuonError } from "../../base/model/errors.ts";
 import { dateOf, NOT_PLAIN, textIn } from "./plain_reader.ts";
@@ -56,7 +57,6 @@ let taggedMapOffset = -1;
  * - nesting deeper than `maxDepth`
  * - bignums over 64 bytes
  * - text that is not UTF-8
- * - the key `__proto__`
  * - tags, except those of dates (0, 1), bignums (2, 3), typed arrays (64 to 86, {@link
  *   https://www.rfc-editor.org/rfc/rfc8746 | RFC 8746}), sets (258), maps (259) and CBOR itself (55799)
  *
@@ -150,8 +150,7 @@ function readObject(size: number, { start, depth }: Position): Record<string, un
       throw malformedError("a map's key is neither text nor a number", keyStart);
     }
     const key = String(readItem(depth + 1));
-    if (key === "__proto__") throw malformedError('a map\'s key is "__proto__"', keyStart);
-    fields[key] = readItem(depth + 1);
+    setField(fields, key, readItem(depth + 1));
   }
   return fields;
 }

@@ -44,6 +44,7 @@ const [encoder, decoder] = [new TextEncoder(), new TextDecoder()];
 
 const MESSAGE_PACK: Column = {
   ...CBOR,
+  key: (key) => key === "__proto__" ? REFUSED : CBOR.key(key),
   bigint: (bigint) => fits(64, bigint) ? bigint : REFUSED,
   collections: REFUSED,
   undefinedField: "left out",
@@ -51,7 +52,7 @@ const MESSAGE_PACK: Column = {
 };
 const BSON: Column = {
   ...MESSAGE_PACK,
-  key: (key) => key.includes("\0") ? REFUSED : CBOR.key(key),
+  key: (key) => key.includes("\0") ? REFUSED : MESSAGE_PACK.key(key),
   number: (number) => number,
 };
 /** Without a schema, Go's BSON does not tell bytes from texts, or a small bigint from a number. */
@@ -71,12 +72,8 @@ const TAGGED: Column = {
   methods: REFUSED,
   undefinedField: "left out",
 };
-/** These two arrive as in JSON if the rest of the event is JSON, and otherwise as in CBOR. */
-const EVENT: Column = {
-  ...CBOR,
-  key: (key) => key === "__proto__" ? UNSPECIFIED : CBOR.key(key),
-  undefinedField: UNSPECIFIED,
-};
+/** A field with `undefined` arrives as in JSON if the rest of the event is JSON, and otherwise as in CBOR. */
+const EVENT: Column = { ...CBOR, undefinedField: UNSPECIFIED };
 /** For an encoding that has rules of its own for all but the values of JSON. */
 const ONLY_JSON: Column = {
   text: CBOR.text,

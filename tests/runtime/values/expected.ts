@@ -41,7 +41,7 @@ export function fits(bits: number, bigint: bigint): boolean {
 /** The column "arrives in CBOR as". */
 export const CBOR: Column = {
   text: (text) => text.toWellFormed(),
-  key: (key) => key === "__proto__" ? REFUSED : key.toWellFormed(),
+  key: (key) => key.toWellFormed(),
   number: (number) => number === 0 ? 0 : number,
   bigint: (bigint) => fits(513, bigint) ? bigint : REFUSED,
   date: (date) => date,

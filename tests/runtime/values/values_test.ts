@@ -14,6 +14,11 @@ const TEXTS = MARKS.flatMap((mark) => [`${mark}a${mark}`, `${mark}${"é".repeat(
 
 @Service("echo")
 class Echo {
+  @Method({ input: z.object({ body: z.any() }), output: z.object({ body: z.any() }).array() })
+  rows(row) {
+    return Array.from({ length: 9 }, () => row);
+  }
+
   @Method()
   metadata(_: undefined, ctx: Context): string | undefined {
     return ctx.metadata.get("text");
@@ -35,6 +40,21 @@ for (const transport of ["ws", "http", "grpc"]) {
     }
   });
 }
+
+test("a call carries a key __proto__ as a field, and changes no prototype", async () => {
+  const options = { registry: "memory", log: SILENT };
+  await using _ = await createService({ ...options, address: "127.0.0.1:0" }).handle(Echo).start();
+  await using mesh = await connect({
+    ...options,
+    callInterceptors: [(next) => (call) => (call.input, next(call))],
+  });
+  const json = '{"a":{"__proto__":{"admin":true},"url":"http://a/"}}';
+  const body = JSON.parse(json, (key, value) => key === "url" ? new URL(value) : value);
+  for (const row of await mesh.client<Echo>("echo").rows({ body })) {
+    assert.equal(JSON.stringify(row.body), json);
+    assert.equal(Object.getPrototypeOf(row.body.a), Object.prototype);
+  }
+});
 
 test("a bucket keeps each text, as a value and as the name of a field", async () => {
   await using mesh = await connect({ registry: "memory", settings: { kv: "sqlite:" }, log: SILENT });
