@@ -21,8 +21,8 @@ export interface InterceptDecorator {
  * inside the interceptors of `@Service`; the first is the outermost. They are not part of the contract, so callers do
  * not import their code.
  *
- * If a subclass overrides the method without a decorator, the interceptors still apply. An `@Intercept` in the subclass
- * replaces them.
+ * If a subclass overrides the method, the interceptors still apply. Those of an `@Intercept` in the subclass run after
+ * them.
  *
  * @example
  * ```ts

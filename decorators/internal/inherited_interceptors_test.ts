@@ -1,15 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Intercept, Method, Service, Subscribe } from "../../mod.ts";
-import { Every, Workflow } from "../../os/mod.ts";
+import { contract } from "../contract.ts";
+import { Every, once, Workflow } from "../../os/mod.ts";
 import { definitionOf } from "../scan.ts";
 
 const [guard, other, ofClass] = [(next) => next, (next) => next, (next) => next];
+const stored = once({ by: () => "all" });
 const guarded = { interceptors: [guard] };
 
 const interceptorsBy = (key, list) => Object.fromEntries(list.map((one) => [one[key], one.interceptors]));
 
-test("a method that a subclass decorates again keeps its interceptors, unless the subclass names its own", () => {
+test("a method that a subclass decorates again keeps its interceptors, unless the subclass writes an empty list", () => {
   class Base {
     @Method(guarded)
     kept() {}
@@ -18,7 +20,11 @@ test("a method that a subclass decorates again keeps its interceptors, unless th
     @Method(guarded)
     opened() {}
     @Method(guarded)
-    replaced() {}
+    added() {}
+    @Method(guarded)
+    repeated() {}
+    @Method({ interceptors: [guard, stored] })
+    last() {}
     @Method({ interceptors: [ofClass, guard] })
     moved() {}
     @Method()
@@ -39,7 +45,11 @@ test("a method that a subclass decorates again keeps its interceptors, unless th
     @Method()
     override opened() {}
     @Method({ interceptors: [other] })
-    override replaced() {}
+    override added() {}
+    @Method({ interceptors: [other, guard] })
+    override repeated() {}
+    @Method({ interceptors: [other] })
+    override last() {}
     @Method()
     override moved() {}
     @Method()
@@ -50,7 +60,9 @@ test("a method that a subclass decorates again keeps its interceptors, unless th
     kept: [guard],
     keptTwice: [guard],
     opened: undefined,
-    replaced: [other],
+    added: [guard, other],
+    repeated: [guard, other],
+    last: [guard, other, stored],
     moved: [guard],
     plain: undefined,
   });
@@ -114,4 +126,46 @@ test("a method keeps the interceptors of all decorators of the member that it ov
     override list() {}
   }
   assert.deepEqual(new Set(definitionOf(Shop).endpoints[0].interceptors), new Set([guard, other]));
+});
+
+test("@Intercept, a subscription and a workflow of a subclass add to the interceptors of the base", () => {
+  @Service(contract("shop", { refund: {} }))
+  class Base {
+    @Intercept(guard)
+    refund() {}
+    @Subscribe("a", { ...guarded, everyNode: true })
+    heard() {}
+    @Workflow(guarded)
+    order() {}
+  }
+  class Shop extends Base {
+    @Intercept(other)
+    @Intercept(ofClass)
+    override refund() {}
+    @Subscribe("a", { interceptors: [other], everyNode: true })
+    override heard() {}
+    @Workflow({ interceptors: [other] })
+    override order() {}
+  }
+  const { endpoints, subscriptions } = definitionOf(Shop);
+  const { refund, orderStart, orderCancel } = interceptorsBy("member", endpoints);
+  assert.deepEqual(refund, [guard, other, ofClass]);
+  for (const interceptors of [orderStart, orderCancel, subscriptions[0].interceptors]) {
+    assert.deepEqual(interceptors, [guard, other]);
+  }
+});
+
+test("an invalid list of a subclass is reported, and not merged", () => {
+  class Base {
+    @Method(guarded)
+    refund() {}
+  }
+  for (const interceptors of [guard, undefined, [undefined]]) {
+    @Service("shop")
+    class Shop extends Base {
+      @Method({ interceptors })
+      override refund() {}
+    }
+    assert.throws(() => definitionOf(Shop), /member "refund".*interceptors/);
+  }
 });
