@@ -35,7 +35,8 @@ import {
 } from "./auth.ts";
 import { AUTH_BUCKET, RULES_PREFIX } from "./layout.ts";
 import { DEFAULT_AUTH, provider, unsupportedByProvider } from "./internal/provider.ts";
-import { ruleProblem, scopeProblem } from "./rule_check.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
+import { refuseMisspeltDenial, ruleProblem, scopeProblem } from "./rule_check.ts";
 import { parseStoredRule, RuleStore } from "./internal/rule_store.ts";
 import { type Called, decide, parseRule, type Rule, sortRules } from "./rules.ts";
 import { addToBoundedCache, TokenCache } from "./token_cache.ts";
@@ -267,14 +268,24 @@ export class Authenticator implements Auth, Disposable {
   async setRule(input: Rule, options?: AuthorOptions): Promise<void> {
     checkOptionNames(options, { names: ["author"], of: "auth.setRule" });
     const rule = parseRule(input);
-    await this.rules.change(rule.id, () => rule, options);
+    const namesOneEndpoint = rule.endpoint !== "*" && !rule.service.endsWith("*");
+    const isDenial = rule.access === "denied";
+    const records =
+      (isDenial || namesOneEndpoint) && await this.registered(isDenial ? undefined : rule.service) || [];
+    await this.rules.change(rule.id, (stored) => this.checkedRule(rule, stored, records), options);
     // Warn about the endpoint only if the service is registered, because programs set their rules before they register.
-    const records = rule.endpoint === "*" || rule.service.endsWith("*")
-      ? []
-      : await this.registered(rule.service);
-    if (records?.length || scopeProblem(rule) !== undefined) {
-      this.warnIfRuleMatchesNothing(rule, records ?? []);
-    }
+    const isRegistered = namesOneEndpoint && records.some(({ name }) => name === rule.service);
+    if (isRegistered || scopeProblem(rule) !== undefined) this.warnIfRuleMatchesNothing(rule, records);
+  }
+
+  /**
+   * Returns a rule that is about to replace `stored`.
+   *
+   * @throws {MuonError} `invalid_argument`, if it is a denial with a misspelt name.
+   */
+  checkedRule(rule: Rule, stored: Rule | undefined, records: readonly ServiceRecord[]): Rule {
+    refuseMisspeltDenial(rule, stored, { records, own: processOf(this.#context).services ?? [] });
+    return rule;
   }
 
   async deleteRule(id: string, options?: AuthorOptions): Promise<void> {

@@ -6,7 +6,9 @@
  */
 
 import type { EndpointRecord, ServiceRecord } from "../../runtime/base/model/record/record.ts";
-import { nearest } from "../../runtime/base/util/suggest.ts";
+import type { ServiceDefinition } from "../../runtime/base/model/definition.ts";
+import { MuonError } from "../../runtime/base/model/errors.ts";
+import { isMisspelling, nearest } from "../../runtime/base/util/suggest.ts";
 import { matches, matchesMethod, type Rule } from "./rules.ts";
 
 /** Returns why a rule applies to nothing that is registered; `undefined` if it applies to something. */
@@ -22,6 +24,79 @@ export function scopeProblem({ scope }: Rule): string | undefined {
   if (scope.includes(",")) return `the scope "${scope}" is no list: write a rule for each scope`;
   if (scope === "*" || !scope.includes("*")) return undefined;
   return `the scope "${scope}" is no pattern: only a caller with exactly this scope has it`;
+}
+
+/** The names that a rule can use for a service. */
+interface ServiceNames {
+  readonly name: string;
+  /** The names of its endpoints, methods and topics. */
+  readonly endpoints: readonly string[];
+}
+
+/** What is known to exist when a rule is set. */
+export interface KnownServices {
+  /** The registry's records. */
+  readonly records: readonly ServiceRecord[];
+  /** The services of this process, which may set their rules before they register. */
+  readonly own: readonly ServiceDefinition[];
+}
+
+/**
+ * Refuses a denial with a plain typo, which would leave the real method open. A denial that is already stored passes,
+ * because programs set their rules at each start.
+ *
+ * @throws {MuonError} `invalid_argument`, if the service or the endpoint is unknown, and closely resembles a known one.
+ */
+export function refuseMisspeltDenial(rule: Rule, stored: Rule | undefined, known: KnownServices): void {
+  if (rule.access !== "denied") return;
+  if (stored?.access === "denied" && stored.service === rule.service && stored.endpoint === rule.endpoint) {
+    return;
+  }
+  const services = serviceNamesOf(known);
+  const endpoints = services.filter(({ name }) => matches(rule.service, name)).flatMap((one) =>
+    one.endpoints
+  );
+  const candidatesByName = [[rule.service, services.map(({ name }) => name)], [
+    rule.endpoint,
+    endpoints,
+  ]] as const;
+  for (const [name, candidates] of candidatesByName) {
+    if (name.endsWith("*") || candidates.includes(name)) continue;
+    const meant = candidates.find((candidate) => isTypoOf(name, candidate));
+    if (meant === undefined) continue;
+    const detail =
+      `The rule "${rule.id}" would deny nothing, because ${name} is unknown; did you mean ${meant}? ` +
+      `For a name that does not exist yet, write ${name}*`;
+    throw new MuonError("invalid_argument", detail, { id: "muon.auth" });
+  }
+}
+
+function serviceNamesOf({ records, own }: KnownServices): ServiceNames[] {
+  const services = [
+    ...records.map(({ name, endpoints }) => ({
+      name,
+      endpoints: endpoints.flatMap(({ name, metadata: { member = name, topic } }) => topic ?? [name, member]),
+    })),
+    ...own.map(({ name, endpoints, subscriptions }) => ({
+      name,
+      endpoints: [
+        ...endpoints.flatMap(({ name, member }) => [name, member]),
+        ...subscriptions.map(({ topic }) => topic),
+      ],
+    })),
+  ];
+  // The gateway and sidecars check a topic against the rules as if it were a service.
+  const topics = records.flatMap(({ endpoints }) =>
+    endpoints.flatMap(({ metadata }) => metadata.topic ?? [])
+  );
+  return [...services, ...topics.map((name) => ({ name, endpoints: [] }))];
+}
+
+/** Compares part by part, so that a long common part, as in `Billing.Get` and `Billing.Put`, allows no further typo. */
+function isTypoOf(name: string, knownName: string): boolean {
+  const [parts, knownParts] = [name.toLowerCase().split("."), knownName.toLowerCase().split(".")];
+  return parts.length === knownParts.length &&
+    parts.every((part, at) => isMisspelling(part, knownParts[at]!));
 }
 
 function nameProblem(rule: Rule, records: readonly ServiceRecord[]): string | undefined {

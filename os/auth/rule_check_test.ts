@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { elapse, soFar } from "../../tests/support/elapse.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
+import { Method, Service, Subscribe } from "../../mod.ts";
 import { auth } from "../mod.ts";
 import { authDefinition, serveOs } from "../services.ts";
 
@@ -124,4 +125,71 @@ test("a silent registry delays a rule by two seconds, and only if its endpoint i
   await elapse(world.clock, 1);
   assert.equal(await soFar(setting), "set");
   assert.equal(world.logged(/is no list/).length, 1);
+});
+
+test("a denial with a plain typo is refused by each way of setting it, and is not stored", async () => {
+  await using world = new AuthWorld();
+  const { os, create } = await start(world);
+  const admin = (await world.mesh()).client(authDefinition);
+  const denial = { ...RULE, access: "denied" };
+  await os.use(auth).setRule({ ...denial, id: "old", endpoint: "Shop.Old" });
+  const ways = [
+    (names) => os.use(auth).setRule({ ...denial, ...names }),
+    (names) => create({ ...denial, ...names }),
+    (names) => admin.updateRule({ id: "old", ...names }),
+  ];
+  for (
+    const [names, meant] of [
+      [{ endpoint: "Shop.purchase" }, "Shop.Purchase"],
+      [{ endpoint: "Shop.Purchse" }, "Shop.Purchase"],
+      [{ endpoint: "lsit" }, "list"],
+      [{ endpoint: "order.plaecd" }, "order.placed"],
+      [{ service: "sh*", endpoint: "Shop.Lists" }, "Shop.List"],
+      [{ service: "shpo" }, "shop"],
+      [{ service: "order.placd" }, "order.placed"],
+    ]
+  ) {
+    for (const set of ways) {
+      await assert.rejects(set(names), {
+        status: "invalid_argument",
+        detail: RegExp(`did you mean ${meant}\\?`),
+      });
+    }
+  }
+  assert.deepEqual((await admin.searchRules({})).rules.map(({ id }) => id), ["admin", "old"]);
+  assert.equal((await admin.readRule({ id: "old" })).endpoint, "Shop.Old");
+  for (
+    const names of [
+      { endpoint: "Shop.PurchaseAll" },
+      { endpoint: "Shop.Lists*" },
+      { endpoint: "Shop.Add" },
+      { endpoint: "Shop.List.All" },
+      { service: "audit", endpoint: "Shop.Lists" },
+      { service: "shops*" },
+      { endpoint: "Shop.Lists", access: "granted" },
+    ]
+  ) {
+    await ways[0](names);
+  }
+});
+
+test("a denial is checked against its own process before that registers, and a stored one is not", async () => {
+  await using world = new AuthWorld();
+  const denial = { ...RULE, access: "denied", service: "billing", endpoint: "Billing.refund" };
+  await (await world.mesh()).use(auth).setRule(denial);
+  await (await world.mesh()).use(auth).setRule({ ...denial, id: "granted", access: "granted" });
+  @Service("billing")
+  class Billing {
+    @Method()
+    refund() {}
+    @Subscribe("invoiced", { everyNode: true })
+    invoiced() {}
+  }
+  const service = await world.serve((service) => service.handle(Billing));
+  service.registry.listServices = () => Promise.resolve([]);
+  service.registry.getService = () => Promise.resolve([]);
+  await service.use(auth).setRule({ ...denial, priority: 1 });
+  for (const change of [{ id: "b" }, { id: "granted" }, { endpoint: "invocied" }, { service: "biling" }]) {
+    await assert.rejects(service.use(auth).setRule({ ...denial, ...change }), /would deny nothing/);
+  }
 });

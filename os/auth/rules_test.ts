@@ -64,12 +64,12 @@ test("a rule is stored with its endpoint's name, and one that matches nothing is
       [{ service: "order.placed" }, "*"],
       [{ endpoint: "ref*" }, "ref*", "shop has no endpoint ref*; did you mean Shop.Refund?"],
       [
-        { endpoint: "Refund", access: "denied" },
+        { endpoint: "Refund" },
         "Refund",
         "shop has no endpoint Refund; did you mean Shop.Refund?",
       ],
       [
-        { endpoint: "refnud", access: "denied" },
+        { endpoint: "refnud" },
         "refnud",
         "shop has no endpoint refnud; did you mean Shop.Refund?",
       ],

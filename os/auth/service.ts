@@ -225,7 +225,8 @@ async function writeRule(
   const rule = await auth.rules.change(input.id, (before) => {
     const parsedRule = parseRule({ ...base(before), ...input });
     // Store the endpoint's name instead of the method's name in the code: only the endpoint's name can grant.
-    return input.endpoint === undefined ? parsedRule : withEndpointName(parsedRule, records ?? []);
+    const namedRule = input.endpoint === undefined ? parsedRule : withEndpointName(parsedRule, records ?? []);
+    return auth.checkedRule(namedRule, before, records ?? []);
   }, authorOf(ctx));
   const warning = records === undefined
     ? "it was not checked, as the registry does not respond"

@@ -375,3 +375,42 @@ test("the metrics count a config, and pass over a copy of a config that opens an
     'muon_config_ignored_changes{config="shop"} 0',
   ]);
 });
+
+test("a misspelt key of a file is refused, unless the file also has the right key", async () => {
+  await using world = new AuthWorld();
+  const mail = config(
+    "mail",
+    z.object({
+      dryRun: z.boolean().default(false),
+      smtp: z.object({ port: z.number() }).partial().default({}),
+    }),
+  );
+  const read = async (file, declared = mail) => {
+    await write(world, "a.json", file);
+    return await (await world.mesh({ env: { MUON_CONFIG_FILE: "/etc/a.json" } })).use(declared).get();
+  };
+  for (
+    const [file, key, meant] of [
+      [{ mail: { dryrun: true } }, "dryrun", "dryRun"],
+      [{ mail: { dry_run: true } }, "dry_run", "dryRun"],
+      [{ mail: { smtp: { prot: 25 } } }, "smtp.prot", "smtp.port"],
+      [{ mail: { stmp: { port: 25 } } }, "stmp", "smtp"],
+      [{ mial: { dryRun: true } }, "mial", "mail"],
+    ]
+  ) {
+    await assert.rejects(
+      read(file),
+      RegExp(`The key ${key} in file /etc/a.json is unknown; did you mean ${meant}\\?`),
+    );
+  }
+  assert.equal((await read({ mail: { dryrun: false, dryRun: true } })).dryRun, true);
+  for (
+    const file of [{ mail: { dryRunAll: true } }, { email: { dryRun: true, from: "ada" } }]
+  ) {
+    assert.equal((await read(file)).dryRun, false);
+  }
+  const loose = config("mail", z.looseObject({ dryRun: z.boolean().optional() }));
+  assert.deepEqual(await read({ mail: { dryrun: 1 } }, loose), { dryrun: 1 });
+  await (await world.mesh()).use(configStore).update("mail", { dryrun: true }, ADA);
+  assert.equal((await read({})).dryRun, false, "what is stored fails no start");
+});

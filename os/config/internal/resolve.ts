@@ -16,6 +16,7 @@ import {
 } from "../../../runtime/base/schema/schema.ts";
 import { deepFreeze, isPlainObject } from "../../shared/freeze.ts";
 import { convertSettings, SETTING_CONVERSIONS, type SettingConversion } from "./conversions.ts";
+import { refuseMisspeltKeys } from "./misspelt_keys.ts";
 import type { Layer } from "./sources.ts";
 import { isEqual, isWithin, jsonOrText, leaves, merge, type Tree, treeOf } from "../tree.ts";
 
@@ -45,7 +46,7 @@ export interface ConfigDeclaration {
  * Merges layers, then the variables, and checks the result.
  *
  * @throws {Error} If the merged settings do not fit the schema. The message names the source of each wrong setting.
- * @throws {StartError} If the name of a variable is misspelt.
+ * @throws {StartError} If the name of a variable, or a key of a file, is misspelt.
  */
 export async function resolveSettings(
   layers: readonly Layer[],
@@ -147,6 +148,9 @@ export async function resolveSettings(
     ]),
   );
   const isUnknown = (path: string) => !overlapsAny(paths, path) && !overlapsAny(schemaPaths, path);
+  for (const layer of convertedLayers) {
+    refuseMisspeltKeys(layer, { name, names: namesIn(inputJsonSchema), isUnknown });
+  }
   const variablePaths = variables.map(({ keys }) => keys.join("."));
   refuseMisspelt(
     variables.filter(({ keys }) => isUnknown(keys.join("."))).map(({ variable }) => variable),

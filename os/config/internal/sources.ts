@@ -29,6 +29,8 @@ export interface Layer {
    * type. @default {none}
    */
   readonly written?: unknown;
+  /** The whole file that has the settings, with all its sections. @default {the source is no file} */
+  readonly file?: Tree;
   /** Who set each path. @default {not known} */
   readonly authors?: Readonly<Record<string, string>> | undefined;
   /** How to repair a wrong setting, for error messages. @default {no advice} */
@@ -109,7 +111,8 @@ function fileSource(file: ConfigFile, context: ResourceContext, { name, signal }
       }
       const values = Object.hasOwn(content, name) && !isFlag(name) ? content[name] ?? {} : {};
       if (!isPlainObject(values)) throw new Error(`"${name}" in ${sourceName} must be an object of settings`);
-      return (cachedFile = { bytes, layer: { source: sourceName, values, written: values } }).layer;
+      return (cachedFile = { bytes, layer: { source: sourceName, values, written: values, file: content } })
+        .layer;
     },
     async watch(check) {
       const waitForNextPoll = () =>

@@ -77,3 +77,21 @@ export function distance(a: string, b: string): number {
   }
   return row[b.length]!;
 }
+
+/** The length from which a name with two wrong letters still counts as a misspelling of a known name. */
+const MIN_LENGTH_FOR_TWO_TYPOS = 10;
+
+/**
+ * Whether `name` is probably a misspelling of `knownName`. The test is stricter than the one that suggests a flag,
+ * because an unknown name may be correct: `SENDER` is not a misspelling of `SERVER`.
+ */
+export function isMisspelling(name: string, knownName: string): boolean {
+  const sortLetters = (word: string): string => [...word].sort().join("");
+  const isReordered = sortLetters(name) === sortLetters(knownName);
+  const maxDistance = isReordered || knownName.length >= MIN_LENGTH_FOR_TWO_TYPOS
+    ? 2
+    : knownName.length > 3
+    ? 1
+    : 0;
+  return distance(name, knownName) <= maxDistance;
+}

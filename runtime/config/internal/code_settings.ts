@@ -7,7 +7,8 @@
 
 import type { Written } from "./setting_source.ts";
 import { StartError } from "../../base/system/start_error.ts";
-import { isMisspelling, VARIABLE_PREFIX } from "./misspelt_variables.ts";
+import { isMisspelling } from "../../base/util/suggest.ts";
+import { VARIABLE_PREFIX } from "./misspelt_variables.ts";
 import { settingInCode } from "./resource_settings.ts";
 
 /** The option `settings` of one service or mesh. It records which names were looked up. */

@@ -5,13 +5,10 @@
  */
 
 import { StartError } from "../../base/system/start_error.ts";
-import { distance } from "../../base/util/suggest.ts";
+import { isMisspelling } from "../../base/util/suggest.ts";
 
 /** The prefix of muon's variables. */
 export const VARIABLE_PREFIX = "MUON_";
-
-/** The length from which a name with two wrong letters still counts as a misspelling of a known name. */
-const MIN_LENGTH_FOR_TWO_TYPOS = 10;
 
 /**
  * Compares the names of variables that nothing reads with the known names. All names begin with `prefix`.
@@ -31,19 +28,4 @@ export function refuseMisspelt(
   });
   if (problems.length === 0) return;
   throw new StartError(`${problems.join(" ")} If a variable is your own, give it a less similar name`);
-}
-
-/**
- * Whether `name` is probably a misspelling of `knownName`. The test is stricter than the one that suggests a flag,
- * because an unknown variable may be correct: `SENDER` is not a misspelling of `SERVER`.
- */
-export function isMisspelling(name: string, knownName: string): boolean {
-  const sortLetters = (word: string): string => [...word].sort().join("");
-  const isReordered = sortLetters(name) === sortLetters(knownName);
-  const maxDistance = isReordered || knownName.length >= MIN_LENGTH_FOR_TWO_TYPOS
-    ? 2
-    : knownName.length > 3
-    ? 1
-    : 0;
-  return distance(name, knownName) <= maxDistance;
 }
