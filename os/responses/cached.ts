@@ -37,6 +37,7 @@ import {
 import {
   awaitOptionResult,
   type By,
+  callerExample,
   checkShortcutOptions,
   createShortcutInterceptor,
   unsuitableMethodError,
@@ -70,10 +71,10 @@ export interface CacheOptions {
 /** The defaults of {@link cached}. */
 export const CACHE_DEFAULTS = { maxBytes: 16_777_216 } as const;
 
-const UNKNOWN_CALLERS_PROBLEM =
+const unknownCallersProblem = (): string =>
   "cached() must say who shares a response. Add by, and return all that the response depends on besides the input, " +
-  "such as the user, the tenant and the language. This covers the account: " +
-  "by: (ctx) => JSON.stringify(accountOf(ctx)). Only for public data, return a fixed text";
+  "such as the user, the tenant and the language. Only for public data, return a fixed text. For a user's data, " +
+  `write by: ${callerExample("accountOf(ctx)")}`;
 
 /**
  * Caches the responses of a method for each input and caller. Concurrent calls on a node share one run of the handler.
@@ -103,7 +104,7 @@ export function cached(options: CacheOptions): Interceptor {
   const topics = [...new Set<string>(invalidatedBy.map((topic) => topic?.name ?? topic))];
   topics.forEach(checkTopicName);
   return createShortcutInterceptor("cached", (site) => {
-    if (by === undefined) throw unsuitableMethodError(site, UNKNOWN_CALLERS_PROBLEM);
+    if (by === undefined) throw unsuitableMethodError(site, unknownCallersProblem());
     const needsStore = site.edge && topics.length > 0;
     if (needsStore && location === "memory") {
       throw unsuitableMethodError(

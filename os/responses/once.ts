@@ -28,6 +28,7 @@ import { replayResponse, watchMetadata } from "./internal/response.ts";
 import {
   awaitOptionResult,
   type By,
+  callerExample,
   checkFunctionOption,
   checkShortcutOptions,
   createShortcutInterceptor,
@@ -72,10 +73,12 @@ export const ONCE_DEFAULTS = {
   longest: 86_400_000,
 } as const;
 
-const UNKNOWN_CALLERS_PROBLEM =
-  "once() must say who may repeat a call. Add compare, and return a text with all that identifies the caller, such as " +
-  "the tenant and the user: compare: (ctx) => accountOf(ctx)?.id. compare keeps the stored keys. With by, a call that " +
-  "is retried across the deployment runs again";
+const unknownCallersProblem = (): string =>
+  "once() must say who may repeat a call. Add compare, and return a text with all that identifies the caller: " +
+  `compare: ${
+    callerExample("accountOf(ctx)?.id")
+  }. compare keeps the stored keys. With by, a call that is retried across the deployment ` +
+  "runs again";
 
 /**
  * Runs a method at most once for each `Idempotency-Key` of a caller, among all nodes that share a store. A repeated
@@ -90,7 +93,10 @@ const UNKNOWN_CALLERS_PROBLEM =
  *
  * @example
  * ```ts
- * @Method({ input: Order, interceptors: [allow("orders:write"), once({ by: (ctx) => accountOf(ctx)!.id })] })
+ * // `tenantOf` is your own function.
+ * const callerOf = (ctx: Context) => JSON.stringify([tenantOf(ctx), accountOf(ctx)!.id]);
+ *
+ * @Method({ input: Order, interceptors: [allow("orders:write"), once({ by: callerOf })] })
  * ```
  */
 export function once(options: OnceOptions = {}): Interceptor {
@@ -104,7 +110,7 @@ export function once(options: OnceOptions = {}): Interceptor {
   }
   return createShortcutInterceptor("once", (site) => {
     const { name, idempotent, timeout = ONCE_DEFAULTS.timeout } = site.endpoint;
-    if ((by ?? compare) === undefined) throw unsuitableMethodError(site, UNKNOWN_CALLERS_PROBLEM);
+    if ((by ?? compare) === undefined) throw unsuitableMethodError(site, unknownCallersProblem());
     if (site.definition.forward.some((key) => key.toLowerCase() === IDEMPOTENCY_KEY)) {
       throw unsuitableMethodError(
         site,

@@ -131,3 +131,14 @@ export async function awaitOptionResult(option: string, returned: unknown): Prom
   if (result === undefined || typeof result === "string") return result;
   throw new TypeError(`${option} must return a text: it returned a value of type ${typeof result}`);
 }
+
+/**
+ * Returns the function that a refusal offers for `by` or `compare`. It does not compile until the program has said where
+ * its tenant is, because muon cannot know that, and the user alone would give one tenant the response of another.
+ *
+ * @param user The code for the user.
+ */
+export function callerExample(user: string): string {
+  return `(ctx) => accountOf(ctx) && JSON.stringify([tenantOf(ctx), ${user}]). ` +
+    "Write tenantOf yourself, and leave it out only if you have no tenants";
+}
