@@ -8,7 +8,7 @@ import { declaredOf } from "../../../runtime/base/model/declared_detail.ts";
 import type { ServiceDefinition } from "../../../runtime/base/model/definition.ts";
 import { MuonError } from "../../../runtime/base/model/errors.ts";
 import { ownError } from "../../../runtime/base/model/own_errors.ts";
-import { validate } from "../../../runtime/base/schema/schema.ts";
+import { validateOutput } from "../../../runtime/base/schema/declared_part.ts";
 import { asReply } from "../../../runtime/server/server.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { explainError } from "../replay/explanation.ts";
@@ -52,7 +52,7 @@ export async function conclusionOf(
     const label = `output of ${member}`;
     const validatedOutput = output === undefined
       ? outcome.output
-      : await validate(output, outcome.output, label, "internal");
+      : await validateOutput(output, outcome.output, label);
     return { as: "returned", value: encodeValue(validatedOutput, label) };
   } catch (error) {
     return { as: "bug", reason: reasonTextOf(error) };

@@ -1,13 +1,28 @@
 /**
- * Removes the keys from an event that the schema of its topic does not declare, such as the hash of a password in a row.
- * The schema's result cannot be sent instead, because the subscriber applies defaults and transforms again.
+ * Removes the keys that a schema does not declare from a value that leaves the process, such as the hash of a password in
+ * a row. An event cannot be sent as the schema's result, because the subscriber applies defaults and transforms again.
  *
  * @module
  */
 
-import { isPlainObject } from "../../base/schema/date_strings.ts";
-import type { Shape } from "../../base/schema/json_shape.ts";
-import { LIMITS } from "../../base/model/policy.ts";
+import { isPlainObject } from "./date_strings.ts";
+import { declaredShapeOf } from "./declared_shape.ts";
+import { type AnySchema, validate } from "./schema.ts";
+import type { Schema, Shape } from "./json_shape.ts";
+import { LIMITS } from "../model/policy.ts";
+
+/**
+ * Validates what a handler sends: an output, an item of a stream, or the data of an error. The result has only the keys
+ * that the schema declares, also with a library that keeps the others.
+ *
+ * @throws {MuonError} `internal`, if the value does not match.
+ */
+export function validateOutput(schema: AnySchema, value: unknown, what: string): unknown {
+  const { vendor } = schema["~standard"];
+  // These two leave the keys out themselves.
+  const shape = vendor === "zod" || vendor === "valibot" ? undefined : declaredShapeOf(schema);
+  return validate(schema, shape === undefined ? value : declaredPartOf(value, shape), what, "internal");
+}
 
 /**
  * Returns a value without the keys that a shape does not declare. The value is not changed: each object that loses a key
@@ -31,6 +46,7 @@ function partOfContainer(container: object, shape: Shape, ancestors: object[]): 
   if (Symbol.iterator in container) return partOfCollection(container, shape, ancestors);
   const fields = container as Readonly<Record<string, unknown>>;
   const objectShape = shape.narrowed(fields);
+  if (objectShape.fields.size === 0 && objectShape.members.some(isAnyObject)) return container;
   let copy: Record<string, unknown> | undefined;
   for (const key of Object.keys(fields)) {
     const fieldShape = objectShape.part(key);
@@ -42,6 +58,11 @@ function partOfContainer(container: object, shape: Shape, ancestors: object[]): 
     }
   }
   return copy ?? container;
+}
+
+/** ArkType describes `object` with an empty list of fields, and without a word about further fields. */
+function isAnyObject({ type, additionalProperties }: Schema): boolean {
+  return type === "object" && additionalProperties === undefined;
 }
 
 function partOfCollection(collection: object, shape: Shape, ancestors: object[]): unknown {

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { type } from "arktype";
 import * as v from "valibot";
 import * as z from "zod";
 import * as mini from "zod/mini";
 import { connect, SILENT, topic } from "../../../mod.ts";
 import { inMemory } from "../../../testing.ts";
 import { asUnknownLibrary } from "../../../tests/support/unknown_library.ts";
-import { inputShapeOf } from "../../base/schema/json_input.ts";
+import { inputShapeOf } from "./json_input.ts";
 import { declaredPartOf, isPartOf } from "./declared_part.ts";
 
 const ID = { id: "1" };
@@ -98,6 +99,7 @@ for (const [name, [schema, eventOf]] of Object.entries(DROPPED)) {
 }
 
 const KEPT = {
+  "any object of ArkType": type("object"),
   "any value": z.any(),
   "a loose object": User.loose(),
   "valibot's loose object": v.looseObject({}),

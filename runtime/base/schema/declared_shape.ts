@@ -4,9 +4,9 @@
  * @module
  */
 
-import { type Schema, Shape } from "../../base/schema/json_shape.ts";
-import { type AnySchema, jsonSchema } from "../../base/schema/schema.ts";
-import { isZod } from "../../base/schema/zod_parts.ts";
+import { type Schema, Shape } from "./json_shape.ts";
+import { type AnySchema, jsonSchema } from "./schema.ts";
+import { isZod } from "./zod_parts.ts";
 
 /** A schema of valibot, or the definition of a schema of zod 4. The two differ only in the names of their members. */
 type Definition = Readonly<Record<string, unknown>>;
@@ -37,6 +37,7 @@ function describe(schema: AnySchema): Schema | undefined {
     const { def, innerType, values } = schema._zod;
     description = describeDefinition({ innerType, ...def, values });
   } else if (standard.vendor === "valibot") description = describeDefinition(Object(schema));
+  else if (standard.vendor === "yup") description = describeDefinition(definitionOfYup(Object(schema)));
   else if (standard.jsonSchema === undefined) return undefined;
   else {
     // With this option, arktype describes a `Date` as any value, instead of failing for the whole schema.
@@ -45,6 +46,13 @@ function describe(schema: AnySchema): Schema | undefined {
   }
   descriptionCache.set(schema, description);
   return description;
+}
+
+/** Returns a schema of yup as a definition of zod. A condition, a transform or an empty object may read any key. */
+function definitionOfYup({ type, fields, innerType, spec, conditions, transforms }: Definition): Definition {
+  if (Object(conditions).length > 0 || Object(transforms).length > 0) return {};
+  if (type === "object" && Object.keys(Object(fields)).length === 0) return {};
+  return { type, shape: fields, element: innerType, items: Object(spec).types };
 }
 
 /** Describes one schema. Its parts are described only when they are read, because a schema may contain itself. */

@@ -11,11 +11,11 @@ import type { Codecs } from "../../codec/codecs.ts";
 import { PassedValue } from "../../base/model/passed_value.ts";
 import { LIMITS } from "../../base/model/policy.ts";
 import { validateEvent } from "../../base/schema/converted_json.ts";
-import { declaredShapeOf } from "./declared_shape.ts";
+import { declaredShapeOf } from "../../base/schema/declared_shape.ts";
 import { type AnySchema, validate } from "../../base/schema/schema.ts";
 import { isPromise } from "../../base/util/async.ts";
 import { isJsonValue } from "../../base/util/json.ts";
-import { declaredPartOf, isPartOf } from "./declared_part.ts";
+import { declaredPartOf, isPartOf } from "../../base/schema/declared_part.ts";
 import {
   decodeEvent,
   encodeAs,

@@ -10,6 +10,7 @@ import type { Endpoint } from "../../base/model/endpoint.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";
 import { LIMITS } from "../../base/model/policy.ts";
 import { schemaHash } from "../../base/schema/description.ts";
+import { validateOutput } from "../../base/schema/declared_part.ts";
 import { type AnySchema, jsonSchema, validate } from "../../base/schema/schema.ts";
 import { isPromise } from "../../base/util/async.ts";
 import { isBytes, toBase64 } from "../../base/util/bytes.ts";
@@ -71,7 +72,7 @@ export function declaredError(
     new MuonError("internal", `The ${dataLabel} ${reason}`);
   const isAlreadyTransformed = schema !== undefined && transformedBy !== undefined &&
     transformedBy === hashOf(schema);
-  const validatedData = isAlreadyTransformed ? data : schema && validate(schema, data, dataLabel, "internal");
+  const validatedData = isAlreadyTransformed ? data : schema && validateOutput(schema, data, dataLabel);
   if (isPromise(validatedData)) {
     validatedData.then(undefined, () => {});
     throw unsendableError("has an asynchronous schema");

@@ -17,6 +17,7 @@ import type { EndpointDefinition, ServiceDefinition } from "../../base/model/def
 import { errorsProblem, passOnProblem } from "../../base/model/error_options.ts";
 import { isPromise, isStream } from "../../base/util/async.ts";
 import { MappedStream } from "../../base/util/map_stream.ts";
+import { validateOutput } from "../../base/schema/declared_part.ts";
 import { Shape } from "../../base/schema/json_shape.ts";
 import { accepts, type AnySchema, jsonSchema, validate } from "../../base/schema/schema.ts";
 import type { Context } from "../../base/model/context.ts";
@@ -165,12 +166,12 @@ function checked(
 
   const checkOutput = (value: unknown, context: Context): unknown => {
     if (!isStream(value)) {
-      return output === undefined ? value : validate(output, value, outputName, "internal");
+      return output === undefined ? value : validateOutput(output, value, outputName);
     }
     (context as ServerCall).streamContext = platform.captureContext?.();
     return output === undefined
       ? value
-      : new MappedStream(value, (item) => validate(output, item, outputName, "internal"));
+      : new MappedStream(value, (item) => validateOutput(output, item, outputName));
   };
 
   const run = (value: unknown, context: Context): unknown => {
