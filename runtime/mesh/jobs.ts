@@ -138,13 +138,14 @@ export function createHostedJob(
   job: JobDefinition,
   options: RunnerOptions,
 ): HostedJob {
-  const { mesh, stopping, system: { clock, entropy }, components: { log, recorder, inScope } } = options;
+  const { mesh, stopping, system: { clock, entropy, platform }, components: { log, recorder, inScope } } =
+    options;
   const { member, workflow } = job;
   const method = memberOf(definition, implementation, member);
   const host = {
     service: definition,
     method,
-    server: { clock, entropy, log, stopping, outgoing: mesh },
+    server: { clock, platform, entropy, log, stopping, outgoing: mesh },
     recorder,
     inScope,
   };

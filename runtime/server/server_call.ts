@@ -32,7 +32,8 @@ import type { Logger } from "../base/log/log.ts";
 import { FENCE, isReservedHeader, Metadata, type MetadataInit, withHeaders } from "../base/model/metadata.ts";
 import { checkNames } from "../base/model/policy.ts";
 import type { Resource } from "../base/model/resource.ts";
-import type { RunInContext } from "../base/system/platform.ts";
+import { signalInContext } from "../base/system/async_context.ts";
+import type { Platform, RunInContext } from "../base/system/platform.ts";
 import type { StandardSchemaV1 } from "../base/schema/schema.ts";
 import type { OpenSpan } from "../base/model/span.ts";
 import type { CallWatcher, IncomingCall } from "../transport/transport.ts";
@@ -82,6 +83,8 @@ export interface Outgoing {
 export interface ServerCallHost {
   /** Clock. */
   readonly clock: Clock;
+  /** Provides the async contexts. */
+  readonly platform: Pick<Platform, "captureContext" | "endsContexts">;
   /** Makes the handler's calls, and publishes its events. */
   readonly outgoing: Outgoing;
   /** Log. */
@@ -177,6 +180,7 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   #traceparent: string | undefined;
   readonly #host: ServerCallHost;
   readonly #carrier: Carrier;
+  #signal: AbortSignal | undefined;
   #watchesStop = false;
   readonly #service: ServiceDefinition;
   /** Whether an interceptor has set another trace or span. The handler's calls then belong to that. */
@@ -268,8 +272,9 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     return this.#carrier.peer;
   }
 
+  /** Its listeners run in the handler's async context, because another call may abort it, as a logout does. */
   get signal(): AbortSignal {
-    return this.#carrier.signal;
+    return this.#signal ??= signalInContext(this.#carrier.signal, this.#host.platform);
   }
 
   get repeater(): Parent["repeater"] {

@@ -69,6 +69,7 @@ export function subscriptionsOf(
     const handlerFor = (invocation: EdgeInvocation): HandleDelivery => {
       const host = {
         clock,
+        platform: dependencies.system.platform,
         entropy,
         log,
         outgoing: outgoingOf(() => invocation),

@@ -55,6 +55,21 @@ export function clockInContext(
   };
 }
 
+/**
+ * Returns a signal that follows another one, and runs its listeners in the current async context. Otherwise they would
+ * run in the context of the code that aborts. `source` keeps the result alive, so it must not outlive its call.
+ */
+export function signalInContext(
+  source: AbortSignal,
+  platform: Pick<Platform, "captureContext" | "endsContexts">,
+): AbortSignal {
+  if (source.aborted) return source;
+  const run = captureContext(platform);
+  const controller = new AbortController();
+  source.addEventListener("abort", () => run(() => controller.abort(source.reason)));
+  return controller.signal;
+}
+
 const RUN_DIRECTLY: RunInContext = (callback, ...args) => callback(...args);
 
 /** Without a captured context, a handler would count as a part of the repeated function that has called it. */

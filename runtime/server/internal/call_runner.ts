@@ -56,6 +56,7 @@ export class CallRunner {
     this.#streams = options.streams;
     this.#host = {
       clock,
+      platform: options.platform ?? {},
       outgoing,
       log,
       entropy,

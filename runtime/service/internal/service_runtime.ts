@@ -5,6 +5,7 @@
  * @module
  */
 
+import { atTopLevel } from "../../base/system/async_context.ts";
 import { namedNamespace, realmsOf } from "../../base/model/peer_namespace.ts";
 import { uuid } from "../../base/system/entropy.ts";
 import type { ModuleLoading } from "../../base/system/platform.ts";
@@ -380,7 +381,9 @@ export class ServiceRuntime implements ServiceParts {
   }
 
   announceStop(): void {
-    this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
+    const reason = new MuonError("unavailable", "The service stops", { id: "muon.service" });
+    // A call may stop the service, and the listeners of other calls must not see its async context.
+    atTopLevel(this.how.system.platform, () => this.#stopping.abort(reason));
   }
 
   /** Closes everything immediately. After a failed start, finishes events that have already arrived first. */

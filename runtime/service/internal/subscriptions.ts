@@ -166,6 +166,7 @@ export class Subscriptions {
     const run = captureContext(system.platform);
     const host = {
       clock: system.clock,
+      platform: system.platform,
       outgoing,
       log,
       entropy: system.entropy,

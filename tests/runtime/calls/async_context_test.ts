@@ -8,7 +8,7 @@ import type { AnySchema } from "../../../runtime/base/schema/schema.ts";
 import { connect, createService, type Interceptor, Method, MuonError } from "../../../mod.ts";
 import type { Filter } from "../../../runtime/selector/mod.ts";
 import { type Mesh, Service, SILENT, Subscribe } from "../../../mod.ts";
-import { Workflow, workflows } from "../../../os/mod.ts";
+import { allow, sessions, Workflow, workflows } from "../../../os/mod.ts";
 import { inMemory } from "../../../testing.ts";
 import { ifApplicable, notApplicable } from "../../../testing/conformance/not_applicable.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
@@ -413,4 +413,68 @@ test("a service that starts in a request keeps none of that request's values", a
   assert.equal(await mesh.client<Who>("who").am(), "nobody");
   await mesh.publish("t", 1);
   assert.equal(await handled.promise, "nobody");
+});
+
+test("a signal that another call aborts runs its listeners in the context of their own handler", async () => {
+  let [began, aborted] = [Promise.withResolvers(), Promise.withResolvers()];
+  const waitFor = (signal) =>
+    new Promise((resolve) => {
+      signal.addEventListener("abort", () => resolve(aborted.resolve(current())));
+      began.resolve();
+    });
+  @Service("waits")
+  class Waits {
+    @Method({ interceptors: [allow("*")] })
+    async *feed(_, ctx) {
+      yield await user.run("ann", () => waitFor(ctx.signal));
+    }
+    @Method()
+    async unary(_, ctx) {
+      await user.run("ann", () => waitFor(ctx.signal));
+    }
+    @Method()
+    async untilStop(_, ctx) {
+      await user.run("ann", () => waitFor(ctx.stopping));
+    }
+    @Workflow()
+    async order(_, flow) {
+      await flow.step("wait", (ctx) => user.run("ann", () => waitFor(ctx.signal)));
+    }
+    @Method()
+    act(what, ctx) {
+      return user.run("a foreign tenant", () => ACTIONS[what](ctx));
+    }
+  }
+  const ACTIONS = {
+    logOut: (ctx) => ctx.use(sessions).endAll("ann"),
+    cancel: (ctx) => workflows(ctx, "waits").order("1").cancel(),
+    stop: () => void service.stop(),
+  };
+  await using service = createService({ ...inMemory({ isolated: true }), log: SILENT }).handle(Waits);
+  await service.start();
+  const waits = service.client("waits");
+  const authorization = `Bearer ${await service.use(sessions).start({ id: "ann" })}`;
+  const caller = new AbortController();
+  const cases = [
+    [
+      () => Array.fromAsync(waits.feed(undefined, { metadata: { authorization } })),
+      () => waits.act("logOut"),
+      "ann",
+    ],
+    [() => workflows(service, "waits").order("1").start(), () => waits.act("cancel"), "ann"],
+    [
+      () => waits.unary(undefined, { signal: caller.signal }),
+      () => user.run("bob", () => caller.abort()),
+      "ann",
+    ],
+    [() => waits.untilStop(), () => waits.act("stop"), "nobody"],
+  ];
+  for (const [begin, abort, expected] of cases) {
+    [began, aborted] = [Promise.withResolvers(), Promise.withResolvers()];
+    const call = Promise.resolve(begin()).catch(() => {});
+    await began.promise;
+    await abort();
+    assert.equal(await aborted.promise, expected, String(abort));
+    await call;
+  }
 });

@@ -66,7 +66,7 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
   }
   const { site, handler } = request;
   const process = request.site.process();
-  const { services = [], system: { clock, entropy }, log } = process;
+  const { services = [], system: { clock, entropy, platform }, log } = process;
   const service = { name: services[0]?.name ?? "muon.api", forward: [] };
   const endpoint = `${honoContext.req.method} ${appPatternOf(site.app, honoContext)}`;
   const { all, ofUser: userMetadata } = metadataOf(honoContext, request);
@@ -74,6 +74,7 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
     beginTrace(request, process, { service: service.name, endpoint, metadata: all, hono: honoContext });
   const host = {
     clock,
+    platform,
     entropy,
     log,
     stopping: honoContext.env.stopping,
