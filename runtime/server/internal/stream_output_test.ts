@@ -13,7 +13,8 @@ test("an emoji that is split over two texts of a stream arrives whole in every e
     }
   }
   const options = { ...inMemory({ isolated: true }), log: SILENT };
-  await using _ = await createService(options).handle(Echo).start();
+  await using service = createService(options).handle(Echo);
+  await service.start();
   await using mesh = await connect(options);
   const cut = (ends, contentType) => Array.fromAsync(mesh.client("echo").cut(ends, { contentType }));
   for (const contentType of ["application/cbor", "application/json"]) {
@@ -40,7 +41,8 @@ test("an emoji that is split over the same field of two items arrives whole", as
     }
   }
   const options = { ...inMemory({ isolated: true }), log: SILENT };
-  await using _ = await createService(options).handle(Echo).start();
+  await using service = createService(options).handle(Echo);
+  await service.start();
   await using mesh = await connect(options);
   const echo = mesh.client("echo");
   assert.deepEqual(await Array.fromAsync(echo.cut([2, 5, 6])), itemsOf(["x", "😀y", "😀"]));

@@ -43,7 +43,8 @@ for (const transport of ["ws", "http", "grpc"]) {
 
 test("a call carries a key __proto__ as a field, and changes no prototype", async () => {
   const options = { registry: "memory", log: SILENT };
-  await using _ = await createService({ ...options, address: "127.0.0.1:0" }).handle(Echo).start();
+  await using service = createService({ ...options, address: "127.0.0.1:0" }).handle(Echo);
+  await service.start();
   await using mesh = await connect({
     ...options,
     callInterceptors: [(next) => (call) => (call.input, next(call))],
