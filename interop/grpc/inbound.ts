@@ -69,6 +69,9 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   #phase: "reading" | "decompressing" | "handled" = "reading";
   #header = Metadata.EMPTY;
   #headersSent = false;
+  /** The headers that were set after the first ones had been sent. They are sent as trailers. */
+  #lateHeader = Metadata.EMPTY;
+  #hasBegunToRead = false;
   #messages: MessageIterator | undefined = undefined;
   #controller: AbortController | undefined = undefined;
   /** The error, if the call ended early. */
@@ -181,8 +184,23 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   poll(): Message | undefined | null {
     if (this.#abortError !== undefined) throw this.#abortError;
+    if (!this.#hasBegunToRead) this.#sendEarlyHeaders();
     if (this.over) return null;
     return this.#owner.reader.take(this.#stream, this.head.gzip) ?? (this.#stream.ended ? null : undefined);
+  }
+
+  /**
+   * Sends the headers that the handler has set before it reads, because a client may wait for them before it sends. muon's
+   * client does not, and needs the headers to tell a stream from a value.
+   */
+  #sendEarlyHeaders(): void {
+    this.#hasBegunToRead = true;
+    const header = this.watcher?.header ?? Metadata.EMPTY;
+    if (header.size === 0 || this.head.client === "muon" || this.#headersSent || !this.#canSend(header)) {
+      return;
+    }
+    this.#header = header;
+    this.#sendHeaders(this.head.format.standardResponseHeaders);
   }
 
   readFailed(error: MuonError): MuonError {
@@ -194,7 +212,11 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   }
 
   header(metadata: Metadata): void {
-    if (this.#canSend(metadata)) this.#header = metadata;
+    if (!this.#canSend(metadata)) return;
+    if (!this.#headersSent) this.#header = metadata;
+    else {this.#lateHeader = Metadata.from([...metadata].filter(([key, value]) =>
+        this.#header.get(key) !== value
+      ));}
   }
 
   reply(body: Uint8Array, trailer: Metadata = Metadata.EMPTY): void {
@@ -335,7 +357,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     if (this.over) return;
     this.over = true;
     const owner = this.#owner;
-    this.#writer.end(trailers);
+    this.#writer.end(withFields(trailers, this.#lateHeader));
     this.#messages?.wake();
     owner.context.wheel.cancel(this);
     owner.streamingCalls.delete(this);

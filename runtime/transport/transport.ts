@@ -146,6 +146,8 @@ export interface CallWatcher {
    * @param detail The reason in words.
    */
   ended(status: Status, detail: string): void;
+  /** The headers of the response that the handler has set so far, for a transport that sends them early. */
+  readonly header?: Metadata;
 }
 
 /** A call that a transport refused. */

@@ -3,7 +3,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer } from "node:http2";
+import { connect, createServer } from "node:http2";
 import { test } from "node:test";
 import { createService, Method, MuonError, Service, SILENT } from "../../../mod.ts";
 import { CartService } from "../../fixtures/proto/shop_muon.ts";
@@ -74,4 +74,36 @@ test("the error for an unknown method of a .proto service says to check the addr
   await assert.rejects(async () => await service.call("acme.shop.v1", "Shop.Refund", {}, options), {
     detail: /\. Check that the caller and this node have the same \.proto file$/,
   });
+});
+
+test("a stream sends the headers that are set when it begins to read, and later ones as trailers", async (t) => {
+  async function* haggle(offers, ctx) {
+    await new Promise((resolve) => setTimeout(resolve));
+    if (ctx.metadata.get("early")) ctx.setHeader({ session: "1" });
+    for await (const offer of offers) {
+      ctx.setHeader({ late: "2" });
+      yield offer;
+    }
+  }
+  const shop = Object.assign(new ProtoShop(), { haggle });
+  await using service = createService(memory).handle(shop);
+  await service.start();
+  const session = connect(`http://${service.address}`);
+  t.after(() => session.destroy());
+  const head = {
+    ":method": "POST",
+    ":path": "/acme.shop.v1.Shop/Haggle",
+    "content-type": "application/grpc",
+  };
+  const emptyOffer = new Uint8Array(5);
+
+  const waiting = session.request({ ...head, "grpc-timeout": "5S", early: "yes" });
+  assert.equal((await once(waiting, "response"))[0].session, "1");
+  waiting.end(emptyOffer);
+  const [trailers] = await once(waiting.resume(), "trailers");
+  assert.deepEqual([trailers["grpc-status"], trailers.late, trailers.session], ["0", "2", undefined]);
+
+  const sending = session.request(head);
+  sending.end(emptyOffer);
+  assert.equal((await once(sending, "response"))[0].late, "2");
 });
