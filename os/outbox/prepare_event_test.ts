@@ -68,7 +68,7 @@ for (const [way, publish] of Object.entries(WAYS)) {
     const priced = topic("placed", z.object({ price: z.instanceof(Decimal) }));
     await assert.rejects(publish(shop, priced, { price: new Decimal() }), {
       status: way === "publish" ? "invalid_argument" : "internal",
-      message: /as its subscribers would read it/,
+      message: /as its subscribers would read it.*expected Decimal.*declare that form, such as a text/,
     });
     assert.equal(await shop.use(orders).get("1"), undefined);
   });

@@ -132,9 +132,14 @@ function hasNewPart(before: unknown, current: unknown, isWanted: (part: unknown)
 }
 
 /** Like `validate`, but with the conversions that the JSON input of a call gets, such as strings to dates. */
-export function validateEvent(schema: AnySchema, event: Decoded, valueLabel: string): unknown {
+export function validateEvent(
+  schema: AnySchema,
+  event: Decoded,
+  { what, hint }: { readonly what: string; readonly hint?: string },
+): unknown {
   return valueOfResult(validateThenConvert(schema, event, EVENT_CONVERSION), {
-    what: valueLabel,
+    what,
+    hint,
     status: "invalid_argument",
     value: event.value,
   });
@@ -148,7 +153,7 @@ export function validateDelivered(schema: AnySchema, value: unknown, valueLabel:
   const savedCopy = inputShapeOf(schema).contains(NATIVE_TYPE_REPLACEMENT.appliesTo)
     ? copyOf(value)
     : undefined;
-  return validateEvent(schema, { value, again: () => savedCopy ?? copyOf(value) }, valueLabel);
+  return validateEvent(schema, { value, again: () => savedCopy ?? copyOf(value) }, { what: valueLabel });
 }
 
 function copyOf(value: unknown, copies: Map<unknown, unknown> = new Map()): unknown {

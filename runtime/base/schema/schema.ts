@@ -162,6 +162,8 @@ export interface Validation {
   readonly status: "invalid_argument" | "internal";
   /** The value that was validated. */
   readonly value: unknown;
+  /** Advice that ends the message, with its leading punctuation. @default {none} */
+  readonly hint?: string | undefined;
 }
 
 /** Returns the parsed value in the result of a schema, or throws as {@link validate} does. */
@@ -187,7 +189,9 @@ export function valueOfResult(
   }));
   const shown = issues.slice(0, 5).map(({ path, message }) => `${path === "" ? "(root)" : path}: ${message}`);
   const more = length > MAX_ISSUES ? "; and many more" : length > 5 ? `; and ${length - 5} more` : "";
-  const hint = status === "invalid_argument" && result.issues.slice(0, 5).some(expectsDate) ? DATE_HINT : "";
+  const hint = status === "invalid_argument" && result.issues.slice(0, 5).some(expectsDate)
+    ? DATE_HINT
+    : validation.hint ?? "";
   const error = ownError(
     status,
     `The ${what} does not fit its schema: ${shown.join("; ")}${more}${hint}`,

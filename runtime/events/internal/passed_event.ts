@@ -129,7 +129,9 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
     if (!this.#hasLeftOutKeys && isJsonValue(this.value, LIMITS.maxDepth)) return undefined;
     const again = (): unknown => this.decode(encoded);
     const what = `event for ${name}, as its subscribers would read it,`;
-    const validation = validateEvent(schema, { value: again(), again }, what);
+    const hint =
+      ". An instance of a class arrives as plain data: declare that form, such as a text, and convert it in the subscriber";
+    const validation = validateEvent(schema, { value: again(), again }, { what, hint });
     return isPromise(validation) ? validation : undefined;
   }
 }

@@ -104,7 +104,7 @@ async function* decodeAll(
       let event = decode();
       const isDeletion = tombstones && event === null;
       if (schema !== undefined && !isDeletion) {
-        event = await validateEvent(schema, { value: event, again: decode }, `event on ${name}`);
+        event = await validateEvent(schema, { value: event, again: decode }, { what: `event on ${name}` });
       }
       content = { event };
     } catch (cause) {
