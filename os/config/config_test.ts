@@ -209,6 +209,17 @@ test("if no version in the store fits, the start fails, and the error says how t
   );
 });
 
+test("the error for a stored number where the schema takes a text says to quote it", async () => {
+  await using world = new AuthWorld();
+  const mesh = await world.mesh();
+  await mesh.use(configStore).update("shop", { home: { zip: 20095 }, low: 1 }, ADA);
+  const schema = z.object({ home: z.object({ zip: z.string() }), low: z.number().min(2) });
+  await assert.rejects(mesh.use(config("shop", schema)).get(), ({ message }) => {
+    assert.match(message, /home\.zip takes a text, so quote it: muon config set shop home\.zip='"…"'/);
+    return !message.includes("low takes");
+  });
+});
+
 test("the stored settings of an environment override the shared ones there, and nowhere else", async () => {
   await using world = new AuthWorld();
   await world.serve((service) => serveOs(service, ["config"]));

@@ -123,6 +123,16 @@ export async function resolveSettings(
     ).flatMap((
       layer,
     ) => layer.advice ?? []);
+    for (const path of result.issues.slice(0, 5).map(pathOf)) {
+      const field = path.split(".").reduce<Shape | undefined>(
+        (outer, key) => outer?.field(key) ?? outer?.others,
+        shape,
+      );
+      const isText = field?.types.has("string") && field.types.size === (field.types.has("null") ? 2 : 1);
+      if (isText && typeof leaves(input).get(path) === "number" && sourceOf(path)?.startsWith("kv ")) {
+        advice.push(`${path} takes a text, so quote it: muon config set ${name} ${path}='"…"'`);
+      }
+    }
     const missingPaths = result.issues.slice(0, 5).map(pathOf).filter((path) =>
       path !== "" && !sourceOf(path)
     );
