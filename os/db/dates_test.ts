@@ -377,7 +377,7 @@ test("a write refuses a date that would sort wrongly, unless an update leaves it
     note: z.string().optional(),
   };
   const [rows, bucket] = [mesh.use(table("rows", z.object(fields))), mesh.use(kv("rows", z.object(fields)))];
-  const refusal = { status: "internal", message: /would sort wrongly/ };
+  const refusal = { status: "internal", message: /would sort wrongly.*For "never", use 9999-12-31/ };
   for (
     const row of [{ at: new Date(8.64e15) }, { at: new Date(-8.64e15) }]
   ) {

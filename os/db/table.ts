@@ -291,7 +291,7 @@ export class TableCore extends BucketCore {
     if (dateField !== undefined) {
       throw invalidFieldError(
         dateField,
-        "would sort wrongly: a date must be in the years 0 to 9999, and its text in UTC",
+        'would sort wrongly: write a date in UTC, as "2030-02-01T00:00:00Z", in the years 0 to 9999. For "never", use 9999-12-31',
       );
     }
     for (const field of index) {
