@@ -8,7 +8,7 @@ import { Buffer } from "node:buffer";
 import { createReadStream } from "node:fs";
 import { readJson } from "../../runtime/base/util/json.ts";
 import type { ValueRecord } from "../../plugin.ts";
-import { fileText, NOT_JSON } from "../../runtime/base/util/text_file.ts";
+import { fileText, notJsonReason } from "../../runtime/base/util/text_file.ts";
 import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { linesOf } from "../lines.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
@@ -158,7 +158,7 @@ function parseFileInput(inputText: string, sourceLabel: string, advice = ONE_VAL
   try {
     return readJson(inputText);
   } catch {
-    throw unreadableError(sourceLabel, NOT_JSON, advice);
+    throw unreadableError(sourceLabel, notJsonReason(inputText), advice);
   }
 }
 

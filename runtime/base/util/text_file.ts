@@ -6,9 +6,17 @@
 
 import { documentText } from "./bytes.ts";
 import { readJson } from "./json.ts";
+import { jsonFaultOffset } from "./json_fault.ts";
 
-/** The reason for an error about a file that is not JSON. The parser's own message is not shown, as it quotes the file. */
-export const NOT_JSON = "it is not JSON. Look for a comment, a wrong quote, or a comma too many or too few";
+/**
+ * Returns the reason for an error about a file that is not JSON, with the line of the fault if the file has several. The
+ * parser's own message is not shown, as it quotes the file.
+ */
+export function notJsonReason(text: string): string {
+  const offset = text.trimEnd().includes("\n") ? jsonFaultOffset(text) : undefined;
+  const location = offset === undefined ? "" : ` at line ${text.slice(0, offset).split("\n").length}`;
+  return `it is not JSON${location}. Look for a comment, a wrong quote, or a comma too many or too few`;
+}
 
 /**
  * Decodes a file of UTF-8. A byte order mark is removed, and all line endings become `\n`.
@@ -31,6 +39,6 @@ export function fileJson(bytes: Uint8Array, createError: (reason: string) => Err
   try {
     return readJson(text);
   } catch {
-    throw createError(NOT_JSON);
+    throw createError(notJsonReason(text));
   }
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { otherEncodings, savedForms } from "../../../tests/support/saved_forms.ts";
-import { fileJson, fileText, NOT_JSON } from "./text_file.ts";
+import { fileJson, fileText } from "./text_file.ts";
 
 const createError = (reason) => new Error(reason);
 
@@ -22,6 +22,27 @@ test("a file that is not UTF-8 gets a message that says so", () => {
 
 test("the error for a file that is not JSON quotes nothing", () => {
   for (const text of ["", '{"a": s3cret}', '{"a":"s3cret",}', "s3cret"]) {
-    assert.throws(() => fileJson(Buffer.from(text), createError), { message: NOT_JSON });
+    assert.throws(() => fileJson(Buffer.from(text), createError), {
+      message: "it is not JSON. Look for a comment, a wrong quote, or a comma too many or too few",
+    });
+  }
+});
+
+test("the error for a file of several lines names the line at which it stops being JSON", () => {
+  for (
+    const [text, line] of [
+      ['{\n"a": 1\n"b": 2\n}', 3],
+      ['{\n"a": [1, {}],\n}', 3],
+      ['{\r\n// note\r\n"a": 1}', 2],
+      ['{\n"a": "open\n}', 2],
+      ["[\n[1,\n2}\n]", 3],
+      ['{\n"a": 1\n\n', 2],
+    ]
+  ) {
+    assert.throws(
+      () => fileJson(Buffer.from(text), createError),
+      new RegExp(`not JSON at line ${line}\\.`),
+      text,
+    );
   }
 });
