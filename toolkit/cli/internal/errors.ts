@@ -104,7 +104,7 @@ function adviceOf(error: MuonError, command: CommandFlags | undefined): string {
   const isPlain404 = errorReason(error) === "plain_not_found" ||
     cause instanceof MuonError && cause.code === 404;
   if (errorSourceId === "muon.http" && isPlain404 && endpoint !== undefined) {
-    return `check the method's name, and that the program serves POST ${
+    return `either the program's handler has found nothing, or the program does not serve POST ${
       pathOf({ service: serviceName, endpoint })
     }`;
   }
