@@ -35,6 +35,11 @@ const KNOWN_ERRORS: readonly (readonly [RegExp, EngineFailure, string])[] = [
     "refused",
     ". Name one server, or Sentinels and ?master_name=",
   ],
+  [
+    /unknown command .HELLO|^NOPROTO /i,
+    "refused",
+    ". muon needs the protocol RESP3: use Redis 6 or later, and no proxy that lacks the command HELLO",
+  ],
   [/ECONNREFUSED/, "unreachable", ". Is it running there?"],
 ];
 

@@ -56,3 +56,8 @@ test("TLS names the server", { skip }, async (t) => {
   await ask(`redis://localhost:${front.address().port}?tls=true`);
   assert.deepEqual(names, ["localhost", "localhost"]);
 });
+
+test("a server without HELLO is refused with the cure", { skip }, async () => {
+  await using redis = await startServer("redis", { args: ["--rename-command", "HELLO", ""] });
+  await assert.rejects(ask(redis.address), /muon needs the protocol RESP3: use Redis 6 or later/);
+});
