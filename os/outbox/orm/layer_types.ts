@@ -66,6 +66,11 @@ type MysqlCallbackPool = WithMembers<"getConnection" | "promise">;
 /** A database of `bun:sqlite` or `better-sqlite3`. */
 type OtherSqliteDatabase = WithMembers<"prepare" | "exec" | "inTransaction">;
 type DrizzleServer = WithMembers<"selectDistinct" | "execute">;
+/**
+ * The compiler explains a wrong value by the type with which it shares the most members. `select` and `insert` make that
+ * this type for Drizzle's database, which also shares `query` with other layers.
+ */
+type DrizzleTransaction = WithMembers<"selectDistinct" | "select" | "insert" | "rollback">;
 type DrizzleSqlite = WithMembers<"selectDistinct" | "run">;
 type Kysely = WithMembers<"executeQuery" | "isTransaction">;
 type Prisma7 = WithMembers<"$queryRawUnsafe">;
@@ -76,7 +81,7 @@ type TypeOrmQueryRunner = WithMembers<"query" | "isTransactionActive">;
 
 /** A transaction of Drizzle, Kysely, Prisma or TypeORM. */
 export type OrmTransaction =
-  | WithMembers<"selectDistinct" | "rollback">
+  | DrizzleTransaction
   | (Kysely & { readonly isTransaction: true })
   | (Prisma7 & { readonly $connect?: never })
   | (Prisma8 & WithMembers<"invalidated">)
