@@ -40,9 +40,10 @@ export function limitNumbersOf({ rate, burst, concurrency }: NumberOptions): Lim
   if (!options.some((option) => typeof option === "function")) return limits;
   return async (call) => {
     try {
-      // Turn `undefined` into `null`, which is refused. Otherwise an unknown plan would have no limit.
-      const numbers = options.map(async (option) =>
-        typeof option === "function" ? await option(call.context!, call.input as never) ?? null : option
+      const numbers = options.map(async (option, index) =>
+        typeof option === "function"
+          ? checkedResult(index, await option(call.context!, call.input as never))
+          : option
       );
       return checkedLimits(await Promise.all(numbers));
     } catch (error) {
@@ -55,6 +56,17 @@ export function limitNumbersOf({ rate, burst, concurrency }: NumberOptions): Lim
 /** Returns the numbers that apply to a call or an event. */
 export function limitsOf(call: Invocation, numbers: LimitNumbers): LimitsPerKey | Promise<LimitsPerKey> {
   return typeof numbers === "function" ? numbers(call) : numbers;
+}
+
+/** Refuses the results that look like "no limit" or "no calls". Otherwise an unknown plan would have no limit. */
+function checkedResult(index: number, result: unknown): unknown {
+  if (result !== undefined && result !== null && result !== 0) return result;
+  throw new RangeError(
+    `limit: the function of ${
+      ["rate", "burst", "concurrency"][index]
+    } must return a number above 0: current value is ${result}. ` +
+      "Return Infinity for no limit, or throw a MuonError to refuse. An event waits only under a number above 0",
+  );
 }
 
 function checkedLimits([rate, burst, concurrency]: readonly unknown[]): LimitsPerKey {

@@ -5,6 +5,7 @@ import * as z from "zod";
 import { createService, Method, Service, SILENT, Subscribe } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { limit } from "../mod.ts";
+import { limitNumbersOf } from "./numbers.ts";
 
 const input = z.object({ customer: z.string() });
 const by = (_, { customer }) => customer;
@@ -74,6 +75,14 @@ for (const shared of [false, true]) {
     await assert.rejects(sms.service.client("sms").send({}), { status: "invalid_argument" });
   });
 }
+
+test("the error for a function's wrong number names the value, and what to return", async () => {
+  for (const wrong of [undefined, 0]) {
+    const find = limitNumbersOf({ rate: () => wrong });
+    const message = new RegExp(`current value is ${wrong}\\. Return Infinity for no limit, or throw`);
+    await assert.rejects(find({ context: {} }), { name: "RangeError", message });
+  }
+});
 
 test("the numbers beside a function are checked at once", () => {
   assert.throws(() => limit({ rate: () => 1, burst: 0 }), /burst must be at least 1/);
