@@ -139,6 +139,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   const schema = schemaOf(namespace);
   const postgresPackage = await loadPostgres();
   const address = await readPostgresAddress(options.address ?? "", {
+    postgres: postgresPackage,
     platform,
     tls,
     schema,

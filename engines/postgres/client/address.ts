@@ -16,6 +16,7 @@ import { type Environment, readNamedFile } from "../../../runtime/base/system/se
 import { loadRotating, rotatingCertificates, withCertificates } from "../../shared/rotation.ts";
 import { isDenied, withCure } from "../../../runtime/base/system/system_error.ts";
 import { StartError } from "../../../runtime/base/system/start_error.ts";
+import type { Postgres } from "./connection.ts";
 
 /** One server of an address. */
 export interface PostgresServer {
@@ -105,6 +106,7 @@ const KNOWN_PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variab
   ssl_min_protocol_version: [TLS_VERSION, "PGSSLMINPROTOCOLVERSION"],
   ssl_max_protocol_version: [TLS_VERSION, "PGSSLMAXPROTOCOLVERSION"],
   channel_binding: [/^(disable|prefer|require)$/, "PGCHANNELBINDING"],
+  require_auth: [/^(?:(?:^|,)!?(?:password|md5|gss|sspi|scram-sha-256|none))+$/, "PGREQUIREAUTH"],
   keepalives: [/^[01]$/],
   keepalives_idle: [NUMBER_PATTERN],
   // These are accepted but ignored: muon has its own timeout for an unresponsive server, and only one server of a list
@@ -118,7 +120,6 @@ const KNOWN_PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variab
   gssencmode: [/^(disable|prefer)$/, "PGGSSENCMODE"],
   sslcrl: [UNSUPPORTED_PATTERN, "PGSSLCRL"],
   sslcrldir: [UNSUPPORTED_PATTERN, "PGSSLCRLDIR"],
-  require_auth: [UNSUPPORTED_PATTERN, "PGREQUIREAUTH"],
   requirepeer: [UNSUPPORTED_PATTERN, "PGREQUIREPEER"],
   service: [UNSUPPORTED_PATTERN],
   replication: [UNSUPPORTED_PATTERN],
@@ -158,6 +159,8 @@ export interface PostgresAddressOptions {
   readonly schema?: string | undefined;
   /** Gives access to the environment variables and the files. */
   readonly platform: Environment | undefined;
+  /** The package `postgres`, whose version decides which demands on a login it can check. @default {one that checks none} */
+  readonly postgres?: Postgres | undefined;
   /** Certificates for `verify-ca` and `verify-full`, if the address names none. */
   readonly tls?: DialTlsOptions | undefined;
 }
@@ -182,6 +185,9 @@ export async function readPostgresAddress(
   }
   const user = givenParameters.user ?? platform?.env("PGUSERNAME") ?? platform?.env("USER");
   const database = givenParameters.dbname ?? user;
+  if (givenParameters.require_auth !== undefined && !hasOption(options.postgres, "require_auth")) {
+    throw invalidAddressError("require_auth needs the latest version of the package postgres");
+  }
   const encryption = await tlsOf(givenParameters, options);
   const connection = {
     application_name: givenParameters.application_name ?? givenParameters.fallback_application_name ?? "muon",
@@ -220,6 +226,8 @@ export async function readPostgresAddress(
         ? 0
         : Number(givenParameters.keepalives_idle ?? givenParameters.keep_alive ?? 60),
       sslnegotiation: givenParameters.sslnegotiation,
+      channel_binding: givenParameters.channel_binding,
+      require_auth: givenParameters.require_auth,
       ...(givenParameters.max_lifetime === undefined
         ? {}
         : { max_lifetime: Number(givenParameters.max_lifetime) }),
@@ -318,6 +326,12 @@ function parametersOf(
   return { knownParameters: { ...givenParameters, sslmode: sslMode }, settings };
 }
 
+/** Whether the package knows an option. It would ignore an unknown one. This opens no connection. */
+function hasOption(postgres: Postgres | undefined, name: string): boolean {
+  // Set `target_session_attrs`, because the package refuses some values of its variable.
+  return name in Object(postgres?.({ max: 1, target_session_attrs: "read-write" }).options);
+}
+
 interface Encryption {
   /** Returns the values of the `ssl` option of `postgres` for a host, one for each connection attempt. */
   attemptsFor(host: string): unknown[];
@@ -327,11 +341,12 @@ interface Encryption {
 
 async function tlsOf(
   givenParameters: ConnectionParameters,
-  { platform, tls }: PostgresAddressOptions,
+  { platform, tls, postgres }: PostgresAddressOptions,
 ): Promise<Encryption> {
-  // Use "verify-full" in place of channel binding, which the package `postgres` does not support. A verified
-  // certificate also prevents a man-in-the-middle attack.
-  const needsFullVerification = givenParameters.channel_binding === "require" ||
+  // Use "verify-full" in place of channel binding if the package `postgres` is too old for it. A verified certificate
+  // also prevents a man-in-the-middle attack.
+  const needsFullVerification =
+    givenParameters.channel_binding === "require" && !hasOption(postgres, "channel_binding") ||
     givenParameters.sslrootcert === "system";
   const sslMode = needsFullVerification
     ? "verify-full"

@@ -85,6 +85,23 @@ test("no mix of parameters drops a demand for TLS, or for a verified server", as
   }
 });
 
+test("a package that checks logins gets their demands, and an older one never drops them", async () => {
+  const attemptOf = async (query, options) => {
+    const platform = { env: () => undefined };
+    const postgres = () => ({ options });
+    return (await readPostgresAddress(`u:p@h/db?${query}`, { platform, postgres })).servers[0].attempts[0];
+  };
+  const [binding, auth] = ["sslmode=require&channel_binding=require", "require_auth=scram-sha-256"];
+  const current = await attemptOf(`${binding}&${auth}`, { channel_binding: "prefer", require_auth: null });
+  assert.deepEqual(
+    [current.channel_binding, current.require_auth, current.ssl.rejectUnauthorized],
+    ["require", "scram-sha-256", false],
+  );
+  assert.equal((await attemptOf(binding, {})).ssl.rejectUnauthorized, undefined);
+  await assert.rejects(attemptOf(auth, {}), /require_auth needs the latest version of the package postgres/);
+  await assert.rejects(attemptOf("require_auth=scram", { require_auth: null }), /this value of require_auth/);
+});
+
 test("what muon cannot do is refused, without the password", async () => {
   const refused = [
     "sslmode=verify",

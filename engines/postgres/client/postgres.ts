@@ -461,7 +461,7 @@ const FAILURE_PATTERNS: readonly (readonly [RegExp, EngineFailure | undefined])[
   [NOT_PERFORMED_CODES, "unreachable"],
   [/^(08|57)...$/, "unreachable"],
   [/^5[34]...$/, "full"],
-  [/^28...$/, "login"],
+  [/^(28...|AUTH_METHOD_REFUSED|CHANNEL_BINDING_REQUIRED)$/, "login"],
   [/^42501$/, "denied"],
   [/^(3D000|42704|22023)$|CERT|SIGNATURE/, "refused"],
   [/^(\d|P0|XX)/, undefined],

@@ -463,10 +463,14 @@ export default definePlugin({
   namespaces: true,
   async create({ address = "", namespace, acceptDataLoss, dataRisks, tls, system, log }) {
     const schema = schemaOf(namespace);
-    const [postgresPackage, parsedAddress] = [
-      await loadPostgres(),
-      await readPostgresAddress(address, { platform: system.platform, tls, schema, acceptDataLoss }),
-    ];
+    const postgresPackage = await loadPostgres();
+    const parsedAddress = await readPostgresAddress(address, {
+      postgres: postgresPackage,
+      platform: system.platform,
+      tls,
+      schema,
+      acceptDataLoss,
+    });
     return new PostgresKv({
       postgres: postgresPackage,
       address: parsedAddress,
