@@ -5,6 +5,8 @@
  * @module
  */
 
+import { styleText } from "node:util";
+
 /** Functions that colour a text, or leave it unchanged if colours are off. */
 export interface Style {
   /** Styles less important text. */
@@ -19,15 +21,16 @@ export interface Style {
   yellow(text: string): string;
 }
 
-const ansiStylerOf = (ansiCode: number) => (text: string) =>
-  text === "" ? "" : `\x1b[${ansiCode}m${text}\x1b[0m`;
+// Do not let `styleText` check stdout, because the caller has decided for its own output.
+const stylerOf = (format: keyof Style) => (text: string) =>
+  text === "" ? "" : styleText(format, text, { validateStream: false });
 const leaveUnchanged = (text: string) => text;
 const COLOURED_STYLE: Style = {
-  dim: ansiStylerOf(2),
-  bold: ansiStylerOf(1),
-  red: ansiStylerOf(31),
-  green: ansiStylerOf(32),
-  yellow: ansiStylerOf(33),
+  dim: stylerOf("dim"),
+  bold: stylerOf("bold"),
+  red: stylerOf("red"),
+  green: stylerOf("green"),
+  yellow: stylerOf("yellow"),
 };
 const PLAIN_STYLE: Style = {
   dim: leaveUnchanged,
