@@ -418,9 +418,9 @@ describe("health", () => {
     const { service: one } = service(made, { checks: { disk: () => false } });
     await one.start();
     await within(made.clock, one.stop());
-    assert.deepEqual(made.lines.find(({ failing }) => failing)?.failing, {
-      disk: "the check returned false",
-    });
+    assert.deepEqual(made.lines.find(({ failing }) => failing)?.failing, [
+      { check: "disk", reason: "the check returned false" },
+    ]);
   });
 
   test("health checks match the state of the service", async () => {

@@ -193,11 +193,13 @@ export class Readiness {
 
   #recordFailure(failing: Readonly<Record<string, string>>): void {
     if (this.#failureReasonsByCheck === undefined) {
-      const reasons = Object.entries(failing).map((
-        [name, reason],
-      ) => [name, redact(readableCheckReason(reason))]);
+      // Log a list, because the log would hide the value of a field with a name such as `auth`.
+      const reasons = Object.entries(failing).map(([check, reason]) => ({
+        check,
+        reason: redact(readableCheckReason(reason)),
+      }));
       this.#options.log.warn("this node is not ready; nodes that are ready get its work", {
-        failing: Object.fromEntries(reasons),
+        failing: reasons,
       });
     }
     this.#failureReasonsByCheck = failing;

@@ -248,3 +248,12 @@ test("the warning of a failing check has no value of a URL's query", async () =>
   assert.match(lines.join(""), /not ready.*v1\?key=\[redacted\] failed/);
   assert.doesNotMatch(lines.join(""), /SECRET/);
 });
+
+test("the warning has the reason of a check whose name looks like that of a secret", async () => {
+  const lines = [];
+  const checks = { auth: () => Promise.reject(new Error("the issuer is down")) };
+  const log = jsonLogger((line) => lines.push(line));
+  await using service = createService({ name: "shop", registry: "memory", checks, log });
+  await service.start();
+  assert.match(lines.join(""), /not ready.*auth.*the issuer is down/);
+});
