@@ -153,3 +153,16 @@ test("a value in the fragment of a URL is hidden, too", () => {
     "at https://a.example/#access_token=[redacted]&state=[redacted]",
   );
 });
+
+test("the placeholders of an address in advice stay, and a real password beside them goes", () => {
+  for (
+    const advice of ["write redis://user:password@host:port, and", "postgres://user:password@host/database"]
+  ) {
+    assert.equal(redact(advice), advice);
+  }
+  for (const host of ["db", "host.docker.internal", "host-1", "hosted"]) {
+    assert.equal(redact(`redis://user:password@${host}:1`), `redis://user:[redacted]@${host}:1`);
+  }
+  assert.equal(redact(`redis://user:${SECRET}@host:1`), "redis://user:[redacted]@host:1");
+  assert.equal(redact("redis://user:password@host:x@db"), "redis://user:[redacted]@db");
+});

@@ -21,7 +21,8 @@ const SECRET_LAST_WORD_CAMEL = /[a-z\d](?:Pwd|Pass|Auth|O(?:tp|TP)|P(?:in|IN)|Se
 /** Caches the results of {@link isSecret}. A program has few keys, and logs them often. */
 const IS_SECRET_CACHE = new Map<string, boolean>();
 const MAX_CACHED_KEYS = 1_000;
-const URL_PASSWORD = /(\w:\/\/[^\s/:@]*:)[^\s/]+(?=@)/g;
+/** Matches the password of a URL, except in `user:password@host`, which advice writes as a placeholder. */
+const URL_PASSWORD = /(\w:\/\/(?!user:password@host(?::port)?(?![\w.:@-]))[^\s/:@]*:)[^\s/]+(?=@)/g;
 /**
  * Matches a URL password that contains an unescaped slash. Digits alone do not match, because they are a port, followed
  * by a path that may contain an `@`.
