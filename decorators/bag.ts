@@ -78,12 +78,6 @@ export interface WorkflowParts
   readonly methods: readonly AddedMethod[];
 }
 
-/** What a workflow needs to know of its service. */
-export interface WorkflowOwner {
-  /** Has all jobs of the service once the scan has ended. */
-  readonly jobs: readonly JobDefinition[];
-}
-
 /** The note of one `@Workflow`. */
 export interface WorkflowNote {
   /** Distinguishes it from the other notes. */
@@ -91,7 +85,7 @@ export interface WorkflowNote {
   /** Its options, for the comparison with a contract. */
   readonly options: WorkflowContract;
   /** Returns what the decorated member adds. */
-  partsOf(member: string, service: WorkflowOwner): WorkflowParts;
+  partsOf(member: string): WorkflowParts;
 }
 
 /** The arguments of one decorator of a member. */

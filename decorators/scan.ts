@@ -185,7 +185,7 @@ function read(cls: Class, target: object): ServiceDefinition {
         jobs.push({ member, ...job });
         uses.add(note.scheduler);
       } else if (note.as === "workflow") {
-        const { methods, ...job } = note.partsOf(member, { jobs });
+        const { methods, ...job } = note.partsOf(member);
         jobs.push({ member, ...job });
         uses.add(job.scheduler);
         workflows.set(member, note.options);

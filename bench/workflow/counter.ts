@@ -43,7 +43,7 @@ export async function startInspectedCounter(
   const { scheduler } = jobs.find(({ member }) => member === "count")!;
   const ask: SendOperatorRequest = async (request) =>
     await joinResponseMessages(
-      (await (service.use(scheduler) as WorkflowScheduler).inspectorOf("counter", jobs)).respond(request),
+      (await (service.use(scheduler) as WorkflowScheduler).inspectorOf("counter")).respond(request),
     );
   return { counter: workflows<Counter>(service, "counter"), ask };
 }

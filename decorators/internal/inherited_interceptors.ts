@@ -39,8 +39,8 @@ export function withInheritedInterceptors(
     return {
       ...note,
       options: { ...note.options, interceptors } as typeof note.options,
-      partsOf(member, service) {
-        const parts = note.partsOf(member, service);
+      partsOf(member) {
+        const parts = note.partsOf(member);
         const methods = parts.methods.map((method) => ({
           ...method,
           note: { ...method.note, interceptors },

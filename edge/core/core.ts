@@ -158,17 +158,15 @@ export class EdgeCore {
       loadProtobuf: coreOptions.loaders.protobuf ??
         (() => Promise.reject(missingPartError("This call needs protobuf", "withProtobuf"))),
     });
-    checkGuards(coreOptions.services.map(({ definition }) => definition), options);
+    const definitions = coreOptions.services.map(({ definition }) => definition);
+    checkGuards(definitions, options);
     const usedResources = [...options.uses ?? []];
     for (const { definition, implementation } of coreOptions.services) {
       this.#server.handle(definition, implementation);
       if (servesNothing(definition)) log.warn(NOTHING_SERVED, { service: definition.name });
-      usedResources.push(
-        ...definition.uses ?? [],
-        ...guardResourcesOf(definition, options),
-        ...prepareInterceptors(definition, { ...options, log }),
-      );
+      usedResources.push(...definition.uses ?? [], ...guardResourcesOf(definition, options));
     }
+    usedResources.push(...prepareInterceptors(definitions, { ...options, log }));
     this.#resources = [...new Set(usedResources)];
   }
 

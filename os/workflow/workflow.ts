@@ -6,12 +6,7 @@
  */
 
 import type { BuiltInResource } from "../../runtime/base/model/resource.ts";
-import {
-  noteMember,
-  type WorkflowNote,
-  type WorkflowOwner,
-  type WorkflowParts,
-} from "../../decorators/bag.ts";
+import { noteMember, type WorkflowNote, type WorkflowParts } from "../../decorators/bag.ts";
 import type {
   AnyMethod,
   FitWith,
@@ -25,7 +20,8 @@ import type { HostedJob } from "../../runtime/mesh/jobs.ts";
 import type { Context, Resource, ResourceContext } from "../../runtime/base/model/context.ts";
 import type { ErrorDeclarations } from "../../runtime/base/model/declared_errors.ts";
 import { messageOf } from "../../runtime/base/model/errors.ts";
-import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/base/model/job.ts";
+import { findWorkflow, type Scheduler } from "../../runtime/base/model/job.ts";
+import { processOf } from "../../runtime/mesh/process.ts";
 import { WORKFLOW_BUCKET, type WorkflowInspector } from "../../runtime/base/model/workflow.ts";
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import { type Store, stores } from "../kv/stores.ts";
@@ -136,8 +132,8 @@ function workflowMetadataOf(options: WorkflowOptions): WorkflowNote | string {
     return runOwnersProblem(options) ?? {
       as: "workflow",
       options,
-      partsOf: (member, service) =>
-        partsOf(scheduler ??= schedulerOf({ member: settings.name ?? member, settings }), member, service),
+      partsOf: (member) =>
+        partsOf(scheduler ??= schedulerOf({ member: settings.name ?? member, settings }), member),
     };
   } catch (error) {
     return messageOf(error);
@@ -157,7 +153,6 @@ function schedulerOf(declaration: WorkflowDeclaration): Resource<WorkflowSchedul
 function partsOf(
   scheduler: Resource<WorkflowScheduler>,
   member: string,
-  { jobs }: WorkflowOwner,
 ): WorkflowParts {
   const { settings } = (scheduler as SchedulerResource).declaration;
   const { name: storedName, version, input, output, signals } = settings;
@@ -167,7 +162,7 @@ function partsOf(
     methods: workflowMethodsOf(
       member,
       settings,
-      async (ctx) => (await ctx.use(scheduler).engineOf(ctx.service, jobs)).operations,
+      async (ctx) => (await ctx.use(scheduler).engineOf(ctx.service)).operations,
     ),
     workflow: {
       version,
@@ -175,7 +170,7 @@ function partsOf(
       output,
       signals,
       ...settings.perAccount && { perAccount: true },
-      inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),
+      inspect: (process, service) => process.use(scheduler).inspectorOf(service),
       replay: async (journal, replayOptions) =>
         (await import("./replay/exported.ts")).replayExportedJournal(journal, { ...replayOptions, settings }),
     },
@@ -206,14 +201,12 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
     await checkWorkflowStore(this.#store, this.#context);
   }
 
-  /**
-   * Returns the engine of the workflow in a service. `jobs` are the service's jobs, among which the engine finds the
-   * service's other workflows.
-   */
-  async engineOf(service: string, jobs: readonly JobDefinition[] = []): Promise<Engine> {
+  /** Returns the engine of the workflow in a service. */
+  async engineOf(service: string): Promise<Engine> {
     const { createEngine } = await this.#loadEngineModule();
     const findSibling = (name: string): Engine | undefined => {
-      const job = findWorkflow(jobs, name);
+      const classes = processOf(this.#context).services?.filter((definition) => definition.name === service);
+      const job = findWorkflow(classes?.flatMap(({ jobs = [] }) => jobs), name);
       return job && engineFor((job.scheduler as SchedulerResource).declaration);
     };
     const engineFor = (declaration: WorkflowDeclaration): Engine => {
@@ -232,19 +225,19 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   }
 
   /** Returns the inspector that operators and metrics use. Its code is loaded on first use. */
-  async inspectorOf(service: string, jobs: readonly JobDefinition[]): Promise<WorkflowInspector> {
+  async inspectorOf(service: string): Promise<WorkflowInspector> {
     const { clock } = this.#context.system;
     const { inspectorOf } = await importApart(() => import("./inspect/operator.ts"), clock);
-    return inspectorOf(await this.engineOf(service, jobs));
+    return inspectorOf(await this.engineOf(service));
   }
 
   async schedule(job: HostedJob): Promise<void> {
-    const { worker } = await this.engineOf(job.host.service.name, job.host.service.jobs);
+    const { worker } = await this.engineOf(job.host.service.name);
     await worker.workUntilStop(job);
   }
 
   async runIfDue(job: HostedJob): Promise<number> {
-    const { worker } = await this.engineOf(job.host.service.name, job.host.service.jobs);
+    const { worker } = await this.engineOf(job.host.service.name);
     return await worker.workUntilIdle(job);
   }
 

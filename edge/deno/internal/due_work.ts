@@ -49,8 +49,8 @@ export class DueWorkMonitor {
           this.#schedules.push(scheduler);
         } else if (scheduler instanceof WorkflowScheduler) {
           this.#workflows.push({
-            isWorking: async () => (await scheduler.engineOf(name, jobs)).worker.isWorking,
-            hasDueRuns: async () => (await (await scheduler.inspectorOf(name, jobs)).backlog()).overdue > 0,
+            isWorking: async () => (await scheduler.engineOf(name)).worker.isWorking,
+            hasDueRuns: async () => (await (await scheduler.inspectorOf(name)).backlog()).overdue > 0,
           });
         }
       }

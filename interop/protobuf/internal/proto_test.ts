@@ -109,7 +109,7 @@ test("two services of one package have one record, and each keeps its own interc
     }
   }
   await using service = newService().handle(ProtoShop).handle(Carts);
-  assert.throws(() => service.handle(Carts), /twice in one process.*one class/);
+  assert.throws(() => service.handle(Carts), /two of its classes have "CartService.GetItem"/);
   await service.start();
   assert.equal((await service.client(ShopService).getItem({})).name, "thing");
   await assert.rejects(service.client(Cart).getItem({}), { status: "permission_denied" });
@@ -130,7 +130,7 @@ test("two classes of one name are refused if clients could confuse their members
   }
   @Service("shop", { handler: "Other" })
   class Other extends One {}
-  assert.throws(() => newService().handle(One).handle(Other), /Shop and Other both have "get"/);
+  assert.throws(() => newService().handle(One).handle(Other), /two of its classes have "get"/);
 });
 
 test("the option name changes the registry, and the path stays that of the package", async () => {

@@ -1,12 +1,12 @@
 /**
- * Merges definitions that have the same name and different handlers into one service. The services of one `.proto`
- * package are an example.
+ * Merges definitions that have the same name into one service: several classes, or the services of one `.proto`
+ * package.
  *
  * @module
  */
 
 import type { ServiceDefinition } from "./definition.ts";
-import { findWorkflow, storedNameOf } from "./job.ts";
+import { storedNameOf } from "./job.ts";
 import { qualifiedMember } from "./internal/names.ts";
 
 /**
@@ -20,46 +20,44 @@ export function checkMergeable(definition: ServiceDefinition, served: readonly S
       ? conflictOf(definition, otherDefinition)
       : undefined;
     if (problem !== undefined) {
-      throw new TypeError(`Cannot serve "${definition.name}" twice in one process${problem}`);
+      throw new TypeError(`Cannot serve "${definition.name}": two of its classes ${problem}`);
     }
   }
 }
 
 function conflictOf(definition: ServiceDefinition, other: ServiceDefinition): string | undefined {
-  if (definition.version !== other.version) return "; a second version needs a process of its own";
-  if (definition.handler === other.handler) {
-    return "; put its methods into one class, or give each class a service name of its own";
+  if (definition.version !== other.version) {
+    return `have the versions ${other.version} and ${definition.version}. Give them the same version: a second ` +
+      "version needs a process of its own";
   }
-  const handlerNamesSuffix = `: ${other.handler} and ${definition.handler}`;
   for (const [key, value] of Object.entries(definition.metadata)) {
-    if ((other.metadata[key] ?? value) !== value) {
-      return `${handlerNamesSuffix} have different values for the metadata "${key}"`;
-    }
+    if ((other.metadata[key] ?? value) !== value) return `have different values for the metadata "${key}"`;
   }
-  // Two handlers must not have a workflow of the same name: its runs are stored under the names of the service and the
-  // workflow, without the handler's name.
-  const sharedWorkflow = definition.jobs?.find((job) =>
-    job.workflow !== undefined &&
-    (findWorkflow(other.jobs, job.member) ?? findWorkflow(other.jobs, storedNameOf(job)))
-  );
-  if (sharedWorkflow !== undefined && (definition.type ?? other.type) !== undefined) {
-    return `${handlerNamesSuffix} both have the workflow "${sharedWorkflow.member}". Rename one of them`;
-  }
-  // Compare method names (`member`) unless both definitions come from a `.proto` file. A client that has only the type
-  // of a class finds endpoints by method name, while a `.proto` client has the definition.
-  const key = definition.type === undefined || other.type === undefined ? "member" : "name";
-  const clashingEndpoint = definition.endpoints.find((a) =>
-    other.endpoints.some((b) => a[key] === b[key] || a.name === b.name)
-  );
-  return clashingEndpoint &&
-    `${handlerNamesSuffix} both have "${clashingEndpoint.member}". Rename one of them`;
+  const otherNames = new Set(namesOf(other, definition));
+  const repeatedName = namesOf(definition, other).find((name) => otherNames.has(name));
+  return repeatedName && `have "${repeatedName}". Rename one of them`;
+}
+
+/** Returns the names that must be unique in a service, because calls, records or stored data have them without a class. */
+function namesOf(definition: ServiceDefinition, other: ServiceDefinition): string[] {
+  const { type, endpoints, subscriptions, jobs = [] } = definition;
+  // A client that has only the type of a class finds an endpoint by its method's name. A `.proto` client does not.
+  const hasOnlyProtoClients = type !== undefined && other.type !== undefined;
+  return [
+    ...jobs.flatMap((job) => [job.member, storedNameOf(job)]),
+    ...subscriptions.map(({ member }) => member),
+    ...endpoints.flatMap(({ name, member, addedHandler }) =>
+      hasOnlyProtoClients && addedHandler === undefined ? [name] : [member, name]
+    ),
+  ];
 }
 
 /**
  * Returns one merged definition for each service name, for use in records and descriptions. If two handlers have a
  * method of the same name, the handler's name is added to both: `shopGet` and `cartGet`.
  *
- * Do not serve the result: each handler has its own interceptors and implementation.
+ * The interceptors of each class move to its endpoints, so that a description has their guards. Do not serve the result:
+ * each class has its own options and implementation.
  */
 export function mergeDefinitions(definitions: readonly ServiceDefinition[]): ServiceDefinition[] {
   return [...Map.groupBy(definitions, ({ name }) => name).values()].map(merge);
@@ -79,14 +77,15 @@ function merge(definitions: readonly ServiceDefinition[]): ServiceDefinition {
     handler,
     metadata: Object.fromEntries(definitions.flatMap(({ metadata }) => Object.entries(metadata))),
     forward: [],
-    endpoints: definitions.flatMap(({ handler, endpoints }) =>
-      endpoints.map((endpoint) =>
-        endpointsByMember.get(endpoint.member)!.length === 1 ? endpoint : {
-          ...endpoint,
-          member: qualifiedMember(handler, endpoint.member),
-        }
-      )
+    endpoints: definitions.flatMap(({ handler, endpoints, interceptors = [] }) =>
+      endpoints.map((endpoint) => ({
+        ...endpoint,
+        interceptors: [interceptors, endpoint.interceptors ?? []].flat(),
+        ...endpointsByMember.get(endpoint.member)!.length > 1 &&
+          { member: qualifiedMember(handler, endpoint.member) },
+      }))
     ),
+    jobs: definitions.flatMap(({ jobs = [] }) => jobs),
     subscriptions: definitions.flatMap(({ subscriptions }) => subscriptions),
     ...(usedResources.length === 0 ? {} : { uses: usedResources }),
   };

@@ -19,7 +19,8 @@ export interface GuardedProcess extends Intercepted {
 /**
  * Checks that each method for outside callers says who may call it, once there is any guard. With `web`, a guard
  * anywhere in the process counts, because its services share one site. Otherwise only a guard of the same service
- * counts.
+ * counts. Beside a class with a guard, all methods of the service must say it, so that a method cannot lose that guard
+ * by moving to another class.
  *
  * @throws {TypeError} If such a method has no guard, or if a guard runs before an `allowPublic`.
  */
@@ -46,18 +47,23 @@ export function checkGuards(services: readonly ServiceDefinition[], process: Gua
     );
   }
 
-  const guardedServices = services.filter((service) =>
-    [service, ...service.endpoints, ...service.subscriptions].some(hasGuard)
+  const namesOf = (some: readonly ServiceDefinition[]): Set<string> => new Set(some.map(({ name }) => name));
+  const guardedServices = namesOf(
+    services.filter((service) => [service, ...service.endpoints, ...service.subscriptions].some(hasGuard)),
   );
-  const openMethods = methodsWhere((service, endpoint) =>
-    (web === undefined ? guardedServices.includes(service) : guardedServices.length > 0) &&
-    (endpoint.http !== undefined || web?.exposes(service, endpoint) === true) &&
-    ![process, service, endpoint].some(hasGuard)
+  const servicesWithGuardedClass = namesOf(
+    services.filter((service) => interceptorsOf(service).some(checksCredential)),
   );
+  const openMethods = methodsWhere((service, endpoint) => {
+    if ([process, service, endpoint].some(hasGuard)) return false;
+    const isForOutside = endpoint.http !== undefined || web?.exposes(service, endpoint) === true;
+    return servicesWithGuardedClass.has(service.name) ||
+      isForOutside && (web === undefined ? guardedServices.has(service.name) : guardedServices.size > 0);
+  });
   if (openMethods !== "") {
     problems.add(
       new TypeError(
-        `Anyone could call ${openMethods} from outside, although other methods have guards: add allow(…) to the ` +
+        `Anyone could call ${openMethods}, although other methods have guards: add allow(…) to the ` +
           "interceptors of the method or its class, or allowPublic if everybody may call. " +
           "A guard of your own counts if it comes from describeGuard",
       ),

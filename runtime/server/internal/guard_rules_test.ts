@@ -30,7 +30,10 @@ function classWith(name, { ofClass = [], first = [], second = [], inner = [], ev
 async function start(classes, options = {}) {
   await using service = createService({ ...inMemory({ isolated: true }), log: SILENT, ...options });
   for (const served of classes) service.handle(served);
-  return await service.start().then(() => "started", ({ message }) => message.split(/ from|, because/)[0]);
+  return await service.start().then(
+    () => "started",
+    ({ message }) => message.split(/, although|, because/)[0],
+  );
 }
 
 test("once a service has a guard, each of its routes needs one", async () => {

@@ -7,6 +7,7 @@
 import type { ServiceDefinition, SubscriptionDefinition } from "../../base/model/definition.ts";
 import type { Handler, Interceptor, Invocation } from "../../base/model/interceptor.ts";
 import type { AnyResource } from "../../base/model/resource.ts";
+import { StartProblems } from "../../base/system/start_problems.ts";
 import type { Logger } from "../../base/log/log.ts";
 
 /** Anything that can have interceptors: a process, a service, a method or a subscription. */
@@ -45,8 +46,30 @@ export const BEFORE_INTERCEPTORS: WeakMap<
   { handle(call: Invocation, next: Handler): unknown }
 > = new WeakMap();
 
-/** Prepares all interceptors of a service, and returns the resources that they need. */
+/**
+ * Prepares all interceptors of the services of a process, and returns the resources that they need. An interceptor sees
+ * the classes of a service as one, so that it does not matter which class has a method.
+ */
 export function prepareInterceptors(
+  definitions: readonly ServiceDefinition[],
+  process: Intercepted & { readonly log: Logger },
+): readonly AnyResource[] {
+  const problems = new StartProblems();
+  const resources = [...Map.groupBy(definitions, ({ name }) => name).values()].flatMap((classes) =>
+    problems.check(() =>
+      prepareForService({
+        ...classes[0]!,
+        interceptors: classes.flatMap(interceptorsOf),
+        endpoints: classes.flatMap(({ endpoints }) => endpoints),
+        subscriptions: classes.flatMap(({ subscriptions }) => subscriptions),
+      }, process)
+    ) ?? []
+  );
+  problems.throwAny();
+  return resources;
+}
+
+function prepareForService(
   definition: ServiceDefinition,
   process: Intercepted & { readonly log: Logger },
 ): readonly AnyResource[] {

@@ -73,9 +73,7 @@ export function checkCode(
 ): void {
   const definitions = handled.map(({ definition }) => definition);
   problems.check(() => checkGuards(definitions, options));
-  for (const definition of definitions) {
-    problems.check(() => prepareInterceptors(definition, { ...options, log: SILENT }));
-  }
+  problems.check(() => prepareInterceptors(definitions, { ...options, log: SILENT }));
   problems.check(() =>
     options.web?.open(definitions, {
       clock: system.clock,

@@ -91,13 +91,10 @@ export class ServiceRuntime implements ServiceParts {
     problems.check(() => checkGuards(definitions, options));
     this.uses = [
       ...new Set([
-        ...handled.flatMap((
-          { definition },
-        ) => [
-          ...definition.uses ?? [],
-          ...guardResourcesOf(definition, options),
-          ...problems.check(() => prepareInterceptors(definition, { ...options, log })) ?? [],
-        ]),
+        ...definitions.flatMap((
+          definition,
+        ) => [...definition.uses ?? [], ...guardResourcesOf(definition, options)]),
+        ...problems.check(() => prepareInterceptors(definitions, { ...options, log })) ?? [],
         ...options.uses ?? [],
       ]),
     ];

@@ -55,7 +55,7 @@ const PUBLIC = { MUON_PUBLIC_ADDRESS: "0.0.0.0:0" };
 const OF_CODE = [
   /Class Mailer .*\n {4}- .*timout.*\n {4}- .*synchronous generator/,
   /Class Stock .* pass an instance/,
-  /Anyone could call shop\.list .* add allow/,
+  /Anyone could call shop\.list, .* add allow/,
   /The site cannot be served:\n {4}- .*GET \/books/,
 ];
 const OF_SETTINGS = [
