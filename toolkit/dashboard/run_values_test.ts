@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { createService, Service, SILENT } from "../../mod.ts";
-import { Workflow, workflows } from "../../os/mod.ts";
+import { reportProgress, Workflow, workflows } from "../../os/mod.ts";
+import { runMuon } from "../../tests/support/command.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 
 @Service("signups")
@@ -11,10 +12,12 @@ class Signups {
   async welcome(_, flow) {
     await flow.step("resetToken", () => "s3cret");
     await flow.step("link", () => "https://shop.example/confirm?code=s3cret");
+    const progress = { done: 77, token: "s3cret", link: "https://files.example/a?X-Amz-Signature=s3cret" };
+    await flow.step("upload", (ctx) => reportProgress(ctx, progress));
   }
 }
 
-test("the dashboard shows the values of a run without their secrets, and exports no run", async () => {
+test("the dashboard, the command and the bot show a run without its secrets, and the dashboard exports none", async () => {
   const options = { registry: "memory", broker: "memory", settings: { kv: "memory:" } };
   await using service = createService({ ...options, log: SILENT }).handle(Signups);
   await service.start();
@@ -22,14 +25,25 @@ test("the dashboard shows the values of a run without their secrets, and exports
   await run.start({ email: "ada@shop.example", password: "s3cret" });
   await run.result();
   await using web = await startWeb(options);
-  const ask = (action) =>
+  const ask = (action, fields = { id: "ada" }) =>
     fetch(`${web.url}/-/runs`, {
       method: "POST",
       headers: { "content-type": "application/json", ...web.headers },
-      body: JSON.stringify({ service: "signups", workflow: "welcome", id: "ada", action }),
+      body: JSON.stringify({ service: "signups", workflow: "welcome", action, ...fields }),
     });
   const values = await (await ask("values")).text();
   assert.match(values, /ada@shop\.example.*resetToken.*confirm\?code=\[redacted\]/);
   assert.doesNotMatch(values, /s3cret/);
   assert.match(await (await ask("export")).text(), /"status":"permission_denied"/);
+  const progressTexts = [
+    await (await ask("show")).text(),
+    await (await ask("list", {})).text(),
+    await runMuon("workflows signups welcome ada", { code: options }),
+    await runMuon("workflows signups welcome --json", { code: options }),
+    await runMuon("bot", { code: options, stdin: "workflows signups welcome ada\n" }),
+  ];
+  for (const text of progressTexts) {
+    assert.match(text, /"done":77,"token":"\[redacted\]","link":"[^"]*=\[redacted\]"/);
+  }
+  assert.equal((await run.status()).progress.token, "s3cret");
 });

@@ -25,6 +25,7 @@ import { WORKFLOW, WORKFLOW_BUCKET } from "../../runtime/base/model/workflow.ts"
 import { CommandError } from "../../runtime/config/settings.ts";
 import { type CommandLineWithTimeout, describeRecord } from "./describe_record.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
+import { redactValue } from "../../runtime/tracing/redacted_values.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 
@@ -101,7 +102,8 @@ export class WorkflowOperatorClient {
   }
 
   /**
-   * Sends a request to one of a workflow's nodes, and tries further nodes while a node or its store is unreachable.
+   * Sends a request to one of a workflow's nodes, and tries further nodes while a node or its store is unreachable. The
+   * progress of a run is redacted, except in an export.
    *
    * @throws {MuonError} The error of the last node.
    */
@@ -124,7 +126,8 @@ export class WorkflowOperatorClient {
     const failures: MuonError[] = [];
     for (const candidateNode of candidateNodes.sort((a, b) => rankOf(a) - rankOf(b))) {
       try {
-        return await joinResponseMessages<A>(streamAsOwner(nodeAccess, candidateNode, callRequest));
+        const response = await joinResponseMessages<A>(streamAsOwner(nodeAccess, candidateNode, callRequest));
+        return request.action === "export" ? response : withRedactedProgress(response);
       } catch (thrown) {
         this.#signal.throwIfAborted();
         const error = MuonError.from(thrown);
@@ -231,6 +234,13 @@ export class WorkflowOperatorClient {
     const { describe } = await describeRecord(this.#line, record, this.#signal);
     return describe?.workflows?.map(({ name }) => name) ?? [];
   }
+}
+
+/** Redacts the progress of a run, or of each run of a list, because a step may report a signed link or a token. */
+function withRedactedProgress<T>(response: T): T {
+  const { progress, runs } = Object(response);
+  if (Array.isArray(runs)) return { ...response, runs: runs.map(withRedactedProgress) };
+  return progress === undefined ? response : { ...response, progress: redactValue(progress) };
 }
 
 /** Whether another node, or the same node a little later, may serve a request that has failed. */
