@@ -16,7 +16,7 @@ import { describeFileError } from "../../runtime/base/system/file_error.ts";
 import { linesOf } from "../lines.ts";
 import { removeOnInterruption } from "./internal/interruption.ts";
 import { ALL_BUCKETS, type BucketSelection, isKeySelected, isPartial } from "./selection.ts";
-import { namespaceIn, preconditionError, type TransferEntry, type TransferSource } from "./transfer.ts";
+import { preconditionError, type TransferEntry, type TransferSource } from "./transfer.ts";
 
 const BACKUP_FILE_PREFIX = '{"muon_backup":';
 /** The bytes of that prefix, after a byte order mark. */
@@ -125,7 +125,6 @@ export async function writeBackup(
  */
 export function backupSource(path: string, name: string = path): TransferSource {
   let selection = ALL_BUCKETS;
-  let store = "";
   let revision = 0;
   let uniqueFields: readonly DbField[] = [];
   const throwReadError = (error: NodeJS.ErrnoException): never => {
@@ -138,7 +137,6 @@ export function backupSource(path: string, name: string = path): TransferSource 
     isPartial: () => isPartial(selection),
     origin: () => ({
       name: `${name} ${JSON.stringify(selection)}`,
-      namespace: namespaceIn(store),
       isStore: false,
     }),
     async *entries() {
@@ -160,7 +158,6 @@ export function backupSource(path: string, name: string = path): TransferSource 
         // Hash the line as it was written, whichever line ending an editor or git has given it since.
         hash.update(`${lineText}\n`);
         checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL_BACKUP_FORMAT);
-        store = String(line.store ?? store);
         selection = line.selection ?? selection;
         uniqueFields = line.unique ?? uniqueFields;
         if (line.entry !== undefined) yield line.entry;
@@ -191,7 +188,6 @@ function lineOf({ key, value, revision, expires }: TransferEntry): string {
 
 interface BackupLine {
   readonly muon_backup?: number;
-  readonly store?: unknown;
   readonly selection?: BucketSelection;
   readonly unique?: readonly DbField[];
   readonly entry?: TransferEntry;

@@ -17,8 +17,8 @@ import { preconditionError, type TransferSource } from "./transfer.ts";
 
 /** The store that the entries are written to. */
 export interface Destination {
-  /** The store's namespace. Empty if it has none. */
-  readonly namespace: string;
+  /** Whether the store gets the signing keys and sessions of the source. `undefined` if the user has not said. */
+  readonly logins: "keep" | "omit" | undefined;
   /** The name of the command's broker. With `--worker`, that is the Worker's broker. */
   readonly broker: string;
   /** Whether the user has named that broker. Otherwise it is a default, which the services may not have. */
@@ -27,13 +27,19 @@ export interface Destination {
   readonly isFile: boolean;
 }
 
+const CHOOSE_LOGINS =
+  "The source has signing keys or sessions. To recover or move this environment, add --logins keep. " +
+  "For another, such as staging, add --logins omit, or each would accept the tokens of the other";
+
 /** The prefixes after which the key of a waiting event, or of its index entry, has the name of its broker. */
 const EVENT_PREFIXES = [OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later, OUTBOX_PREFIXES.due];
 
 /**
- * Returns a source without the signing keys and sessions of another namespace, and whose events wait for the broker of
- * the destination. Reading it fails at an event unless that broker is named. Only a file takes the events of the
- * default broker without that, because the services of a server seldom use the default.
+ * Returns a source with or without signing keys and sessions, and whose events wait for the broker of the destination.
+ *
+ * Reading it fails at a key or a session unless the user has chosen, because a recovery looks like a copy into staging.
+ * It fails at an event unless the broker is named. Only a file takes the events of the default broker without that,
+ * because the services of a server seldom use the default.
  *
  * Its method `notes` describes these changes, once the entries have been read.
  */
@@ -42,20 +48,20 @@ export function adaptedTo(
   destination: Destination,
 ): TransferSource & { notes(): string[] } {
   const ownBroker = encodeURIComponent(destination.broker);
-  const isForeignLogin = (key: string): boolean =>
-    isLoginKey(key) && (source.origin?.().namespace ?? destination.namespace) !== destination.namespace;
+  const isOmitted = (key: string): boolean => destination.logins === "omit" && isLoginKey(key);
   const otherBrokers = new Set<string>();
   let hasOwnEvents = false;
   let omitsLogins = false;
   return {
     ...source,
     // The destination keeps its own keys and sessions, also with `--replace`.
-    covers: (key) => !isForeignLogin(key) && (source.covers?.(key) ?? true),
+    covers: (key) => !isOmitted(key) && (source.covers?.(key) ?? true),
     async *entries() {
       for await (const entry of source.entries()) {
         const [before, broker, after] = splitAtBroker(entry.key);
         hasOwnEvents ||= broker === ownBroker;
-        if (isForeignLogin(entry.key)) omitsLogins = true;
+        if (destination.logins === undefined && isLoginKey(entry.key)) throw preconditionError(CHOOSE_LOGINS);
+        if (isOmitted(entry.key)) omitsLogins = true;
         else if (broker === undefined) yield entry;
         else if (!destination.isBrokerNamed && !(broker === ownBroker && destination.isFile)) {
           throw unnamedBrokerError(broker);
@@ -69,9 +75,7 @@ export function adaptedTo(
       }
     },
     notes: () => [
-      ...omitsLogins
-        ? ["The signing keys and sessions of the other namespace are left out: users log in again"]
-        : [],
+      ...omitsLogins ? ["The signing keys and sessions are left out: users log in again"] : [],
       ...Array.from(otherBrokers, nameOf).map((broker) =>
         hasOwnEvents
           ? `The source has events for several brokers, so those for ${broker} stay with it`

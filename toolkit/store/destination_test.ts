@@ -104,7 +104,7 @@ test("a store with events for the named broker and for others is no move, so eac
   assert.deepEqual(await keysOf(optionsOf("sqlite:~/new.db")), keys);
 });
 
-test("signing keys and sessions stay in their namespace, and those of the target stay, too", async () => {
+test("signing keys and sessions are kept or omitted only by a flag, and with omit those of the target stay", async () => {
   const { optionsOf, muon, put, keysOf } = inNewFolder();
   const inAuth = (keys) => keys.map((key) => `muon.auth/${key}`);
   const shared = inAuth(["revoked/r", "rules/r", "secrets/accounts/ada"]);
@@ -114,17 +114,27 @@ test("signing keys and sessions stay in their namespace, and those of the target
   await put(inNamespace("staging"), ["muon.auth/keys/own", "notes/old"]);
   await muon("backup ~/file sqlite:~/kv.db --namespace shop");
 
+  const inNew = optionsOf("sqlite:~/new.db", { namespace: "shop" });
+  for (const source of ["restore ~/file", "copy sqlite:~/kv.db"]) {
+    assert.match(
+      await muon(`${source} sqlite:~/new.db --namespace shop`),
+      /^error .*--logins keep.*--logins omit/,
+    );
+  }
+  assert.match(await muon("backup ~/other sqlite:~/kv.db --logins omit"), /Only restore and copy have/);
+  assert.deepEqual(await keysOf(inNew), []);
+
   assert.match(
-    await muon("restore ~/file sqlite:~/kv.db --namespace staging --replace"),
+    await muon("restore ~/file sqlite:~/kv.db --namespace staging --replace --logins omit"),
     /users log in again/,
   );
   assert.deepEqual(await keysOf(inNamespace("staging")), ["muon.auth/keys/own", ...shared]);
-  await muon("copy sqlite:~/kv.db sqlite:~/kv.db --from_namespace shop");
+  await muon("copy sqlite:~/kv.db sqlite:~/kv.db --from_namespace shop --logins omit");
   assert.deepEqual(await keysOf(inNamespace(undefined)), shared);
 
-  assert.doesNotMatch(await muon("restore ~/file sqlite:~/new.db --namespace shop"), /log in|exit/);
-  assert.deepEqual(
-    await keysOf(optionsOf("sqlite:~/new.db", { namespace: "shop" })),
-    [...shared, ...logins].sort(),
+  assert.doesNotMatch(
+    await muon("restore ~/file sqlite:~/new.db --namespace shop --logins keep"),
+    /log in|exit/,
   );
+  assert.deepEqual(await keysOf(inNew), [...shared, ...logins].sort());
 });

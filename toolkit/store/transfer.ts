@@ -77,7 +77,7 @@ export function storeSource(
         if (isData(entry.key)) yield entry;
       }
     },
-    origin: () => ({ name: url, namespace: namespaceIn(url), isStore: true }),
+    origin: () => ({ name: url, isStore: true }),
     unique: () => uniqueFieldsOf(kv),
     revision: () =>
       probeRevision(store, context).catch((error) => {
@@ -90,11 +90,6 @@ export function storeSource(
         return highestRevision;
       }),
   };
-}
-
-/** Returns the namespace that is named in the `url` of an {@link OpenStore}. The header of a backup has the same URL. */
-export function namespaceIn(url: string): string {
-  return / \(namespace ([^ ]+)\)$/.exec(url)?.[1] ?? "";
 }
 
 /** The numbers of entries that {@link transfer} has written, skipped and deleted. */

@@ -96,7 +96,7 @@ await dev.exited;
 console.log("a backup replaces its file, and is restored into a new folder");
 const restored = resolve("new folder", "kv.db");
 for (let round = 0; round < 2; round++) await run(MUON, "store", "backup", "backup.jsonl");
-await run(MUON, "store", "restore", "backup.jsonl", `sqlite:${restored}`);
+await run(MUON, "store", "restore", "backup.jsonl", `sqlite:${restored}`, "--logins=keep");
 // On Windows, such a URL has a slash before the drive.
 const urlOf = (path) => `sqlite:///${path.replaceAll("\\", "/").replace(/^\//, "")}`;
 const reader = await connect({ broker: urlOf(resolve("events.db")), settings: { kv: urlOf(restored) } });

@@ -51,5 +51,5 @@ export async function restore(
   { records, flags = [] }: { readonly records: readonly unknown[]; readonly flags?: readonly string[] },
 ): Promise<void> {
   await writeFile(backupBeside(url), records.map((line) => `${line}\n`).join(""));
-  await runStore(checkout, ["restore", backupBeside(url), url, ...flags]);
+  await runStore(checkout, ["restore", backupBeside(url), url, "--logins=keep", ...flags]);
 }

@@ -9,7 +9,7 @@ import type { Clock } from "../../../plugin.ts";
 import { parseValue } from "../../../runtime/config/values.ts";
 import { type BackupOptions, backupSource, streamBackup, writeBackup } from "../../store/backup_file.ts";
 import { sourceWithSelection } from "../../store/chosen_source.ts";
-import { adaptedTo } from "../../store/destination.ts";
+import { adaptedTo, type Destination } from "../../store/destination.ts";
 import { isStoreUrl, OpenedStores } from "../../store/opened_stores.ts";
 import { isPipe, openPipe, spoolToTemporaryFile } from "../../store/pipes.ts";
 import { restore } from "../../store/restore.ts";
@@ -69,7 +69,7 @@ export default defineCommand({
   words: ["any"],
   examples: [
     "store backup shop.jsonl",
-    "store restore shop.jsonl postgres://db/shop",
+    "store restore shop.jsonl postgres://db/shop --logins keep",
     "store copy sqlite: postgres://db/shop",
     "store copy sqlite: sqlite: --from_namespace= --namespace shop",
     "store migrate --dry_run",
@@ -88,6 +88,10 @@ export default defineCommand({
       help: "Write over entries with the same keys; read an empty or a changing store",
     },
     replace: { type: "boolean", help: "The same, and delete its other entries" },
+    logins: {
+      type: "string",
+      help: "Signing keys and sessions: keep in a recovery or move, omit for staging",
+    },
     allow_lower_tokens: { type: "boolean", help: "Write to a store whose fencing tokens are lower" },
     without_expiries: { type: "boolean", help: "Read a store that cannot tell when its entries expire" },
     from_namespace: {
@@ -124,6 +128,13 @@ export default defineCommand({
     }
     const { flags, system } = commandLine;
     if (flags.dry_run && action !== "migrate") throw wrongUse("Only migrate has --dry_run", HELP_COMMAND);
+    const { logins } = flags;
+    if (
+      logins !== undefined &&
+      (logins !== "keep" && logins !== "omit" || !["restore", "copy"].includes(action))
+    ) {
+      throw wrongUse("Only restore and copy have --logins, which is keep or omit", HELP_COMMAND);
+    }
     const bucketSelection = bucketSelectionOf(action, flags);
     const { namespace = "" } = commandLine.options;
     const { from_namespace: sourceNamespace = namespace } = flags;
@@ -259,7 +270,7 @@ export default defineCommand({
       ? applySelection(backupSource(spooledFile?.path ?? actionArgs[0]!, actionArgs[0]!), targetStore)
       : wholeSource(sourceStore, snapshot, targetStore);
     const selectedSource = adaptedTo(source, {
-      namespace,
+      logins: logins as Destination["logins"],
       broker: mesh.use(brokerNameResource),
       // A Worker has only its own broker.
       isBrokerNamed: targetStore.kv.live !== undefined ||

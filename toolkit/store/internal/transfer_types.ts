@@ -40,8 +40,6 @@ export interface TransferSource {
 export interface SourceOrigin {
   /** The name of the store or the file, with the selected buckets. It stays the same when the entries change. */
   readonly name: string;
-  /** The namespace of the store that held the entries. Empty if that store had no namespace. */
-  readonly namespace: string;
   /**
    * Whether the origin is a store rather than a file. A file is less reliable, because its name may later refer to the
    * backup of another store.
