@@ -61,6 +61,12 @@ export interface Token {
 }
 
 /**
+ * Matches a flag, also a mistyped one with one dash: `-v`, `-json`. Any other word with one dash is a value, such as a
+ * negative number or a random id.
+ */
+const FLAG_PATTERN = /^--|^-(?:[A-Z]|[a-z][a-z_-]*)(?:=|$)/;
+
+/**
  * Splits the arguments before `--` into flags with their values, and other arguments.
  *
  * @param isFollowedByValue Whether a flag without `=` takes the next argument, unless that is a flag, too.
@@ -69,7 +75,7 @@ export function tokensOf(
   args: readonly string[],
   isFollowedByValue: (name: string, index: number) => boolean,
 ): Token[] {
-  const isFlag = (word: string): boolean => word.startsWith("-") && word !== "-";
+  const isFlag = (word: string): boolean => FLAG_PATTERN.test(word);
   const words = argsBeforeDoubleDash(args);
   const tokens: Token[] = [];
   for (let next = 0; next < words.length;) {

@@ -214,10 +214,12 @@ async function findQueue(
   );
   if (match === undefined) throw missingQueueError(broker.name, queue);
   if (otherMatches.length === 0) return match;
-  const value = "id" in request ? shell`${request.id} --queue ${queue}` : shell`${queue}`;
+  const action = "id" in request
+    ? shell`--${flag} ${request.id} --queue ${queue}`
+    : shell`--${flag} ${queue}`;
   throw wrongUse(
     `Several topics have a queue ${queue}`,
-    `muon events --${flag} ${value} ${shell`--topic ${match.topic}`}`,
+    `muon events ${action} ${shell`--topic ${match.topic}`}`,
   );
 }
 
