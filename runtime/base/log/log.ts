@@ -4,6 +4,7 @@
  * @module
  */
 
+import { escapeControlCharacters } from "./control_characters.ts";
 import { isError, messageOf, textOf } from "../model/errors.ts";
 import { isoTime } from "../util/iso_time.ts";
 import { checkOptionNames } from "../util/unknown_options.ts";
@@ -55,7 +56,7 @@ export const PARENT_TERMINAL = "MUON_PARENT_TERMINAL";
 
 const BARE = /^[^\s"=\p{C}]+$/u;
 // Line breaks could fake a second log line, and escape sequences could control the terminal.
-const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}]+/gu;
+const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\u202a-\u202e\u2066-\u2069]+/gu;
 
 /** Options of {@link lineLogger} and {@link jsonLogger}. */
 export interface LoggerOptions {
@@ -296,7 +297,7 @@ export function jsonLine({ level, message, fields }: LogLine, options: LoggerOpt
     if (key === "toJSON" && typeof value === "function") continue;
     line[Object.hasOwn(head, key) ? `${key}_` : key] = isSecretField(key, value) ? REDACTED : value;
   }
-  return `${stringify(line) ?? stringify(flat(line))}\n`;
+  return `${escapeControlCharacters(stringify(line) ?? stringify(flat(line))!)}\n`;
 }
 
 /** Returns the time for a line, ISO 8601 in UTC; `undefined` if lines have no time. */

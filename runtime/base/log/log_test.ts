@@ -541,3 +541,13 @@ test("a number of tokens and a pair with a path are written, but no other value 
     'info  used inputTokens=12 tokens=[redacted] pin=[redacted] routes=[["/auth","POST"]]\n',
   );
 });
+
+test("no line has a character that controls the terminal or turns the text around", () => {
+  const text = "a\u202eb\u009bc\u2066";
+  const lines = [];
+  for (const create of [lineLogger, jsonLogger]) {
+    create((line) => lines.push(line)).info(text, { text, in: [text] });
+  }
+  assert.doesNotMatch(lines.join(""), /[\u202e\u009b\u2066]/);
+  assert.equal(JSON.parse(lines[1]).text, text);
+});

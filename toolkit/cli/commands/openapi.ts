@@ -5,7 +5,7 @@ import { Routes } from "../../../web/routing/routes.ts";
 import { CommandError, defineCommand } from "../command.ts";
 import { describedServices } from "../internal/described_services.ts";
 import { OUT_FLAG, writeOutput } from "../internal/output_file.ts";
-import { escapeControlCharacters } from "../view/json.ts";
+import { escapeControlCharacters } from "../../../runtime/base/log/control_characters.ts";
 
 export default defineCommand({
   summary: "Describes the REST API of services in OpenAPI 3.1",

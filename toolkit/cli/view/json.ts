@@ -4,6 +4,7 @@
  * @module
  */
 
+import { escapeControlCharacters } from "../../../runtime/base/log/control_characters.ts";
 import { toBase64 } from "../../../runtime/base/util/bytes.ts";
 
 /** The deepest nesting of lists and objects that is shown. The limit ends the output of a value that contains itself. */
@@ -90,14 +91,6 @@ function toJsonValue(value: unknown): unknown {
   if (value instanceof Set) return [...value];
   const { toJSON } = value as { readonly toJSON?: unknown };
   return typeof toJSON === "function" ? toJSON.call(value) : value;
-}
-
-/** Escapes the non-ASCII control characters in JSON text. JSON leaves them unescaped, and a terminal would act on them. */
-export function escapeControlCharacters(text: string): string {
-  return text.replaceAll(
-    /[\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
-  );
 }
 
 /** Writes a value to a command's output, as one line of JSON. */

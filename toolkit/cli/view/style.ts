@@ -45,9 +45,15 @@ export function styleOf({ colour }: { readonly colour: boolean }): Style {
   return colour ? COLOURED_STYLE : PLAIN_STYLE;
 }
 
-/** Makes untrusted text safe for a terminal: puts it on one line, and replaces its control characters. */
+/**
+ * Makes untrusted text safe for a terminal: puts it on one line, and replaces its control characters. The two joiners
+ * stay, because Persian and emoji need them.
+ */
 export function sanitize(text: string): string {
-  return text.replaceAll(/(?:\r?\n|\t)[ \t]*/g, " ").replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, "\ufffd");
+  return text.replaceAll(/(?:\r?\n|\t)[ \t]*/g, " ").replaceAll(
+    /(?!\p{Join_Control})[\p{Cc}\p{Cf}\u2028\u2029]/gu,
+    "\ufffd",
+  );
 }
 
 /** Returns the number of terminal columns that a text takes, ignoring colour codes. */
@@ -56,8 +62,9 @@ export function widthOf(text: string): number {
   const uncolouredText = text.includes("\x1b") ? text.replaceAll(/\x1b\[\d+m/g, "") : text;
   if (/^[\x20-\x7e]*$/.test(uncolouredText)) return uncolouredText.length;
   let width = 0;
-  for (const character of uncolouredText) {
-    if (/\p{M}/u.test(character)) continue;
+  // Joined emoji are drawn as one.
+  for (const character of uncolouredText.replaceAll(/\u200d\p{Extended_Pictographic}/gu, "")) {
+    if (/[\p{M}\p{Join_Control}]/u.test(character)) continue;
     // East Asian letters and emoji take two columns.
     width +=
       /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6]|\p{Emoji_Presentation}/u
