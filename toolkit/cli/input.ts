@@ -7,6 +7,7 @@
 import { Buffer } from "node:buffer";
 import { createReadStream } from "node:fs";
 import { readJson } from "../../runtime/base/util/json.ts";
+import { isPlainObject } from "../../os/shared/freeze.ts";
 import type { ValueRecord } from "../../plugin.ts";
 import { fileText, notJsonReason } from "../../runtime/base/util/text_file.ts";
 import { describeFileError } from "../../runtime/base/system/file_error.ts";
@@ -105,20 +106,43 @@ function objectFromPairs(
   assignmentMatches: readonly RegExpExecArray[],
   inputType: ValueRecord | null | undefined,
 ): Record<string, unknown> {
-  const valueByField = new Map<string, unknown>();
+  const input: Record<string, unknown> = {};
   for (const [argument, fieldName = "", colonBeforeEquals, valueText = ""] of assignmentMatches) {
-    if (valueByField.has(fieldName)) {
+    const path = pathOf(fieldName, inputType);
+    const key = path.at(-1)!;
+    const parent = path.slice(0, -1).reduce<unknown>((outer, name) => {
+      if (!isPlainObject(outer)) return undefined;
+      return Object.hasOwn(outer, name) ? outer[name] : setField(outer, name, {});
+    }, input);
+    if (!isPlainObject(parent) || Object.hasOwn(parent, key)) {
       throw wrongUse(`${fieldName} is given twice`, `write a list as ${fieldName}:='["a","b"]'`);
     }
-    const field = inputType?.values?.find(({ name }) => name === fieldName);
-    valueByField.set(
-      fieldName,
+    const field = path.reduce(fieldOf, inputType ?? undefined);
+    setField(
+      parent,
+      key,
       colonBeforeEquals === ":"
         ? parseJsonInput(valueText, argument)
         : convertToFieldType(valueText, { key: fieldName, type: field?.type }),
     );
   }
-  return Object.fromEntries(valueByField);
+  return input;
+}
+
+/** Splits a name such as `meta.x` at its dots, if the input has the field `meta`, and none with the whole name. */
+function pathOf(fieldName: string, inputType: ValueRecord | null | undefined): readonly string[] {
+  const path = fieldName.split(".");
+  return fieldOf(inputType, fieldName) === undefined && fieldOf(inputType, path[0]!) ? path : [fieldName];
+}
+
+function fieldOf(type: ValueRecord | null | undefined, fieldName: string): ValueRecord | undefined {
+  return type?.values?.find(({ name }) => name === fieldName);
+}
+
+/** Defines the field, because an assignment to `__proto__` would change the prototype. */
+function setField<T>(object: object, name: string, value: T): T {
+  Object.defineProperty(object, name, { value, enumerable: true, writable: true, configurable: true });
+  return value;
 }
 
 /**

@@ -26,7 +26,7 @@ export function checkFields(input: unknown, schema: Schema | null | undefined): 
 
 /** @param path Leads to the value, and ends with a dot. */
 function checkPart(value: unknown, shape: Shape, path: string): void {
-  if (shape.isAny) return;
+  if (shape.isAny || shape.members.some((member) => member["x-preprocess"])) return;
   if (Array.isArray(value)) {
     return value.forEach((item, index) => checkPart(item, shape.item(index), `${path}${index}.`));
   }

@@ -61,7 +61,16 @@ export function mapSchema(schema: Schema, rewrite: (part: Schema) => Schema): Sc
 export function toJsonRepresentation(schema: Schema): Schema {
   return mapSchema(
     schema,
-    ({ $schema: _, "x-type": type, "x-coerce": _coerce, "x-checked": _checked, ...rest }) => ({
+    (
+      {
+        $schema: _,
+        "x-type": type,
+        "x-coerce": _coerce,
+        "x-checked": _checked,
+        "x-preprocess": _preprocess,
+        ...rest
+      },
+    ) => ({
       ...JSON_REPRESENTATIONS.get(type),
       ...rest,
     }),

@@ -66,3 +66,43 @@ test("an unknown field at any depth is refused before the call", async () => {
   await call("purge", JSON.stringify(input));
   assert.deepEqual(calls, [input]);
 });
+
+test("a name with dots sets an inner field, and a preprocess may read any field", async () => {
+  const Name = z.object({ name: z.string() });
+  const renamed = (schema) => z.preprocess(({ title, ...rest }) => ({ name: title, ...rest }), schema);
+  @Service("notes")
+  class Notes {
+    @Method({
+      input: z.object({
+        meta: z.any(),
+        at: z.object({ line: z.int() }).optional(),
+        "at.most": z.int().optional(),
+      }),
+    })
+    add(input) {
+      return input;
+    }
+    @Method({ input: renamed(Name) })
+    rename(input) {
+      return input;
+    }
+    @Method({ input: z.object({ old: renamed(Name.nullable()), new: Name.optional() }) })
+    move(input) {
+      return input;
+    }
+  }
+  await using service = createService(IN_PROCESS).handle(Notes);
+  await service.start();
+  const call = (words) => runMuon(`call notes ${words} --json`, { code: IN_PROCESS });
+  assert.equal(
+    await call("add meta.x=1 meta.y.z:=2 at.line=3 at.most=4"),
+    '{"meta":{"x":"1","y":{"z":2}},"at":{"line":3},"at.most":4}\n',
+  );
+  assert.match(await call("add meta=a meta.x=1"), /meta.x is given twice/);
+  assert.match(await call("add meta.x=1 meta=a"), /meta is given twice/);
+  await call("add meta.__proto__.polluted=1");
+  assert.equal({}.polluted, undefined);
+  assert.equal(await call("rename title=a"), '{"name":"a"}\n');
+  assert.equal(await call("move old.title=a"), '{"old":{"name":"a"}}\n');
+  assert.match(await call("move old.title=a new.title=b"), /no field new.title/);
+});

@@ -1,7 +1,7 @@
 /**
  * Adds the annotation `x-checked` to a string in a union with numbers, if the string has a check that JSON Schema does
  * not show. An HTTP entry point needs this annotation, because it cannot know whether such a member accepts a query
- * value like `1.50`.
+ * value like `1.50`. Also adds `x-preprocess` to an object behind a `preprocess`, which may read undeclared fields.
  *
  * @module
  */
@@ -15,6 +15,7 @@ interface ZodPart {
       readonly check?: string;
       readonly checks?: readonly ZodPart[];
       readonly options?: readonly ZodPart[];
+      readonly in?: ZodPart;
     };
   };
 }
@@ -45,6 +46,7 @@ export function markingChecks(vendor: string, options?: Json): Json | undefined 
   if (hookName === undefined) return options;
   const hook = (part: HookContext): unknown => {
     markChecks(part);
+    markPreprocess(part);
     return (options?.[hookName] as ((part: HookContext) => unknown) | undefined)?.(part);
   };
   return { ...options, [hookName]: hook };
@@ -58,6 +60,16 @@ function markChecks({ zodSchema, valibotSchema, jsonSchema: { anyOf } }: HookCon
     if (hasCheckByOption?.[index] && member.type === "string") {
       anyOf[index] = { ...member, "x-checked": true };
     }
+  }
+}
+
+function markPreprocess({ zodSchema, jsonSchema }: HookContext): void {
+  if (zodSchema?._zod.def.in?._zod.def.type !== "transform") return;
+  const mark = (member: Json): Json =>
+    member.type === "object" || member.type === "array" ? { ...member, "x-preprocess": true } : member;
+  Object.assign(jsonSchema, mark(jsonSchema));
+  for (const keyword of ["anyOf", "oneOf"]) {
+    if (Array.isArray(jsonSchema[keyword])) jsonSchema[keyword] = jsonSchema[keyword].map(mark);
   }
 }
 
