@@ -491,7 +491,7 @@ describe("a wrong command line", () => {
     await refused(["--registry"], all);
     await refused(["--registry", "--server_name=x"], all);
     await refused(["--log-level", "--", "x"], /^--log-level has no value: it must be one of debug, /);
-    await refused(["--register_ttl", "-5s"], /a value that starts with "-" is written --register_ttl=-5s$/);
+    await refused(["--server_name", "-abc"], /a value that starts with "-" is written --server_name=-abc$/);
     await refused(["--client_retries", "-1"], /is written --client_retries=-1$/);
     const own = { name: { type: "string", help: "x" } } as const;
     await refused(["--name", "-x"], /^--name has no value: .* is written --name=-x$/, { own });
