@@ -20,6 +20,10 @@ import { fnv1a64 } from "../../base/util/fnv.ts";
 
 /** The maximum number of characters of an event or a reason that are shown. */
 const MAX_EXCERPT_LENGTH = 2_000;
+/** How many characters of a text are searched for secrets. Searching megabytes would block the process for seconds. */
+const MAX_SEARCHED_LENGTH = 32_000;
+/** Ends a URL's password, a JSON string and a JSON pair, so that a secret which the cut leaves open is still found. */
+const SECRET_ENDINGS = '@"]';
 /** The maximum number of skipped dead letters that the result of a redelivery lists. */
 const MAX_LISTED_SKIPPED = 100;
 /** The maximum number of dead letters that a list holds with their bodies. */
@@ -194,7 +198,12 @@ export function excerptOf(body: Uint8Array): string {
 
 /** Returns the beginning of a text, with secrets redacted. */
 export function redactAndShorten(fullText: string): string {
-  const redacted = redact(fullText);
-  return (redacted.length > MAX_EXCERPT_LENGTH ? `${redacted.slice(0, MAX_EXCERPT_LENGTH - 1)}…` : redacted)
+  const isCut = fullText.length > MAX_SEARCHED_LENGTH;
+  const redacted = isCut
+    ? redact(fullText.slice(0, MAX_SEARCHED_LENGTH) + SECRET_ENDINGS).slice(0, -SECRET_ENDINGS.length)
+    : redact(fullText);
+  return (isCut || redacted.length > MAX_EXCERPT_LENGTH
+    ? `${redacted.slice(0, MAX_EXCERPT_LENGTH - 1)}…`
+    : redacted)
     .toWellFormed();
 }

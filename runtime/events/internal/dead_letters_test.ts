@@ -1,7 +1,7 @@
 /** Which dead letters a change of all of them reaches, and how many it holds at a time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countDeadLetters, redriveDeadLetters, removeDeadLetters } from "./dead_letters.ts";
+import { countDeadLetters, redactAndShorten, redriveDeadLetters, removeDeadLetters } from "./dead_letters.ts";
 
 /** A store with dead letters of these times. An event that is delivered again fails again at once. */
 function storeOf(times) {
@@ -39,4 +39,19 @@ test("a change spares what has come after its count, also with an earlier time, 
     assert.deepEqual([...store.letters], [later]);
   }
   assert.equal(await removeDeadLetters(storeOf([0]), { counted: { count: 0, newest: 0 } }), 0);
+});
+
+test("an excerpt searches only the beginning of a long text, and hides a secret that goes on beyond it", () => {
+  const long = "s3cret".repeat(10_000);
+  for (
+    const text of [
+      `{"token":"${long}"}`,
+      `[["token","${long}"]]`,
+      `nats://ada:${long}@host`,
+      `{"token":"${"\\\\".repeat(30_000)}"}`.replace(':"', ':"s3cret!'),
+    ]
+  ) {
+    assert.match(redactAndShorten(`${text} the end`), /^.{1,20}\[redacted\]?…$/);
+  }
+  assert.equal(redactAndShorten(long), `${long.slice(0, 1_999)}…`);
 });
