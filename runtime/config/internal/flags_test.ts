@@ -492,7 +492,7 @@ describe("a wrong command line", () => {
     await refused(["--registry", "--server_name=x"], all);
     await refused(["--log-level", "--", "x"], /^--log-level has no value: it must be one of debug, /);
     await refused(["--server_name", "-abc"], /a value that starts with "-" is written --server_name=-abc$/);
-    await refused(["--client_retries", "-1"], /is written --client_retries=-1$/);
+    await refused(["--client_retries", "-1"], /must be a whole number from 0: current value is "-1"$/);
     const own = { name: { type: "string", help: "x" } } as const;
     await refused(["--name", "-x"], /^--name has no value: .* is written --name=-x$/, { own });
     assert.equal((await read({ args: ["--name=-x"] }, { own })).own.name, "-x");
