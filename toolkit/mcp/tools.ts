@@ -8,6 +8,7 @@ import { type Mesh, MuonError } from "../../mod.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
 import type { Clock, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { declaredOf } from "../../runtime/base/model/declared_detail.ts";
+import { uploadOf } from "../../runtime/base/model/upload.ts";
 import { repeatCheck } from "../../runtime/server/guard.ts";
 import type { Called } from "../../web/access/authorize.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";
@@ -16,6 +17,7 @@ import { jsonLine } from "../cli/view/json.ts";
 import { errorForOutside } from "../../runtime/base/model/outside_error.ts";
 import { isObject, type Schema } from "../../web/openapi/json_schema.ts";
 import { type ToolArguments, toolArgumentsOf } from "./arguments.ts";
+import { toolOutputSchemaOf } from "./output_schema.ts";
 
 /** A tool, as `tools/list` returns it. */
 export interface Tool {
@@ -27,6 +29,8 @@ export interface Tool {
   readonly description: string;
   /** The JSON Schema of the tool's arguments, which are always an object. */
   readonly inputSchema: Schema;
+  /** The JSON Schema of the tool's output, if that is one object. */
+  readonly outputSchema?: Schema;
   /** Hints for the client about the tool's behaviour, such as whether it is read-only. */
   readonly annotations: {
     readonly readOnlyHint: boolean;
@@ -40,6 +44,8 @@ export interface Tool {
 export interface ToolResult {
   /** The output, or the error, as text. */
   readonly content: readonly { readonly type: "text"; readonly text: string }[];
+  /** The output again, if the tool has an `outputSchema`. */
+  readonly structuredContent?: unknown;
   /** Whether the tool call failed. */
   readonly isError?: boolean;
 }
@@ -193,11 +199,14 @@ export class MeshTools {
           text: text.length > maxResult
             ? `${
               text.slice(0, maxResult).toWellFormed()
-            }\n(cut off after ${maxResult} of ${text.length} characters; ask for less)`
+            }\n(cut off after ${maxResult} of ${text.length} characters; the call has succeeded, but ask for less)`
             : ended
             ? text
             : `${text}\n(more values follow; only these were read)`,
         }],
+        // A tool with an output schema must return the whole output, or an error.
+        ...method.tool.outputSchema &&
+          (text.length > maxResult ? { isError: true } : { structuredContent: JSON.parse(text) }),
       };
     } catch (thrown) {
       signal.throwIfAborted();
@@ -263,7 +272,8 @@ export class MeshTools {
     >();
     for (const record of catalog.records) {
       for (const endpoint of record.endpoints) {
-        if (exposure.allows(record, endpoint)) {
+        // Leave out uploads, because a tool call has no body.
+        if (uploadOf(endpoint.metadata) === undefined && exposure.allows(record, endpoint)) {
           latestMethodsByKey.set(`${record.name} ${endpoint.name}`, { record, endpoint });
         }
       }
@@ -303,6 +313,7 @@ function methodOf(
   },
 ): ToolMethod {
   const { schema: inputSchema, inputOf } = toolArgumentsOf(endpoint, found);
+  const outputSchema = toolOutputSchemaOf(found);
   const readOnlyHint = isReadOnly(endpoint);
   return {
     service,
@@ -314,6 +325,7 @@ function methodOf(
       title: `${service} ${member}`,
       description: found?.description ?? `Calls ${member} of the service ${service}`,
       inputSchema,
+      ...outputSchema && { outputSchema },
       annotations: {
         readOnlyHint,
         idempotentHint: readOnlyHint || endpoint.metadata.idempotent === "true",

@@ -110,7 +110,11 @@ test("the limits hold for the sum of a batch, and for the sum of a stream", asyn
   const { results, errors } = Object.groupBy(await batch(43), ({ error }) => error ? "errors" : "results");
   assert.deepEqual([results.length, errors.length], [41, 2]);
   assert.match(errors[0].error.message, /has run/);
-  assert.ok(results[0].result.content[0].text.endsWith("of 120001 characters; ask for less)"));
+  assert.ok(
+    results[0].result.content[0].text.endsWith(
+      "of 120001 characters; the call has succeeded, but ask for less)",
+    ),
+  );
 });
 
 test("a client cancels its own call, and not another's with the same id", async () => {
@@ -423,4 +427,49 @@ test("an argument beside input or items, or for a method without input, is refus
     assert.equal(content[0].text, `invalid_argument: The method has no field ${field}`);
   }
   assert.deepEqual(ran, []);
+});
+
+test("a tool that returns an object has an output schema that its result fits, and an upload is no tool", async () => {
+  const Pay = z.discriminatedUnion("by", [
+    z.object({ by: z.literal("cash") }),
+    z.object({ by: z.literal("card") }),
+  ]);
+  const Order = z.object({ at: z.date(), url: z.url(), pay: Pay });
+  const order = (path) => ({ at: new Date(0), url: `https://bücher.example/${path}`, pay: { by: "cash" } });
+  @Service("shop")
+  class Shop {
+    @Method({ input: z.string(), output: Order })
+    get(path) {
+      return order(path);
+    }
+    @Method({ output: z.array(Order) })
+    list() {}
+    @Method({ output: Order })
+    async *watch() {}
+    @Method({
+      input: z.object({ file: z.instanceof(ReadableStream) }),
+      http: "PUT /file",
+      body: "file",
+      upload: { maxSize: 10 },
+    })
+    put() {}
+  }
+  await using mcp = await serve([Shop], { maxResult: 200 });
+  const tools = await mcp.tools.list();
+  assert.deepEqual(tools.map(({ name, outputSchema }) => [name, outputSchema?.type]), [
+    ["shop_get", "object"],
+    ["shop_list", undefined],
+    ["shop_watch", undefined],
+  ]);
+  const { structuredContent } = await mcp.call("shop_get", { input: "a" });
+  assert.deepEqual(structuredContent, JSON.parse(JSON.stringify(order("a"))));
+  const fits = new Ajv2020().compile(tools[0].outputSchema);
+  assert.deepEqual([structuredContent, { added: 1, pay: {} }, { at: 1 }].map((one) => fits(one)), [
+    true,
+    true,
+    false,
+  ]);
+  const cutOff = await mcp.call("shop_get", { input: "a".repeat(200) });
+  assert.deepEqual([cutOff.isError, cutOff.structuredContent], [true, undefined]);
+  assert.match(cutOff.content[0].text, /the call has succeeded/);
 });
