@@ -88,7 +88,11 @@ export async function selectRuns(
     : [];
   const selectedRuns = found.filter((_, position) => !isAwaitedByParent[position]);
   return {
-    runs: selectedRuns.map(({ id, head: runRecord }) => ({ id, mark: changeMarkOf(runRecord) })),
+    runs: selectedRuns.map(({ id, head: runRecord }) => ({
+      id,
+      mark: changeMarkOf(runRecord),
+      ...action === "cancel" && !runRecord.unclaimed && { hasBegun: true as const },
+    })),
     ...rest,
   };
 }

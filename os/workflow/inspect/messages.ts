@@ -125,6 +125,8 @@ export interface SelectedRun {
    * and after the run has failed again or a step has got a new key.
    */
   readonly mark: number;
+  /** In a selection for `cancel`: whether a node has begun the run, so that it may have steps to undo. */
+  readonly hasBegun?: true;
 }
 
 /** Runs that were chosen for an action, in the order of their ids. */

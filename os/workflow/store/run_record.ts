@@ -248,11 +248,14 @@ export function isWaitingToBegin({ unclaimed, requeued }: RunRecord): boolean {
   return unclaimed === true || requeued === true;
 }
 
-/** Whether a run waits only for its turn: for its limit, for a slot of a node, or for the end of a pause. */
+/**
+ * Whether a run waits only for its turn: for its limit, for a slot of a node, or for the end of a pause. That
+ * includes a run whose owner has let its lease expire.
+ */
 export function isQueued(runRecord: RunRecord, now: number): boolean {
   const { state, ended, owner, due = Infinity } = runRecord;
-  return ended === undefined && owner === undefined && state !== "blocked" &&
-    (isWaitingToBegin(runRecord) || due <= now);
+  return ended === undefined && state !== "blocked" &&
+    (due <= now || owner === undefined && isWaitingToBegin(runRecord));
 }
 
 /** Returns the field `progress` for callers, if the run has a progress. */

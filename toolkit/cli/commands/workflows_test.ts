@@ -87,6 +87,10 @@ test("a workflow is paused and resumed past a dead node, is a finding, and shows
     (await cluster.muon("workflows shop order 1")).out,
     /^1 {2}queued\nprogress {2}\{"done":1\}\n/,
   );
+  assert.match(
+    (await cluster.muon("workflows cancel shop order --state queued", { stdin: "n\n" })).err,
+    /cancel 2 runs and undo their steps \(1 has begun\)/,
+  );
   const { out } = await cluster.muon("doctor");
   assert.match(out, /shop order is paused since .*\n.*muon workflows resume shop order/);
   assert.doesNotMatch(out, /has been due/);

@@ -6,7 +6,7 @@
  */
 
 import { countText } from "../view/count.ts";
-import type { BulkAction, BulkOutcome } from "../../../os/workflow/inspect/messages.ts";
+import type { BulkAction, BulkOutcome, SelectedRun } from "../../../os/workflow/inspect/messages.ts";
 import { EMPTY_BULK_OUTCOME } from "../../../os/workflow/inspect/outcomes.ts";
 import type { Clock } from "../../../runtime/base/system/clock.ts";
 import type { BulkChange } from "../../inspect/bulk_change.ts";
@@ -57,7 +57,7 @@ export async function changeManyRuns(
     reportProgress(`Searching: ${countText(runCount, "run")} so far`)
   );
   if (selectedRuns.length > 0 && !isConfirmed) {
-    await confirmBulkChange(io, bulkChange, { runCount: selectedRuns.length, now: clock.wall() });
+    await confirmBulkChange(io, bulkChange, { runs: selectedRuns, now: clock.wall() });
   }
   let summary: BulkChangeSummary = {
     action,
@@ -81,17 +81,20 @@ export async function changeManyRuns(
 async function confirmBulkChange(
   io: Io,
   { action, noEffect: repeatsWithNewKeys, criteria: { olderThan } }: BulkChange,
-  { runCount, now }: { readonly runCount: number; readonly now: number },
+  { runs, now }: { readonly runs: readonly SelectedRun[]; readonly now: number },
 ): Promise<void> {
+  const begunCount = runs.filter(({ hasBegun }) => hasBegun).length;
   const effectText = action === "cancel"
-    ? " and undo their steps"
+    ? ` and undo their steps${
+      begunCount === 0 ? "" : ` (${begunCount} ${begunCount === 1 ? "has" : "have"} begun)`
+    }`
     : action === "delete"
     ? " for good"
     : repeatsWithNewKeys
     ? " and repeat their calls with new keys"
     : "";
   const cutOffText = olderThan ? ` (ended by ${new Date(now - olderThan).toISOString().slice(0, 19)}Z)` : "";
-  const changeDescription = `${action} ${countText(runCount, "run")}${effectText}${cutOffText}`;
+  const changeDescription = `${action} ${countText(runs.length, "run")}${effectText}${cutOffText}`;
   await confirmChange(io, changeDescription);
 }
 

@@ -121,6 +121,7 @@ export function BulkActionDialog({ action, filter, changed, close }) {
   const [verb, pastTense] = BULK_ACTION_LABELS[action];
   const renderCloseButton = (/** @type {string} */ text) =>
     html`<${ActionButton} action=${close}>${text}<//>`;
+  const begunCount = runs.filter(({ hasBegun }) => hasBegun).length;
   const confirmAction = () => setProgress({ ...progress, phase: "changing" });
   const [content, buttons] = phase === "counting"
     ? [html`<p>Counting: ${runsText(runs.length)} so far…</p>`, renderCloseButton("Stop")]
@@ -140,6 +141,7 @@ export function BulkActionDialog({ action, filter, changed, close }) {
         <p>
           This will ${action} ${runsText(runs.length)}.
           ${action === "cancel" && " A canceled run undoes its steps, and cannot be continued."}
+          ${begunCount > 0 && ` ${begunCount} of them ${begunCount === 1 ? "has" : "have"} begun.`}
         </p>
       `,
       [
