@@ -81,6 +81,8 @@ const MAX_LISTED_TOOLS = 40;
 /** The most values of a stream that are returned. */
 const MAX_STREAM_ITEMS = 50;
 const DEFAULT_MAX_RESULT_LENGTH = 100_000;
+/** The result of a method that returns nothing. An optional output has the same schema as one that is always there. */
+const NO_OUTPUT = "done";
 /** How long a stream is read, in ms. */
 const STREAM_READ_TIME = 5_000;
 /** The most tools that `find_tool` returns. */
@@ -206,7 +208,9 @@ export class MeshTools {
         }],
         // A tool with an output schema must return the whole output, or an error.
         ...method.tool.outputSchema &&
-          (text.length > maxResult ? { isError: true } : { structuredContent: JSON.parse(text) }),
+          (text.length > maxResult
+            ? { isError: true }
+            : { structuredContent: text === NO_OUTPUT ? {} : JSON.parse(text) }),
       };
     } catch (thrown) {
       signal.throwIfAborted();
@@ -366,7 +370,7 @@ function searchTools(methods: readonly ToolMethod[], query: string): ToolResult 
 }
 
 function textOf(value: unknown): string {
-  if (value === undefined) return "done";
+  if (value === undefined) return NO_OUTPUT;
   return typeof value === "string" ? value : jsonLine(value);
 }
 
