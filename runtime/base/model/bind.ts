@@ -6,6 +6,10 @@
  */
 
 import type { Context, Resource } from "./context.ts";
+import { type AnyResource, circleError } from "./resource.ts";
+
+/** The layers that are being built, the outermost first. Building is synchronous, so they all belong to one call. */
+const building: AnyResource[] = [];
 
 /**
  * Declares a resource whose object is built anew by each `ctx.use`. The tables and clients that the object uses
@@ -29,21 +33,19 @@ export function bind<T>(name: string, create: (context: Context) => T): Resource
       `bind needs a name and a function, as bind("library", (ctx) => new Library(ctx.use(articles)))`,
     );
   }
-  let isBuilding = false;
   const resource: Resource<T> = {
     name,
     open() {
       throw new TypeError("it is built for each call, so get it with ctx.use in a handler");
     },
     bind(_, context) {
-      if (isBuilding) {
-        throw new TypeError(`The resource "${name}" uses itself, directly or through other resources`);
-      }
-      isBuilding = true;
+      const index = building.indexOf(resource);
+      if (index >= 0) throw circleError([...building.slice(index), resource].map((layer) => layer.name));
+      building.push(resource);
       try {
         return create(context);
       } finally {
-        isBuilding = false;
+        building.pop();
       }
     },
   };

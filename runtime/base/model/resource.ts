@@ -6,6 +6,7 @@
  */
 
 import type { Resource, ResourceFact } from "./context.ts";
+import type { AnySchema } from "../schema/schema.ts";
 import { textOf } from "./errors.ts";
 
 export type {
@@ -52,6 +53,8 @@ export interface OwnResource extends AnyResource {
   readonly replaces?: AnyResource;
   /** Of an SQL outbox: publishes the due events. */
   relayDue?(opened: unknown): Promise<void> | undefined;
+  /** Of a config: its schema. */
+  readonly configSchema?: AnySchema;
   /** Of a config: counts its sources whose change was ignored. */
   ignoredChanges?(opened: unknown): { readonly config: string; readonly count: number } | undefined;
 }
@@ -59,6 +62,11 @@ export interface OwnResource extends AnyResource {
 /** Whether a resource has nothing to open. */
 export function isOnlyBound(resource: OwnResource): boolean {
   return resource?.isOnlyBound === true;
+}
+
+/** Returns the error for resources that need each other. The last of the names is the first again. */
+export function circleError(names: readonly string[]): TypeError {
+  return new TypeError(`Resources cannot use each other: ${names.join(" → ")}`);
 }
 
 /** Returns what is wrong with a resource, or `undefined` if it is valid. */

@@ -10,6 +10,7 @@ import type { Caller, Context } from "../../base/model/context.ts";
 import { messageOf, MuonError } from "../../base/model/errors.ts";
 import {
   type AnyResource,
+  circleError,
   isOnlyBound,
   type OwnResource,
   type PluginChoice,
@@ -65,8 +66,8 @@ export class Resources {
   readonly #context: ResourceContext;
   readonly #instancesByResource = new Map<AnyResource, unknown>();
   readonly #replacements = new Map<unknown, AnyResource>();
-  /** Resources whose `open` has not returned yet, the outermost first. */
-  readonly #openingResources: AnyResource[] = [];
+  /** The resources whose `open` has not ended yet, each with the resources that it has asked for. */
+  readonly #waitsByOpeningResource = new Map<AnyResource, Set<AnyResource>>();
   /** The readiness checks that are still running. A slow resource is not checked again while its check runs. */
   readonly #runningChecks: RunningChecks<AnyResource, void>;
   /**
@@ -255,30 +256,26 @@ export class Resources {
         id: "muon.resource",
       });
     }
-    if (this.#openingResources.includes(resource)) {
-      const chainText = [...this.#openingResources, resource].map((openingResource) => openingResource.name)
-        .join(" → ");
-      throw new TypeError(`Resources cannot use each other: ${chainText}`);
-    }
     const isolateMemory = resource.lasting ? this.#options.isolate?.memory : undefined;
     if (isolateMemory?.has(resource)) return isolateMemory.get(resource) as T;
-    this.#openingResources.push(resource);
+    this.#waitsByOpeningResource.set(resource, new Set());
+    const endOpening = (): boolean => this.#waitsByOpeningResource.delete(resource);
     let instance: T;
     try {
       instance = this.#runInMeshContext(() => resource.open(this.#contextFor(resource)));
     } catch (error) {
+      endOpening();
       throw new OpenError(name, error);
-    } finally {
-      this.#openingResources.pop();
     }
     const instanceCache = isolateMemory ?? this.#instancesByResource;
     instanceCache.set(resource, instance);
-    if (isPromise(instance)) {
-      // Forget a resource that failed to open, so that its next use tries again.
-      instance.then(
-        undefined,
-        () => instanceCache.get(resource) === instance && instanceCache.delete(resource),
-      );
+    if (!isPromise(instance)) endOpening();
+    else {
+      instance.then(endOpening, () => {
+        endOpening();
+        // Forget a resource that failed to open, so that its next use tries again.
+        if (instanceCache.get(resource) === instance) instanceCache.delete(resource);
+      });
     }
     return instance;
   }
@@ -286,11 +283,26 @@ export class Resources {
   /** Returns the context for opening a resource. Its `use` records the dependencies, also when it is called later. */
   #contextFor(resource: AnyResource): ResourceContext {
     const use: ResourceContext["use"] = (requested) => {
+      const dependency = this.actual(requested);
+      const waits = this.#waitsByOpeningResource.get(resource);
+      const chain = waits && this.#chainOfWaits(dependency, resource);
+      if (chain !== undefined) throw circleError([...chain, dependency].map(({ name }) => name));
+      waits?.add(dependency);
       const instance = this.use(requested);
-      this.#dependenciesByResource.getOrInsert(resource, new Set()).add(this.actual(requested));
+      this.#dependenciesByResource.getOrInsert(resource, new Set()).add(dependency);
       return instance;
     };
     return { ...this.#context, use };
+  }
+
+  /** Returns the resources through which the `open` of `first` waits for `last`, with these two; `undefined` if it does not. */
+  #chainOfWaits(first: AnyResource, last: AnyResource): readonly AnyResource[] | undefined {
+    if (first === last) return [last];
+    for (const next of this.#waitsByOpeningResource.get(first) ?? []) {
+      const rest = this.#chainOfWaits(next, last);
+      if (rest !== undefined) return [first, ...rest];
+    }
+    return undefined;
   }
 
   /** Returns the resources with a `ready` that a resource has opened, at any depth. */

@@ -228,6 +228,33 @@ describe("use", () => {
     );
   });
 
+  test("names a circle wherever its await is, at the start and at each later use", async () => {
+    const needing = (name, other) => ({
+      name,
+      async open({ use }) {
+        await undefined;
+        return { other: await use(other()) };
+      },
+    });
+    const [a, b, c] = [needing("a", () => b), needing("b", () => c), needing("c", () => a)];
+    const outer = needing("outer", () => a);
+    for (const uses of [[a], [outer], [a, b, c]]) {
+      await using service = createService({ ...inMemory, name: "circle", uses });
+      await assert.rejects(service.start(), /Resources cannot use each other: a → b → c → a$/);
+    }
+    await using mesh = await connect(inMemory);
+    for (const _ of [1, 2]) await assert.rejects(mesh.use(b), /each other: b → c → a → b$/);
+  });
+
+  test("an open resource may use one that has used it, and two may wait for a third", async () => {
+    const a = { name: "a", open: ({ use }) => Promise.resolve({ later: () => use(b) }) };
+    const b = { name: "b", open: async ({ use }) => ({ a: await use(a) }) };
+    const both = { name: "both", open: ({ use }) => Promise.all([use(a), use(b)]) };
+    await using mesh = await connect(inMemory);
+    const [openA, openB] = await mesh.use(both);
+    assert.equal(await openA.later(), openB);
+  });
+
   test("works in interceptors, which do not run for the calls that a resource makes", async () => {
     const remote: Resource<{ greeting(): Promise<string> }> = {
       name: "remote",

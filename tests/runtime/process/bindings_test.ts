@@ -220,7 +220,10 @@ test("the compiler or an error names each mistake", async () => {
   const mesh = await world.mesh();
   assert.throws(() => mesh.use(library), /"library".*get it with ctx\.use/);
   const circle: Resource<unknown> = bind("circle", (ctx) => ctx.use(circle));
-  assert.throws(() => fakeContext().use(circle), /"circle" uses itself/);
+  assert.throws(() => fakeContext().use(circle), /cannot use each other: circle → circle$/);
+  const [a, b] = [bind("a", (ctx) => ctx.use(b)), bind("b", (ctx) => ctx.use(a))];
+  const outer = bind("outer", (ctx) => ctx.use(a));
+  for (const _ of [1, 2]) assert.throws(() => fakeContext().use(outer), /cannot use each other: a → b → a$/);
   // @ts-expect-error: The name is missing.
   assert.throws(() => bind(() => 1), /needs a name and a function/);
   // @ts-expect-error: A class is no resource.
