@@ -35,6 +35,7 @@ import "./interop/go_micro/mucp/server.ts";
 import "./runtime/transport/ws/ws.ts";
 
 export { inMemory, type InMemoryOptions } from "./testing/in_memory.ts";
+export { fakeConfig, type SomeSettings } from "./testing/fake_config.ts";
 export { type FakeContext, fakeContext, type FakeContextOptions } from "./testing/fake_context.ts";
 export type { FakeEvent } from "./testing/fake_events.ts";
 export { type FakeOutbox, fakeOutbox } from "./testing/fake_outbox.ts";

@@ -40,7 +40,7 @@ const OPTIONS: Readonly<Record<keyof MethodOptions, true>> = {
  *
  * A subclass inherits the endpoint. If it overrides the method without a decorator, its method serves the inherited
  * endpoint. If it overrides the method with a decorator, that one replaces the inherited one. The inherited
- * `interceptors` stay, unless the decorator has that option.
+ * `interceptors` stay, and run first. Only `interceptors: []` drops them.
  *
  * @throws {TypeError} If it is used on a class.
  *

@@ -5,6 +5,7 @@
  */
 
 import { uniqueIdOf } from "../runtime/broker/rules.ts";
+import { ACCOUNT, type VerifiedAccount } from "../runtime/base/model/authorization.ts";
 import type { PublishOptions } from "../runtime/base/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/base/model/context.ts";
 import { DECLARED_ERROR_DETAIL } from "../runtime/base/model/declared_detail.ts";
@@ -21,6 +22,8 @@ import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 export interface FakeContextOptions extends Partial<Omit<Context, "metadata">> {
   /** Metadata of the caller. @default {only a `traceparent`} */
   readonly metadata?: MetadataInit;
+  /** The logged-in user, whom `accountOf` returns. Its scopes and claims are empty unless you set them. @default {none} */
+  readonly account?: Pick<VerifiedAccount, "id"> & Partial<VerifiedAccount>;
   /** Resources, each with the value that `use` returns for it. @default {none} */
   readonly resources?: Iterable<readonly [Resource<unknown>, unknown]>;
 }
@@ -59,6 +62,7 @@ export function fakeContext(
   checkOptionNames(options, {
     names: [
       "metadata",
+      "account",
       "resources",
       "client",
       "call",
@@ -92,7 +96,7 @@ export function fakeContext(
     of: "fakeContext",
     takesMore: true,
   });
-  const { metadata, resources, ...members } = options;
+  const { metadata, account, resources, ...members } = options;
   const { endpoint = "Test.Run", eventId } = options;
   const openedResources = new Map<Resource<unknown>, unknown>([[tokenScheme, BEARER], ...resources ?? []]);
   const events = new FakeEvents();
@@ -141,10 +145,11 @@ export function fakeContext(
     ...members,
   };
   for (const name of inheritedNames(options)) {
-    if (!["constructor", "metadata", "resources"].includes(name)) {
+    if (!["constructor", "metadata", "account", "resources"].includes(name)) {
       delegateMember(name, { from: context, to: options });
     }
   }
+  if (account !== undefined) context.values.set(ACCOUNT, { scopes: [], claims: {}, ...account });
   return context;
 }
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type Context, type Throws, topic } from "../mod.ts";
-import { event, type Outbox } from "../os/mod.ts";
-import { fakeContext, fakeOutbox } from "../testing.ts";
+import { bind, type Context, createService, Method, Service, type Throws, topic } from "../mod.ts";
+import { accountOf, config, event, type Outbox } from "../os/mod.ts";
+import { fakeConfig, fakeContext, fakeOutbox, inMemory, replace } from "../testing.ts";
 
 const placed = topic("placed", z.number());
 const tx = {};
@@ -129,4 +129,45 @@ test("fakeContext creates declared errors", () => {
     fakeContext();
   const { type, data } = Object(ctx.error("Full", { since: new Date(5) }));
   assert.deepEqual([type, data], ["Full", { since: new Date(5) }]);
+});
+
+test("a fake context has an account, also in a layer and after detach", () => {
+  const ctx = fakeContext({ account: { id: "ada" } });
+  assert.deepEqual(accountOf(ctx), { id: "ada", scopes: [], claims: {} });
+  assert.equal(ctx.use(bind("user", (context) => accountOf(context.detach()).id)), "ada");
+  const admin = { id: "bob", scopes: ["admin"], claims: { tenant: "acme" } };
+  assert.deepEqual(accountOf(fakeContext({ account: admin })), admin);
+  assert.equal(accountOf(fakeContext()), undefined);
+});
+
+test("a fake config has the values of the test, and the defaults of its schema", async () => {
+  const mail = config(
+    "mail",
+    z.object({
+      key: z.string(),
+      smtp: z.object({ port: z.number().default(25), tls: z.boolean().default(true) }),
+    }),
+  );
+  const fake = fakeConfig(mail, { key: "k", smtp: { tls: false } });
+  const expected = { key: "k", smtp: { port: 25, tls: false } };
+  assert.deepEqual(await fakeContext({ resources: [[mail, fake]] }).use(mail).get(), expected);
+
+  @Service("mailer", { uses: [mail] })
+  class Mailer {
+    @Method()
+    async settings(_, ctx) {
+      return [await ctx.use(mail).get(), ...await Array.fromAsync(ctx.use(mail).watch())];
+    }
+  }
+  await using service = createService({
+    ...inMemory({ isolated: true }),
+    logLevel: "warn",
+    uses: [replace(mail, fake)],
+  })
+    .handle(Mailer);
+  await service.start();
+  assert.deepEqual(await service.client("mailer").settings(), [expected, expected]);
+
+  assert.throws(() => fakeConfig(mail, { smtp: {} }), /values of the config mail.*key/);
+  assert.throws(() => fakeConfig({ name: "other", open() {} }, {}), /needs a config/);
 });

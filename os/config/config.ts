@@ -72,9 +72,10 @@ export function config<S extends StandardSchemaV1>(
   checkName("config", name);
   const problem = schemaProblem({ schema }, "schema");
   if (problem !== undefined) throw new TypeError(`config("${name}"): ${problem}`);
-  const resource: AnyResource & BuiltInResource & Pick<OwnResource, "ignoredChanges"> = {
+  const resource: AnyResource & BuiltInResource & Pick<OwnResource, "configSchema" | "ignoredChanges"> = {
     name: `config ${name}`,
     isBuiltIn: true,
+    configSchema: schema,
     open: (context) => new LiveConfig(context, { name, schema, secrets }),
     ready: (live: LiveConfig) => live.ready(),
     report: (live: LiveConfig) => live.report(),
