@@ -82,6 +82,8 @@ export interface SiteEntryPointOptions extends LocalDoorOptions {
   readonly hasOnlyFetchHandler?: boolean;
   /** Whether the site may have services besides the given ones, which `expose` may name. @default {false} */
   readonly mayLackServices?: boolean | undefined;
+  /** Replaces the default of the site's `timeout`, in ms. @default {30_000} */
+  readonly defaultTimeout?: number | undefined;
   /** Counts the responses. @default {they are not counted} */
   readonly stats?: SiteStats | undefined;
   /** Returns whether the process is ready, for `/readyz` at its port. @default {`/readyz` is not served} */

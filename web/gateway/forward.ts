@@ -244,10 +244,10 @@ function timeoutOptionFor({ method }: ExposedMethod, timeout: number = Infinity)
   return method.metadata.timeout === undefined ? { timeout } : {};
 }
 
-/** Returns the error that a client may see, and logs the original error if it has more information. */
+/** Returns the error that a client may see, and logs the original error if no other log has it. */
 function logAndHideError(
   thrown: unknown,
-  { log, details, target: { service, member } }: ForwardOptions & { readonly target: ExposedMethod },
+  { log, details, target: { service, member, method } }: ForwardOptions & { readonly target: ExposedMethod },
 ): MuonError {
   if (isEndlessStreamStop(thrown)) return endlessStreamStoppedError();
   const error = MuonError.from(thrown);
@@ -255,7 +255,9 @@ function logAndHideError(
   // Do not log what the caller may have caused itself: a deadline, a cancellation, or an input that was refused here.
   const isEndedEarly = error.status === "deadline_exceeded" || error.status === "canceled";
   if (publicError !== error && !isEndedEarly && publicError.id !== "muon.rest") {
-    log.warn("a call from outside failed", { service, method: member, error });
+    // A node of muon logs each error that it responds with. Only its methods have the metadata `schema`.
+    const isLoggedByNode = error.answered && method.metadata.schema !== undefined;
+    if (!isLoggedByNode) log.warn("a call from outside failed", { service, method: member, error });
     withOrigin(publicError, { isLogged: true });
   }
   return publicError;

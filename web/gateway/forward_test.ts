@@ -4,11 +4,22 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { z } from "zod";
-import { connect, type Context, createService, Method, Service, SILENT, Subscribe } from "../../mod.ts";
+import {
+  connect,
+  type Context,
+  createService,
+  fetchHandler,
+  Method,
+  Service,
+  SILENT,
+  Subscribe,
+} from "../../mod.ts";
 import { sleep } from "../../runtime/base/system/clock.ts";
 import { simulate } from "../../testing.ts";
 import { startMuon } from "../../tests/support/command.ts";
 import { rawRequest } from "../../tests/support/raw_http.ts";
+import { jsonLogger } from "../../runtime/base/log/log.ts";
+import { defineWeb } from "../site/mod.ts";
 import { events, rpc, seedApi } from "./mod.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 
@@ -142,4 +153,53 @@ test("behind a proxy, the error names the flag that is missing", async () => {
   const headers = { "x-forwarded-for": "192.0.2.1" };
   const { status, bytes } = await rawRequest(await muon.printed(/http:\/\/(\S+)/), "PUT /size", { headers });
   assert.match(`${status} ${bytes}`, /^401 .*start it with --api_auth"/);
+});
+
+test("an error of a method is logged once, by its node", async () => {
+  const lines = [];
+  const log = jsonLogger((line) => lines.push(JSON.parse(line).message), { level: "warn" });
+  @Service("broken")
+  class Broken {
+    @Method({ http: "GET /broken" })
+    get() {
+      throw new TypeError("a bug");
+    }
+  }
+  await using mesh = createService({ ...memory, log }).handle(Broken);
+  await mesh.start();
+  await using gateway = await testGateway({ mesh, log });
+  assert.equal((await gateway.fetch(new Request("http://localhost/broken"))).status, 500);
+  assert.deepEqual(lines, ["call failed"]);
+});
+
+test("under a debugger, a request outlasts a breakpoint of ten minutes, unless the code sets a timeout", async () => {
+  for (
+    const [env, policy, status] of [[{ MUON_UNDER_DEBUGGER: "true" }, undefined, 200], [
+      { MUON_UNDER_DEBUGGER: "true" },
+      { timeout: 60_000 },
+      504,
+    ], [{}, undefined, 504]]
+  ) {
+    await simulate(async (sim) => {
+      const system = await sim.spawn("one", (system) => system, { env }).result;
+      @Service("slow")
+      class Slow {
+        @Method()
+        halt() {
+          return sleep(system.clock, 600_000);
+        }
+        @Method({ http: "GET /halt" })
+        async get(_, ctx: Context) {
+          await ctx.call("slow", "Slow.Halt");
+          return "resumed";
+        }
+      }
+      const service = createService({ ...memory, system, policy, web: defineWeb({ hosts: [] }) }).handle(
+        Slow,
+      );
+      const fetch = fetchHandler(service);
+      await service.start();
+      assert.equal((await fetch(new Request("http://localhost/halt"))).status, status);
+    });
+  }
 });

@@ -110,7 +110,7 @@ function openEntryPoint(
   services: readonly ServiceDefinition[],
   options: SiteEntryPointOptions,
 ): SiteEntryPoint {
-  const { app, expose, rate, timeout = WEB_TIMEOUT } = web;
+  const { app, expose, rate, timeout = options.defaultTimeout ?? WEB_TIMEOUT } = web;
   const { routesByHost, hasOnlyFetchHandler, log } = options;
   const trustedProxies = web.trustedProxies ?? (routesByHost || hasOnlyFetchHandler ? 0 : undefined);
   const limits = limitsOf(options.limits);
@@ -123,7 +123,7 @@ function openEntryPoint(
       ? DIRECT_ADMISSION
       : fullAdmission.admit(request, peer, called);
   const admission = rate === undefined && !trustedProxies ? { admit, checksCallers: false } : fullAdmission;
-  const site = new Site(web, {
+  const site = new Site({ ...web, timeout }, {
     ...options,
     limits,
     backend,

@@ -10,6 +10,14 @@
  */
 export const UNDER_DEV = "MUON_UNDER_DEV";
 
+/** The environment variable that `muon dev` sets for itself and its processes if the services have a debugger. */
+export const UNDER_DEBUGGER = "MUON_UNDER_DEBUGGER";
+
+/** Returns the time in ms that replaces default deadlines under a debugger, a day, and otherwise `undefined`. */
+export function debuggerTimeoutOf(variables: { env(name: string): string | undefined }): number | undefined {
+  return variables.env(UNDER_DEBUGGER) ? 86_400_000 : undefined;
+}
+
 /**
  * The environment variable that `muon dev` sets for its gateway process. The gateway then prints its status updates as
  * lines, which `muon dev` reads.

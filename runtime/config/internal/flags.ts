@@ -8,6 +8,7 @@
  * @module
  */
 
+import { debuggerDefaults } from "./debugger_defaults.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import { StartProblems } from "../../base/system/start_problems.ts";
 import type { CallPolicy } from "../../base/model/policy.ts";
@@ -149,7 +150,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const configure = (plugin: ConfiguredPlugin) => configurePlugin(plugin, sources);
   const plugins = withPluginFlags(choices.options, { code, catalog, line, configure });
 
-  const found: Partial<Record<Setting, unknown>> = {};
+  const found: Partial<Record<Setting, unknown>> = { ...debuggerDefaults(variables, code) };
   const from = new Map<Setting, string>(choices.from);
   const notes = [...choices.notes, ...plugins.notes];
   const problems = new StartProblems();

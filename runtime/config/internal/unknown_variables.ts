@@ -10,7 +10,12 @@ import { TRACE_PAYLOADS } from "../../base/model/span.ts";
 import { PARENT_TERMINAL } from "../../base/log/log.ts";
 import type { Platform } from "../../base/system/platform.ts";
 import { STOP_FILE } from "../../base/system/stop_file.ts";
-import { API_HANDOVER_VARIABLE, CHECK_REQUEST, UNDER_DEV } from "../../base/system/under_dev.ts";
+import {
+  API_HANDOVER_VARIABLE,
+  CHECK_REQUEST,
+  UNDER_DEBUGGER,
+  UNDER_DEV,
+} from "../../base/system/under_dev.ts";
 import { FLAGS } from "./flag_table.ts";
 import { isSetByKubernetes } from "./kubernetes_variables.ts";
 import { refuseMisspelt, VARIABLE_PREFIX } from "./misspelt_variables.ts";
@@ -29,6 +34,7 @@ const SET_BY_MUON_COMMAND: readonly string[] = [
   PARENT_TERMINAL,
   STOP_FILE,
   TRACE_PAYLOADS,
+  UNDER_DEBUGGER,
   UNDER_DEV,
 ];
 

@@ -27,7 +27,7 @@ import type { SiteEntryPoint, SiteEntryPointOptions } from "../web.ts";
 import { withSharedTimers } from "../../base/util/timer_wheel.ts";
 import { StartError } from "../../base/system/start_error.ts";
 import { StartProblems } from "../../base/system/start_problems.ts";
-import { UNDER_DEV } from "../../base/system/under_dev.ts";
+import { debuggerTimeoutOf, UNDER_DEV } from "../../base/system/under_dev.ts";
 import { type HostPort, isLoopback } from "../../base/system/host_port.ts";
 import { scoped } from "../../base/system/scopes.ts";
 
@@ -209,6 +209,7 @@ export class Ports {
         stopping,
         before: mountedProtocols,
         uncovered: routesOf(this.#services),
+        defaultTimeout: debuggerTimeoutOf(system.platform),
         stats: this.siteStats,
         inScope: this.#options.how.components.inScope?.here,
       });

@@ -14,6 +14,7 @@ import type { Web } from "../../../runtime/service/web.ts";
 import { checkNativeServer } from "../../../runtime/base/http/native_server.ts";
 import { createScopeRunner, scoped, type WithScope } from "../../../runtime/base/system/scopes.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
+import { debuggerTimeoutOf } from "../../../runtime/base/system/under_dev.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { type Gateway, openGateway } from "../../../web/gateway/gateway.ts";
 import { rpc } from "../../../web/handlers/rpc.ts";
@@ -168,7 +169,7 @@ async function startGateway(
         hosts,
         corsFlag: webDefinition === undefined ? "--api_cors" : undefined,
         hasProbe: true,
-        webTimeout: commandLine.flags.timeout,
+        webTimeout: commandLine.flags.timeout ?? siteOptions.timeout ?? debuggerTimeoutOf(platform),
         auth: flags.api_auth,
         requests: requestRecorder,
       }),

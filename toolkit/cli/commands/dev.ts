@@ -4,6 +4,7 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { isLoopback, parseAddress } from "../../../runtime/base/system/host_port.ts";
 import { dashboardAccess, WEB_TOKEN_FLAG } from "../../dashboard/token.ts";
+import { UNDER_DEBUGGER } from "../../../runtime/base/system/under_dev.ts";
 import { checked, defineCommand, type Io, untilInterrupted, wrongUse } from "../command.ts";
 import { findEntries, NAME_ENTRIES_ADVICE, requireEntries } from "../dev/entries.ts";
 import { adoptRegistryVariables, withJoinedEnvFiles } from "../dev/env_files.ts";
@@ -44,6 +45,11 @@ export default defineCommand({
   prepare(typedArgs) {
     const args = withJoinedEnvFiles(typedArgs);
     adoptRegistryVariables(args);
+    // Set it in this process, because its gateway and its dashboard call the halted service, too.
+    const runtimeArgs = args.includes("--") ? args.slice(args.indexOf("--")) : [];
+    if (runtimeArgs.some((argument) => argument.startsWith("--inspect"))) {
+      process.env[UNDER_DEBUGGER] = "true";
+    }
     return args;
   },
   async run(io, commandLine) {

@@ -182,11 +182,11 @@ const SHOP = `import { Method, run, Service } from "${pathToFileURL(join(ROOT, "
 await run(Shop);`;
 
 /** Starts `muon dev` with a gateway, and returns a function that posts to that gateway. */
-async function devWithApi(t: TestContext, flags: object, { files = {}, env = {} } = {}) {
+async function devWithApi(t: TestContext, flags: object, { files = {}, env = {}, runtimeArgs = [] } = {}) {
   const settings = JSON.stringify({
     dev: { web_address: "127.0.0.1:0", api_address: "127.0.0.1:0", ...flags },
   });
-  const running = await dev(t, { "shop.ts": SHOP, "muon.json": settings, ...files }, { env });
+  const running = await dev(t, { "shop.ts": SHOP, "muon.json": settings, ...files }, { env, runtimeArgs });
   const address = await until(() => /api +http:..(\S+)/.exec(running.muon.stdout)?.[1]);
   return {
     ...running,
@@ -194,6 +194,12 @@ async function devWithApi(t: TestContext, flags: object, { files = {}, env = {} 
     post: (path, headers = {}) => rawRequest(address, `POST ${path}`, { headers }),
   };
 }
+
+test("with a debugger, the gateway waits a day for a method", async (t) => {
+  const { address } = await devWithApi(t, {}, { runtimeArgs: ["--inspect=127.0.0.1:0"] });
+  const response = await fetch(`http://${address}/.well-known/muon/timeout?service=shop&method=secret`);
+  assert.deepEqual(await response.json(), { timeout: 86_400_000 });
+});
 
 test("every method is served only to hosts and pages on loopback", async (t) => {
   const { muon, post } = await devWithApi(t, {
