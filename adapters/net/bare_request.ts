@@ -12,7 +12,7 @@ import type { HostRequest } from "../../runtime/base/http/web_messages.ts";
 import { plainBytes } from "../../runtime/base/util/bytes.ts";
 import { Reassembly } from "../../runtime/base/util/reassembly.ts";
 import { Departure } from "../../runtime/base/http/abort_event.ts";
-import { bodyOf } from "./http_bridge.ts";
+import { bodyOf, discardBody } from "./http_bridge.ts";
 
 /** A request. The same object serves as its headers and its signal. */
 export class NodeRequest extends Departure implements HostRequest, BareHeaders {
@@ -59,7 +59,7 @@ export class NodeRequest extends Departure implements HostRequest, BareHeaders {
 
   get body(): ReadableStream<Uint8Array<ArrayBuffer>> {
     return this.#body ??= bodyOf(this.#message, {
-      cancel: () => void this.#message.resume(),
+      cancel: () => discardBody(this.#message),
       error: (cause) => cause ?? cutOff(),
     });
   }

@@ -70,10 +70,14 @@ export function bodyOf(
   { cancel, error }: { readonly cancel: () => void; readonly error: (cause?: unknown) => unknown },
 ): ReadableStream<Uint8Array<ArrayBuffer>> {
   let open = true;
+  let onData: (chunk: Uint8Array) => void;
+  const stopReading = (): void => {
+    open = false;
+    message.off("data", onData);
+  };
   return new ReadableStream({
     start(controller) {
-      message.on("data", (chunk: Uint8Array) => {
-        if (!open) return;
+      onData = (chunk) => {
         controller.enqueue(new Uint8Array(chunk.buffer as ArrayBuffer, chunk.byteOffset, chunk.length));
         if (answered.has(message) && (controller.desiredSize ?? 0) < -KEPT_AFTER_RESPONSE) {
           fail(new TypeError("The request's body was not read before its response was sent"));
@@ -84,10 +88,11 @@ export function bodyOf(
         // Bun's server would read on, and keep the whole upload in memory.
         const socket = message.socket.pause();
         message.once("resume", () => socket.resume());
-      });
+      };
+      message.on("data", onData);
       const fail = (cause?: unknown) => {
         if (!open) return;
-        open = false;
+        stopReading();
         controller.error(error(cause));
       };
       message.on("end", () => {
@@ -106,7 +111,7 @@ export function bodyOf(
       message.resume();
     },
     cancel() {
-      open = false;
+      stopReading();
       cancel();
     },
   }, { highWaterMark: WINDOW, size: (chunk) => chunk?.byteLength ?? 0 });
@@ -209,5 +214,16 @@ function discardRest(message: IncomingMessage): void {
   if (message.isPaused()) message.resume();
   if (message.complete) return;
   answered.add(message);
+  discardBody(message);
+}
+
+/** Lets the rest of a request's body arrive. The chunks that no reader takes are dropped. */
+export function discardBody(message: IncomingMessage): void {
+  if (process.versions.deno !== undefined) message.off("data", freeUnreadChunk).on("data", freeUnreadChunk);
   message.resume();
+}
+
+/** Frees a chunk at once, because Deno's garbage collector would let hundreds of megabytes of them pile up. */
+function freeUnreadChunk(this: IncomingMessage, { buffer, length }: Uint8Array<ArrayBuffer>): void {
+  if (this.listenerCount("data") === 1 && length === buffer.byteLength) buffer.transfer(0);
 }

@@ -2,18 +2,20 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
+import process from "node:process";
 import { test } from "node:test";
 import { system } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { responseOn } from "../../tests/support/raw_http.ts";
+import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { LINGER } from "../web/bounds.ts";
 import { serveNet } from "./net_host.ts";
 
 const LARGE = 12_000_000;
 
 /** Sends the head of an upload to a host that responds without reading the body. */
-function upload(host, status: number, connection: string) {
+function upload(host, status: number, connection: string, size = LARGE) {
   const requests: Request[] = [];
   host.mount({
     name: "refusing",
@@ -25,7 +27,7 @@ function upload(host, status: number, connection: string) {
   });
   const port = Number(host.addresses[0].split(":")[1]);
   const socket = connect({ host: "127.0.0.1", port, allowHalfOpen: true }).on("error", () => {});
-  socket.write(`POST / HTTP/1.1\r\nhost: x\r\nconnection: ${connection}\r\ncontent-length: ${LARGE}\r\n\r\n`);
+  socket.write(`POST / HTTP/1.1\r\nhost: x\r\nconnection: ${connection}\r\ncontent-length: ${size}\r\n\r\n`);
   return {
     socket,
     requests,
@@ -68,3 +70,31 @@ test("a 408 ends the connection, and a client that sends on is cut off", async (
   await clock.advance(LINGER);
   await until(async () => Boolean(await client.send(1)));
 });
+
+test("a body that is read after its response arrives whole", async () => {
+  await using host = await serveNet({}, { clock: new VirtualClock() });
+  using client = upload(host, 202, "keep-alive");
+  await responseOn(client.socket);
+  const body = client.requests[0].bytes();
+  assert.ifError(await client.send(LARGE));
+  assert.equal((await body).length, LARGE);
+});
+
+test(
+  "on Deno, the memory does not grow with a refused body",
+  ifApplicable(async () => {
+    if (!("Deno" in globalThis)) notApplicable("the other runtimes collect the chunks in time");
+    const chunk = new Uint8Array(1_000_000);
+    for (const take of [() => {}, (request) => request.body, (request) => request.body.cancel()]) {
+      await using host = await serveNet({}, { clock: new VirtualClock() });
+      using client = upload(host, 401, "keep-alive", 200 * chunk.length);
+      await responseOn(client.socket);
+      void take(client.requests[0]);
+      const before = process.memoryUsage().external;
+      for (let sent = 1; sent < 200; sent++) {
+        await new Promise((resolve) => client.socket.write(chunk, resolve));
+        assert.ok(process.memoryUsage().external - before < 30 * chunk.length, `after ${sent} MB`);
+      }
+    }
+  }),
+);

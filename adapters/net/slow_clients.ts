@@ -59,8 +59,9 @@ export function watchSlowClients<C extends WatchedConnection>(
         ? previousSnapshot
         : undefined;
     const isWaitingForClient = isConnectionBusy
-      // If received body data is still unread, the handler is slow and not the client.
-      ? message?.complete === false && message.readableLength === 0 && previousInSamePhase?.bytes === bytes
+      // A body that nobody reads, or that its reader has paused, waits for the handler and not for the client.
+      ? message?.complete === false && message.readableFlowing === true &&
+        previousInSamePhase?.bytes === bytes
       : served === 0 ||
         previousInSamePhase !== undefined &&
           (previousInSamePhase.waitingSince !== undefined || previousInSamePhase.bytes < bytes);

@@ -54,3 +54,38 @@ test("an exposed host closes connections whose headers or body stall, and keeps 
   assert.deepEqual((await Promise.all(responses)).map(({ status }) => status), [200, 200, 200]);
   for (const socket of [idle, trickles, slow]) socket.destroy();
 });
+
+test("a body that its handler has paused does not count as stalled", async () => {
+  const clock = new VirtualClock();
+  const limits = { ...LIMITS, bodyTimeout: 8_000 };
+  await using host = await serveNet({ exposed: true, limits }, { clock });
+  const released = Promise.withResolvers<void>();
+  let arrived = 0;
+  host.mount({
+    name: "test",
+    matches: () => true,
+    async fetch(request) {
+      const reader = request.body.getReader();
+      let size = 0;
+      arrived++;
+      await released.promise;
+      for (let part; !(part = await reader.read()).done;) size += part.value.length;
+      return new Response(`${size}`);
+    },
+  });
+  const size = 2_000_000;
+  const socket = socketTo(host.addresses[0]);
+  const response = responseOn(socket);
+  socket.write(`POST / HTTP/1.1\r\nhost: x\r\ncontent-length: ${size}\r\n\r\n`);
+  // Exactly so many bytes fill the stream, so none of them waits in the paused request.
+  socket.write(new Uint8Array(65_536));
+  await until(() => arrived === 1);
+  for (let second = 0; second < 40; second++) {
+    await new Promise((resolve) => setTimeout(resolve, 5));
+    await clock.advance(1_000);
+    if (second === 4) socket.write(new Uint8Array(size - 65_536));
+  }
+  released.resolve();
+  assert.equal((await response).bytes.toString(), `${size}`);
+  socket.destroy();
+});

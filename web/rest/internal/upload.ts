@@ -10,6 +10,8 @@ import { ChunkReader } from "../../../runtime/base/util/chunk_reader.ts";
 import { checkBodyUnread, type SharedBodyRequest } from "../body.ts";
 import { REST_ERROR_ID, unsupportedMediaError } from "../errors.ts";
 
+const FORM_TYPE = /^\s*(?:multipart\/form-data|application\/x-www-form-urlencoded)\s*(?:;|$)/i;
+
 /** The body of a request as an upload. */
 export interface RequestUpload extends UploadSource {
   /** Discards what was not read, which would block the connection. Call it when the call is over. */
@@ -19,7 +21,7 @@ export interface RequestUpload extends UploadSource {
 /**
  * Returns the body of a request as an upload. Nothing is read until the stream is.
  *
- * @throws {MuonError} If the body declares too many bytes, is compressed, or has been read by a middleware.
+ * @throws {MuonError} If the body declares too many bytes, is a form, is compressed, or has been read by a middleware.
  */
 export function uploadOfRequest(
   request: SharedBodyRequest,
@@ -29,6 +31,12 @@ export function uploadOfRequest(
   checkBodyUnread(request);
   if ((headers.get("content-encoding")?.toLowerCase() ?? "identity") !== "identity") {
     throw unsupportedMediaError("an upload is passed on as it is: send it without a content encoding");
+  }
+  // The bytes of a form have boundaries or escapes, which the method would store as part of the file.
+  if (FORM_TYPE.test(headers.get("content-type") ?? "")) {
+    throw unsupportedMediaError(
+      "an upload is not a form: send the file itself as the body, with its own content type, as curl -T does",
+    );
   }
   const size = byteCountOf(headers.get("content-length") ?? undefined);
   const { clock } = options;
