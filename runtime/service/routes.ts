@@ -7,11 +7,14 @@
 import type { Hono } from "hono";
 import type { SiteStats } from "../base/model/site_stats.ts";
 import type { Peer, Protocol, RequestHead } from "../base/http/host.ts";
+import { Cors, type CorsOptions, pageHeaders } from "../base/http/cors.ts";
 import type { Logger } from "../base/log/log.ts";
 import { asksForSocket } from "../base/http/protocol_router.ts";
 import { notFoundLogger } from "../server/server.ts";
 import type { RunInContext } from "../base/system/platform.ts";
 import { scoped } from "../base/system/scopes.ts";
+import { askAppForCors } from "./app_cors.ts";
+import { StartError } from "../base/system/start_error.ts";
 
 /** The type of `c.env` in a route. */
 export interface RouteEnv {
@@ -64,13 +67,15 @@ export interface RoutesProtocol extends Protocol {
  */
 export async function createRoutes(
   routes: readonly Routes[],
-  { log, stopping, before = [], uncovered = [], stats, inScope }: {
+  { log, stopping, before = [], uncovered = [], pages = { origins: [] }, stats, inScope }: {
     readonly log: Logger;
     readonly stopping: AbortSignal;
     /** The protocols that get requests first. A route that one of them hides causes a warning. @default {none} */
     readonly before?: readonly Protocol[];
-    /** The routes of methods. A middleware that seems to cover such a route causes a warning. @default {none} */
+    /** The routes of methods. A middleware that seems to cover such a route fails the start. @default {none} */
     readonly uncovered?: readonly string[];
+    /** The pages that may write, besides those that a middleware allows. @default {only the port's own pages} */
+    readonly pages?: CorsOptions;
     /** Counts the responses. @default {they are not counted} */
     readonly stats?: SiteStats | undefined;
     /** Runs each request in a new async context. @default {none} */
@@ -105,16 +110,14 @@ export async function createRoutes(
     log.warn(`muon serves this path itself, not your route; ${advice}`, { path });
   }
   for (const route of uncovered) {
-    const middleware = middlewareFor(route, all);
-    if (middleware.length === 0) continue;
-    log.warn(
-      "the middleware of service.app does not run for this method's route; move it to the app of web",
-      {
-        route,
-        middleware: middleware.join(", "),
-      },
+    const [pattern] = middlewareFor(route, all);
+    if (pattern === undefined) continue;
+    throw new StartError(
+      `The middleware on ${pattern} of service.app does not run for the route ${route} of a method: ` +
+        "move it to the app of web, or narrow its pattern to the routes of service.app",
     );
   }
+  const cors = new Cors(pages);
   const logNotFound = notFoundLogger(log);
   return {
     name: "routes",
@@ -137,7 +140,10 @@ export async function createRoutes(
       setRequestState(env, { log });
       let response: Response | undefined;
       try {
-        response = await own.fetch(request, env);
+        response = isForeignWrite(request, cors)
+          ? await refuseForeignWrite(request, cors, (preflight) => own.fetch(preflight, env))
+          : undefined;
+        response ??= await own.fetch(request, env);
       } finally {
         stats?.addOwn(response?.status ?? 500);
       }
@@ -147,6 +153,23 @@ export async function createRoutes(
       return response;
     }),
   };
+}
+
+/** Whether a request may change something, and comes from a page that a policy does not allow. */
+function isForeignWrite(request: Request, cors: Cors): boolean {
+  if (["GET", "HEAD", "OPTIONS"].includes(request.method)) return false;
+  return ["foreign", "embedding"].includes(cors.pageOf(request.method, pageHeaders(request)));
+}
+
+/** Returns the refusal of a foreign page's request, unless a middleware of the application allows that page. */
+async function refuseForeignWrite(
+  request: Request,
+  cors: Cors,
+  askApp: (preflight: Request) => Response | Promise<Response>,
+): Promise<Response | undefined> {
+  const appCors = request.headers.has("origin") ? await askAppForCors(request, askApp) : undefined;
+  if (appCors !== undefined && !isForeignWrite(request, appCors)) return undefined;
+  return Response.json(cors.refusal(pageHeaders(request), "muon.http"), { status: 403 });
 }
 
 function hides(protocol: Protocol, route: Pick<RequestHead, "method" | "path">): boolean {

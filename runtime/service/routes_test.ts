@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
+import { cors } from "hono/cors";
 import { HTTPException } from "hono/http-exception";
 import { jsonLogger } from "../base/log/log.ts";
 import { type App, createRoutes, type RouteEnv, type Routes } from "./routes.ts";
@@ -69,4 +70,41 @@ test("a custom route at a path that muon serves itself is logged", async () => {
   const routes = [(app: App) => app.get("/healthz", (c) => c.text("mine")).get("/other", (c) => c.text("x"))];
   await createRoutes(routes, { log, stopping, before: [createOps({} as never)] });
   assert.deepEqual(lines, ["/healthz"]);
+});
+
+test("a foreign page cannot write, unless the port or a middleware allows it", async () => {
+  const ran: string[] = [];
+  const routes = (app: App) =>
+    app.use("/open", cors({ origin: "https://partner.example" }))
+      .on(["GET", "POST"], ["/open", "/own"], (c) => (ran.push(c.req.path), c.text("done")));
+  const pages = { origins: ["https://listed.example"] };
+  const protocol = await createRoutes([routes], {
+    log: logged().log,
+    stopping: new AbortController().signal,
+    pages,
+  });
+  const cases = [
+    ["POST /own", { origin: "https://partner.example" }, 403],
+    ["POST /own", { origin: "null" }, 403],
+    ["POST /own", { "sec-fetch-site": "cross-site" }, 403],
+    ["POST /open", { origin: "https://other.example" }, 403],
+    ["POST /open", { origin: "https://partner.example", cookie: "a=1" }, 403],
+    ["POST /open", { origin: "https://partner.example" }, 200],
+    ["POST /own", { origin: "https://listed.example" }, 200],
+    ["POST /own", { origin: "http://localhost" }, 200],
+    ["POST /own", {}, 200],
+    ["GET /own", { origin: "https://other.example" }, 200],
+  ] as const;
+  for (const [line, headers, status] of cases) {
+    const [method, path] = line.split(" ");
+    ran.length = 0;
+    const response = await protocol.fetch!(new Request(`http://localhost${path}`, { method, headers }), {
+      address: "memory",
+    });
+    assert.deepEqual(
+      [response.status, ran.length],
+      [status, Number(status === 200)],
+      JSON.stringify(headers),
+    );
+  }
 });

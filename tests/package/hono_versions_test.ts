@@ -47,7 +47,7 @@ const lines: string[] = [];
 const log = jsonLogger((line) => void lines.push(line));
 const service = createService({ registry: "memory", broker: "memory", address: "127.0.0.1:0", log })
   .handle(Shop)
-  .app((app) => app.use("*", cors()).route("/sub", routes()))
+  .app((app) => app.use("/sub/*", cors()).use("/whole/*", cors()).route("/sub", routes()))
   .app(new Hono().route("/whole", routes()));
 await service.start();
 const paths = ["/sub", "/whole"].flatMap((app) => [app + "/peer", app + "/refused", app + "/broken"]);

@@ -233,7 +233,7 @@ test("the application's headers replace muon's defaults, but not what a method o
   const wanted = {
     "cache-control": "max-age=600",
     "content-security-policy": "default-src *",
-    "referrer-policy": "no-referrer",
+    "referrer-policy": "origin",
     "www-authenticate": "Basic",
   };
   const { send } = siteOf(new Hono().use((c, next) => {
@@ -260,7 +260,7 @@ test("the application's headers replace muon's defaults, but not what a method o
   assert.match((await headersOf("/feed"))["cache-control"], /no-store/);
   const upload = await headersOf("/upload");
   assert.match(upload["content-security-policy"], /^default-src \*, default-src 'none'; script-src 'self'/);
-  assert.equal(upload["referrer-policy"], "no-referrer");
+  assert.equal(upload["referrer-policy"], "origin");
 });
 
 for (const Router of [RegExpRouter, TrieRouter]) {

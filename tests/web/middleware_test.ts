@@ -381,18 +381,17 @@ test("stored responses keep callers apart whom only the middleware knows", async
   assert.notEqual((await order("b")).text, '"a"');
 });
 
-test("the start names each route that a middleware of service.app does not cover", async () => {
-  const routes = [];
-  const log = {
-    ...SILENT,
-    child: () => log,
-    warn: (_, fields) => fields?.middleware && routes.push(fields.route),
+test("a middleware of service.app that looks like the guard of a method's route fails the start", async () => {
+  const start = async (app) => {
+    await using service = createService(IN_PROCESS).handle(Shop).app(app);
+    await service.start();
   };
-  await using service = createService({ ...IN_PROCESS, log }).handle(Shop)
-    .app((app) => app.use("/admin/*", guard()).get("*", (c) => c.text("page")))
-    .app(new Hono().post("/hook", guard()));
-  await service.start();
-  assert.deepEqual(routes, ["POST /admin/wipe", "POST /hook", "GET /admin/feed", "POST /admin/chat"]);
+  await assert.rejects(
+    start((app) => app.use("/admin/*", guard())),
+    /middleware on \/admin\/\* of service.app does not run for the route POST \/admin\/wipe .* app of web/,
+  );
+  await assert.rejects(start(new Hono().post("/hook", guard())), /route POST \/hook/);
+  await start((app) => app.use("/metrics/*", guard()).get("*", (c) => c.text("page")));
 });
 
 test("a stream whose response a middleware discards is canceled", async () => {

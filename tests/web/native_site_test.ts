@@ -131,6 +131,8 @@ nativeTest(
       const [expected, ...found] = await Promise.all([bare, port, api].map(async (door) => {
         const { status, headers, bytes, complete } = await door.send(line, request);
         headers.delete("date");
+        if (door === bare && !headers.has("cache-control")) headers.set("cache-control", "private");
+        if (door === bare && headers.has("referrer-policy")) headers.set("referrer-policy", "same-origin");
         return { line, request, status, headers: [...headers], body: bytes.toString("latin1"), complete };
       }));
       assert.deepEqual(found, [expected, expected]);
@@ -360,6 +362,17 @@ bunTest("a setting of the option bun that is undefined keeps muon's value", asyn
     await using door = await publicDoor([Shop], { web: nativeWeb({ app, bun: { development } }) });
     assert.equal((await door.send("GET /")).text, String(development ?? false));
   }
+});
+
+test("a function in bun.routes is refused, and a response is not", () => {
+  const respond = () => new Response("all users");
+  for (const name of ["routes", "static"]) {
+    for (const route of [respond, { GET: respond(), POST: respond }]) {
+      const bun = { [name]: { "/": respond(), "/users": route } };
+      assert.throws(() => nativeWeb({ bun }), /The function for \/users in bun.routes .* a route of "app"/);
+    }
+  }
+  nativeWeb({ bun: { routes: { "/": respond(), "/a": { GET: respond() }, "/b": false, "/c": undefined } } });
 });
 
 test("on every runtime, the option bun takes no setting that muon makes itself", async () => {

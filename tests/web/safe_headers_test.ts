@@ -98,7 +98,7 @@ test("a middleware adds to the policy of a download, and cannot remove it", asyn
   assert.equal(revalidated.headers.get("content-security-policy"), "default-src 'self', sandbox");
 });
 
-test("a middleware decides about caches, and the application's own routes are left alone", async () => {
+test("a middleware decides about caches, also for the application's own routes", async () => {
   const app = new Hono().use(async (c, next) => {
     if (c.req.query("when") === "before") c.header("cache-control", "public");
     await next();
@@ -110,7 +110,10 @@ test("a middleware decides about caches, and the application's own routes are le
   assert.equal(await headerOf(door, "/count?when=before", "cache-control"), "public");
   assert.equal(await headerOf(door, "/count?when=after", "cache-control"), "max-age=5");
   assert.equal(await headerOf(door, "/alias", "cache-control"), "private");
-  for (const path of ["/own", "/nothing"]) assert.equal(await headerOf(door, path, "cache-control"), null);
+  for (const path of ["/own", "/nothing"]) {
+    assert.equal(await headerOf(door, path, "cache-control"), "private");
+  }
+  assert.equal(await headerOf(door, "/own?when=before", "cache-control"), "public");
 });
 
 test("Hono's cache keeps a response, and what it returns is still private and sandboxed", async (t) => {

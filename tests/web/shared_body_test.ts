@@ -117,7 +117,7 @@ test("a middleware reads the body after the method has run, or was refused", asy
   });
   await using site = await siteDoors([Shop], defineWeb({ app }));
   await site.each(async ({ send }) => {
-    for (const [more, status] of [[{}, 200], [{ origin: "https://other.example" }, 403]]) {
+    for (const [more, status] of [[{}, 200], [{ "muon-routes-only": "1" }, 403]]) {
       const response = await send("POST /users", { headers: { ...JSON_TYPE, ...more }, body: ADMIN });
       assert.deepEqual([response.status, response.headers.get("x-audit")], [status, "admin"]);
     }
@@ -230,7 +230,7 @@ test("after the response, a body that muon has refused is canceled, and no reque
   const { fetch } = siteOf(
     new Hono().use(async (c, next) => (context = c).req.header("own") ? c.text("own") : await next()),
   );
-  for (const [headers, isCanceled] of [[{ origin: "https://other.example" }, true], [{ own: "1" }, false]]) {
+  for (const [headers, isCanceled] of [[{ "muon-routes-only": "1" }, true], [{ own: "1" }, false]]) {
     const request = new Request("http://localhost/users", { method: "POST", headers, body: ADMIN });
     request.clone = () => assert.fail("the request was cloned");
     await (await fetch(request)).text();

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
-import { cors } from "hono/cors";
 import { HTTPException } from "hono/http-exception";
 import { methodOverride } from "hono/method-override";
 import { z } from "zod";
@@ -89,16 +88,6 @@ function siteOf(options = {}, service = Shop) {
     get: (path, headers) => door.fetch(new Request(SITE + path, { headers })),
   };
 }
-
-/** Returns the patterns that the start of a site warns about, each with the route that it names. */
-async function warnings(options) {
-  const site = siteOf(options);
-  await site.get("/healthz");
-  await site.get("/times");
-  return site.logged.filter(({ pattern }) => pattern).map(({ pattern, route }) => `${pattern}: ${route}`);
-}
-
-const pass = (_, next) => next();
 
 test("a request with the header of another request is plain REST, at every door", async () => {
   const site = siteOf();
@@ -264,19 +253,6 @@ test("if the request for the routes fails, the error names its path", async () =
       detail: new RegExp(`^GET ${SITE}${ROUTES} has failed`),
     });
   }
-});
-
-test("the start warns where the application keeps the client from the routes", async () => {
-  assert.deepEqual(await warnings({ app: new Hono().use("/items/*", cors()) }), [`/items/*: GET ${ROUTES}`]);
-  assert.deepEqual(await warnings({ app: new Hono().get("/:a/:b/routes", (c) => c.text("")) }), [
-    `/:a/:b/routes: GET ${ROUTES}`,
-  ]);
-  assert.deepEqual(await warnings({ app: new Hono().use("/items/*", pass) }), []);
-  assert.deepEqual(
-    await warnings({ app: new Hono().use("/items/*", cors()).use("/.well-known/*", cors()) }),
-    [],
-  );
-  assert.deepEqual(await warnings({ app: new Hono().use("/items/*", cors()), handlers: [] }), []);
 });
 
 test("while two versions run, a call succeeds in any order of a load balancer", async () => {

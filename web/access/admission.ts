@@ -60,6 +60,8 @@ export const NO_METHOD: Called["method"] = { name: "", request: null, response: 
 /** What a request calls, and whether it is exempt from `authorize`. */
 export interface AdmittedCall extends Called {
   readonly isAnonymous?: boolean | undefined;
+  /** Whether `rate` has already counted the request. It then counts again only if it is refused. */
+  readonly isCounted?: boolean | undefined;
 }
 
 /** Returns what a request to the site itself calls. */
@@ -103,7 +105,7 @@ export class Admission {
     const address = this.#addressOf(request, peer);
     const client = { address, unknown: unknownAddressOf(request.headers, peer, this.#trustedProxies) };
     const authorize = this.#authorize;
-    if (authorize === undefined || called.isAnonymous) return this.#acceptCaller(client);
+    if (authorize === undefined || called.isAnonymous) return this.#acceptCaller(client, called);
     const countAndRethrow = (error: unknown): never => {
       // Count a refused request against the rate limit of its address, to slow down the guessing of keys.
       this.#countByAddress(client);
@@ -116,18 +118,21 @@ export class Admission {
     );
     let hasPassedRecheck = false;
     const acceptAccount = (admitted: Account): Passed =>
-      this.#acceptCaller(client, admitted, async () => {
-        try {
-          const currentAccount = await authorize(
-            withAddress({ header: readRememberedHeader, service, method, admitted }, client),
-            called,
-          );
-          checkSameAccount(admitted, currentAccount);
-          hasPassedRecheck = true;
-        } catch (error) {
-          if (!hasPassedRecheck) this.#warnOfSingleUseTickets(error, { service, method });
-          throw error;
-        }
+      this.#acceptCaller(client, called, {
+        caller: admitted,
+        recheck: async () => {
+          try {
+            const currentAccount = await authorize(
+              withAddress({ header: readRememberedHeader, service, method, admitted }, client),
+              called,
+            );
+            checkSameAccount(admitted, currentAccount);
+            hasPassedRecheck = true;
+          } catch (error) {
+            if (!hasPassedRecheck) this.#warnOfSingleUseTickets(error, { service, method });
+            throw error;
+          }
+        },
       });
     let account: Account | Promise<Account>;
     try {
@@ -156,6 +161,13 @@ export class Admission {
     );
   }
 
+  #count(client: Client, account: Account | undefined): void {
+    if (account === undefined) this.#countByAddress(client);
+    else if (this.#rate !== undefined) {
+      this.#rateLimit.take(`account ${account.name}\n${account.metadata?.[ACCOUNT_ISSUER]}`, this.#rate);
+    }
+  }
+
   #countByAddress({ address, unknown }: Client): void {
     if (this.#rate === undefined) return;
     if (unknown === undefined) return this.#rateLimit.take(networkOf(address), this.#rate);
@@ -163,13 +175,14 @@ export class Admission {
     throw new MuonError("internal", "the address of the client is not known: see the log", { id: SITE_NAME });
   }
 
-  #acceptCaller(client: Client, caller?: Account, recheck?: Recheck): Passed {
+  #acceptCaller(
+    client: Client,
+    { isCounted }: AdmittedCall,
+    { caller, recheck }: { readonly caller?: Account; readonly recheck?: Recheck } = {},
+  ): Passed {
     const { address, unknown } = client;
     const account = caller === ANONYMOUS ? undefined : caller;
-    if (account === undefined) this.#countByAddress(client);
-    else if (this.#rate !== undefined) {
-      this.#rateLimit.take(`account ${account.name}\n${account.metadata?.[ACCOUNT_ISSUER]}`, this.#rate);
-    }
+    if (!isCounted) this.#count(client, account);
     const added: Record<string, string> = account
       ? { ...account.metadata, "muon-account": account.name }
       : {};

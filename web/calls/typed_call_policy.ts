@@ -16,7 +16,8 @@ import type { RepeatHint } from "../client/route_protocol.ts";
 import { TIMEOUT_PATH } from "../client/silence.ts";
 import { refusal } from "../rest/errors.ts";
 import { jsonForInputs, jsonForOutputs } from "../rest/json.ts";
-import { createGetHandler, type GatewayHandler } from "../routing/handler.ts";
+import { createGetHandler, type GatewayHandler, withPublicRequests } from "../routing/handler.ts";
+import { belowPrefix } from "../routing/prefix.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { tag, untag } from "../client/tagged_json.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
@@ -111,7 +112,7 @@ function isRefusedBeforeHandler({ trailer, answered, notProcessed }: CallProgres
  * there is no limit.
  */
 export function methodTimeoutsHandler(defaultTimeout: number): GatewayHandler {
-  return createGetHandler(TIMEOUT_PATH, ({ query, routes }) => {
+  const handler = createGetHandler(TIMEOUT_PATH, ({ query, routes }) => {
     const { service = "", method = "" } = Object.fromEntries(query());
     const declaredTimeout = routes.find(service, method)?.method.metadata.timeout;
     return {
@@ -122,6 +123,8 @@ export function methodTimeoutsHandler(defaultTimeout: number): GatewayHandler {
       }),
     };
   });
+  // The request is a probe of a waiting client, which sends no token with it.
+  return withPublicRequests(({ path, prefix = "" }) => path === prefix + TIMEOUT_PATH, belowPrefix(handler));
 }
 
 /**

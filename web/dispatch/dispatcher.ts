@@ -5,12 +5,17 @@
  */
 
 import { MuonError } from "../../runtime/base/model/errors.ts";
-import { readRequestBody } from "../rest/body.ts";
+import { isGetOrHead, readRequestBody } from "../rest/body.ts";
 import { headersWithCookieToken, requestWithCookieToken } from "../rest/cookie_token.ts";
 import { restErrorJson } from "../rest/errors.ts";
 import { fieldTextOf } from "../rest/field_value.ts";
 import { readUrlEncodedFields } from "../rest/fields.ts";
-import { type AdmittedRequest, checkHostAndOrigin, type ResponseOrPromise } from "../rest/entry_checks.ts";
+import {
+  type AdmittedRequest,
+  checkHostAndOrigin,
+  pathOf,
+  type ResponseOrPromise,
+} from "../rest/entry_checks.ts";
 import { isEventSource, withRetryForEventSource } from "../rest/reconnect.ts";
 import {
   refuseRestRequest,
@@ -32,8 +37,8 @@ import { selectSubprotocol, subprotocols } from "../../runtime/base/http/protoco
 import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import { CallHeaders } from "../../runtime/transport/http_calls.ts";
 import { andThen, isPromise } from "../../runtime/base/util/async.ts";
-import { callOfSite, NO_METHOD, SITE_NAME } from "../access/admission.ts";
-import type { Called } from "../access/authorize.ts";
+import { type AdmittedCall, callOfSite, NO_METHOD, SITE_NAME } from "../access/admission.ts";
+import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { checkedSocket } from "../access/checked_socket.ts";
 import { headOf, headWithQueryToken, requestWithQueryToken } from "../access/query_token.ts";
 import { MethodRouter } from "../calls/router.ts";
@@ -51,8 +56,8 @@ import {
   typedSocketResponse,
 } from "../calls/typed_socket.ts";
 import { adaptForCallByName } from "../routing/by_name.ts";
-import { typedCalls } from "../handlers/typed_calls.ts";
-import { type Passed, pathsOfHandler, type Unrouted } from "../routing/handler.ts";
+import { askedNameOf, typedCalls } from "../handlers/typed_calls.ts";
+import { type DescribedHandler, type Passed, pathsOfHandler, type Unrouted } from "../routing/handler.ts";
 import { withDownloadPolicy } from "../routing/page_policy.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
@@ -105,15 +110,68 @@ export class Dispatcher {
 
   /** Responds to a request, and converts an error response to its final format. It neither throws nor rejects. */
   answer(request: BareRequest, context: DispatchContext): ResponseOrPromise {
-    const { errorAnswer } = this.settings;
-    let response = this.#dispatch(request, context);
+    const response = this.#dispatch(request, context);
     if (context.isUpgrade && isRefusedOverSocket(request, this.settings.cors)) {
       return andThen(
         response,
         (settled) => settled.error ? refusalOverSocket(restErrorJson(settled.error)) : settled,
       );
     }
-    response = withRetryForEventSource(response, request);
+    return this.#withFinalError(withRetryForEventSource(response, request), request);
+  }
+
+  /** Whether a handler serves a request to everybody, as `staticFiles` does with a file that it has. */
+  async isPublic(request: BareRequest, context: DispatchContext): Promise<boolean> {
+    if (wantsSocket(request)) return false;
+    const { environment, anySpelling } = context;
+    for (const { isPublic } of this.settings.handlers as readonly DescribedHandler[]) {
+      const prefix = this.settings.router.prefix;
+      if (await isPublic?.({ request, path: pathOf(request), prefix, environment, anySpelling })) return true;
+    }
+    return false;
+  }
+
+  /** Returns what a request without a route calls: the site itself, or the method whose route the typed client asks for. */
+  callOfUnrouted(request: BareRequest, isAnonymous: boolean | undefined): AdmittedCall {
+    const { router, backend } = this.settings;
+    const isRouteList = router.servesTypedCalls && isGetOrHead(request) &&
+      pathOf(request) === router.prefix + ROUTES_PATH;
+    if (isAnonymous || !isRouteList) return callOfSite(isAnonymous);
+    const { service = SITE_NAME, method = "" } = askedNameOf(request);
+    return backend.routes.find(service, method) ?? { record: { name: service }, method: NO_METHOD };
+  }
+
+  /**
+   * Admits the caller of a request before a site's middleware runs. Pass the result to {@link Dispatcher.answer} as
+   * `admitted`, so that the request is not admitted twice.
+   */
+  admit(
+    checked: AdmittedRequest<DispatchContext>,
+    called: AdmittedCall,
+    method: ExposedMethod | undefined,
+  ): Passed | Promise<Passed> {
+    const { request, requestContext: { peer, isUpgrade = false } } = checked;
+    const cannotSetHeaders = method === undefined
+      ? wantsSocket(request) || isEventSource(request)
+      : isUpgrade && method.method.metadata.stream === "true" || method.streams && isEventSource(request);
+    return this.settings.admission.admit(this.#withToken(checked, cannotSetHeaders, method), peer, called);
+  }
+
+  /** Converts the refusal of a request that has not reached {@link Dispatcher.answer} to its final format. */
+  finalRefusal(
+    refusal: BareAnswer,
+    request: BareRequest,
+    method: ExposedMethod | undefined,
+  ): ResponseOrPromise {
+    if (offersTypedSocket(request.headers)) return refusal;
+    return this.#withFinalError(
+      method ? withRetryForEventSource(refusal, request, method) : refusal,
+      request,
+    );
+  }
+
+  #withFinalError(response: ResponseOrPromise, request: BareRequest): ResponseOrPromise {
+    const { errorAnswer } = this.settings;
     if (errorAnswer === undefined) return response;
     return andThen(
       response,
@@ -205,13 +263,18 @@ export class Dispatcher {
     return requestWithCookieToken(cannotSetHeaders ? requestWithQueryToken(request, method) : request, page);
   }
 
-  /** Like `Admission.admit`, but also adds the metadata from the site's middleware. */
+  /** Like `Admission.admit`, but repeats no earlier check, and adds the metadata from the site's middleware. */
   #admitRequest(
     request: Pick<BareRequest, "headers">,
-    { peer, metadata }: DispatchContext,
-    called: Called,
+    { peer, metadata, admitted, isCounted = admitted !== undefined }: DispatchContext,
+    called: AdmittedCall,
   ): Passed | Promise<Passed> {
-    const admissionResult = this.settings.admission.admit(request, peer, called);
+    // A handler or a middleware may have led the request to another method, which needs its own permission.
+    const isAdmitted = admitted?.called.record.name === called.record.name &&
+      admitted.called.method.name === called.method.name;
+    const admissionResult = isAdmitted
+      ? admitted.passed
+      : this.settings.admission.admit(request, peer, isCounted ? { ...called, isCounted } : called);
     if (metadata === undefined) return admissionResult;
     const definedEntries = Object.entries(metadata).filter((entry): entry is [string, string] =>
       entry[1] !== undefined
@@ -331,7 +394,7 @@ export class Dispatcher {
       admit: async (name) => {
         if (page === "embedding") throw cors.refusal(pageHeaders(request), ERROR_ID);
         const called = name === SITE_NAME
-          ? callOfSite(context.isAnonymous)
+          ? this.callOfUnrouted(request, context.isAnonymous)
           : { record: { name }, method: NO_METHOD };
         return await this.#admitRequest(request, context, called);
       },

@@ -9,8 +9,8 @@ import type { BareRequest, Peer } from "../../runtime/base/http/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import type { Arrival } from "../../runtime/service/web.ts";
 import { isPromise } from "../../runtime/base/util/async.ts";
-import type { Admission } from "../access/admission.ts";
 import type { Passed } from "../routing/handler.ts";
+import type { DispatcherOptions } from "./settings.ts";
 
 /** Wraps `respond` so that each request is recorded. Without a recorder, returns `respond` itself. */
 export function withRequestRecording<Q extends BareRequest, A extends Arrival, R>(
@@ -34,10 +34,11 @@ export function withRequestRecording<Q extends BareRequest, A extends Arrival, R
 
 /** Wraps an admission so that it reports the caller and the called method to the recorder. */
 export function recordedAdmission(
-  admission: Pick<Admission, "admit">,
+  admission: DispatcherOptions["admission"],
   recorder: RequestRecorder,
-): Pick<Admission, "admit"> {
+): DispatcherOptions["admission"] {
   return {
+    checksCallers: admission.checksCallers,
     admit(request, peer, called) {
       const { record, method } = called;
       if (method.name !== "") recorder.isFor(peer, record.name, method.metadata.member ?? method.name);

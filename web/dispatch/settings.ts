@@ -12,10 +12,10 @@ import type { RestServerOptions } from "../rest/rest_server.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/base/http/host.ts";
 import type { Logger } from "../../runtime/base/log/log.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import type { Admission } from "../access/admission.ts";
+import type { Admission, AdmittedCall } from "../access/admission.ts";
 import type { Backend } from "../calls/backend.ts";
 import type { MethodRouter, RouteFinder } from "../calls/router.ts";
-import type { GatewayHandler, Unrouted } from "../routing/handler.ts";
+import type { GatewayHandler, Passed, Unrouted } from "../routing/handler.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 
 /** Options of a dispatcher. */
@@ -25,7 +25,7 @@ export interface DispatcherOptions
     Omit<EntryPointPolicy, "id">,
     Pick<Unrouted, "apiAuth"> {
   readonly backend: Backend;
-  readonly admission: Pick<Admission, "admit">;
+  readonly admission: Pick<Admission, "admit" | "checksCallers">;
   readonly limits: Required<Limits>;
   /**
    * Whether the admission checks credentials. Only then is `?access_token=` taken out of a request for the handlers,
@@ -53,6 +53,10 @@ export interface DispatchContext extends Arrival, Pick<Unrouted, "environment" |
   readonly metadata?: Readonly<Record<string, string | undefined>> | undefined;
   /** Whether `openRoute` lets the request pass `authorize`, if it calls no service. @default {false} */
   readonly isAnonymous?: boolean | undefined;
+  /** The call for which the request was admitted before the site's middleware. @default {none} */
+  readonly admitted?: { readonly called: AdmittedCall; readonly passed: Passed } | undefined;
+  /** Whether the application makes the request for a client's request that `rate` has counted. @default {false} */
+  readonly isCounted?: boolean | undefined;
   /** Whether the request asks for a WebSocket, and its host can open one. @default {false} */
   readonly isUpgrade?: boolean;
   /** Returns whether the request has passed through the middleware of a method. @default {there is no middleware} */
@@ -62,7 +66,7 @@ export interface DispatchContext extends Arrival, Pick<Unrouted, "environment" |
    * @default {it was not}
    */
   readonly routeAt?: RouteFinder;
-  /** Called if neither a route nor a handler serves the request. */
+  /** Called if neither a route nor a handler serves the request. Its body is then left unread. */
   readonly unserved?: () => void;
   /** Is called with the response of the method that the request calls. */
   readonly onCall?: ((response: ResponseOrPromise) => void) | undefined;

@@ -88,11 +88,16 @@ function respondToUnserved(
     throw serviceUnavailableError("a service");
   }
   const allowedHttpMethods = isTagged || relativePath === undefined ? [] : routes.methodsOf(relativePath);
-  if (allowedHttpMethods.length > 0) return methodNotAllowedResponse(admitted, allowedHttpMethods, id);
-  if (!isTagged) admitted.requestContext.unserved?.();
+  const unserved = isTagged ? undefined : admitted.requestContext.unserved;
+  unserved?.();
+  // Keep the body from the refusal, which would discard it, because the site's application may still serve the request.
+  const refused = unserved === undefined ? request : { method: request.method, body: null };
+  if (allowedHttpMethods.length > 0) {
+    return methodNotAllowedResponse({ ...admitted, request: refused }, allowedHttpMethods, id);
+  }
   const hint = isFromTypedClient(request) ? `; ${hintForTypedClient(admitted, settings)}` : "";
   const detail = `nothing is served at ${request.method} ${path.slice(0, 200)}${hint}`;
-  throw new MuonError("not_found", detail, { id });
+  return refuseRestRequest(refused, new MuonError("not_found", detail, { id }), admitted);
 }
 
 function hintForTypedClient(

@@ -11,7 +11,9 @@ import { isTaggedCallByName } from "../routing/by_name.ts";
 import { type GatewayHandler, withPaths } from "../routing/handler.ts";
 import { belowPrefix } from "../routing/prefix.ts";
 import type { ExposedMethod, Routes } from "../routing/routes.ts";
-import { httpOf } from "../calls/typed_call.ts";
+import type { BareRequest } from "../../runtime/base/http/host.ts";
+import { SITE_NAME } from "../access/admission.ts";
+import { httpOf, queryOf } from "../calls/typed_call.ts";
 
 /**
  * Serves the typed client of `@muon/muon/browser`. A call of a method with a route is that route's own request, so the
@@ -20,19 +22,26 @@ import { httpOf } from "../calls/typed_call.ts";
  */
 export const typedCalls: GatewayHandler = belowPrefix(withPaths(
   [`GET ${ROUTES_PATH}`],
-  ({ request, path, query, routes, call, prefix }) => {
+  ({ request, path, routes, call, admit, prefix }) => {
     if (isGetOrHead(request) && path === ROUTES_PATH) {
-      return {
+      return admit(SITE_NAME).then(() => ({
         status: 200,
         headers: { "content-type": "application/json", "cache-control": "no-store" },
-        body: JSON.stringify(tag(routesOf(routes, Object.fromEntries(query()).service, prefix))),
-      };
+        body: JSON.stringify(tag(routesOf(routes, askedNameOf(request).service, prefix))),
+      }));
     }
     // A client that knows no routes calls by name.
     const method = isTaggedCallByName(request) ? routes.named(path) : undefined;
     return method !== undefined && method.route === undefined ? call(method) : undefined;
   },
 ));
+
+/** Returns the service and the method for which the typed client asks for the list of routes. */
+export function askedNameOf(
+  { url, path = url }: BareRequest,
+): { readonly service?: string; readonly method?: string } {
+  return Object.fromEntries(new URLSearchParams(queryOf(path)));
+}
 
 /**
  * Lists the routes of a service's methods. Methods without a route or a body field are left out: the client calls them

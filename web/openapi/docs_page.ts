@@ -7,17 +7,20 @@
 import { importApart } from "../../runtime/base/system/async_context.ts";
 import { utf8 } from "../../runtime/base/util/bytes.ts";
 import type { BareAnswer } from "../../runtime/base/http/host.ts";
-import { type GatewayHandler, withPaths } from "../routing/handler.ts";
+import { type GatewayHandler, withPaths, withPublicRequests } from "../routing/handler.ts";
 
 /** Serves the page `/docs` and its files. */
-export const docsPage: GatewayHandler = /* @__PURE__ */ withPaths(
-  ["GET /docs"],
-  async ({ request, path }): Promise<BareAnswer | undefined> => {
-    if (request.method !== "GET" && request.method !== "HEAD") return undefined;
-    if (path === "/docs/") return { status: 308, headers: { location: "../docs" }, body: null };
-    const file = await fileAt(path);
-    return file && { status: 200, headers: { "content-type": file.type }, body: utf8(file.text) };
-  },
+export const docsPage: GatewayHandler = /* @__PURE__ */ withPublicRequests(
+  async ({ path }) => path === "/docs/" || await fileAt(path) !== undefined,
+  /* @__PURE__ */ withPaths(
+    ["GET /docs"],
+    async ({ request, path }): Promise<BareAnswer | undefined> => {
+      if (request.method !== "GET" && request.method !== "HEAD") return undefined;
+      if (path === "/docs/") return { status: 308, headers: { location: "../docs" }, body: null };
+      const file = await fileAt(path);
+      return file && { status: 200, headers: { "content-type": file.type }, body: utf8(file.text) };
+    },
+  ),
 );
 
 /**

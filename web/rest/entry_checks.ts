@@ -5,10 +5,11 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/base/model/errors.ts";
+import { errorReason, MuonError, withReason } from "../../runtime/base/model/errors.ts";
 import { type Cors, type Page, pageHeaders } from "../../runtime/base/http/cors.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/base/http/host.ts";
 import { pathOfUrl, withoutQuery } from "../../runtime/base/http/request_path.ts";
+import { isGetOrHead } from "./body.ts";
 import { refuseRestRequest, type RestTarget } from "./rest_server.ts";
 import type { Arrival } from "../../runtime/service/web.ts";
 
@@ -56,38 +57,63 @@ export function refuseHost(request: BareRequest, { hosts, id }: EntryPointPolicy
   return refuseRestRequest(request, new MuonError("permission_denied", detail, { id, notProcessed: true }));
 }
 
-/**
- * Checks the host and the origin of a request.
- *
- * @param known `target` is the method whose route the request matches, and `arrival` is the request context.
- * @returns The admitted request, or the response if the request is refused or is a CORS preflight.
- */
+/** What an entry point knows about a request when it checks the origin. */
+export interface OriginCheckOptions<A extends Arrival> {
+  /** The request context. */
+  readonly arrival: A;
+  /** The method whose route the request matches. */
+  readonly target?: RestTarget | undefined;
+  /** What `openRoute` declares, if the request is for a site's own application. */
+  readonly ownRoute?: Pick<RestTarget, "crossSite"> | undefined;
+}
+
+/** Returns the admitted request, or the response if its host or its origin is refused, or it is a CORS preflight. */
 export function checkHostAndOrigin<A extends Arrival>(
   request: BareRequest,
   policy: EntryPointPolicy,
-  { arrival, target }: { readonly arrival: A; readonly target?: RestTarget | undefined },
+  options: OriginCheckOptions<A>,
 ): AdmittedRequest<A> | BareAnswer {
-  const refusal = refuseHost(request, policy);
-  if (refusal !== undefined) return refusal;
+  const checked = refuseHost(request, policy) ?? checkOrigin(request, policy, options);
+  if ("status" in checked || request.method !== "OPTIONS") return checked;
+  const headers = { ...checked.headers, ...policy.cors.preflight(request.headers) };
+  return { status: 204, headers, body: null };
+}
+
+/** Returns the admitted request, or the response if the page that has caused it may not send it. */
+export function checkOrigin<A extends Arrival>(
+  request: BareRequest,
+  policy: EntryPointPolicy,
+  { arrival, target, ownRoute }: OriginCheckOptions<A>,
+): AdmittedRequest<A> | BareAnswer {
   const requestHeaders = pageHeaders(request);
   const origin = requestHeaders.get("origin");
   let { cors } = policy;
-  let pageKind = cors.pageOf(request.method, requestHeaders, origin);
-  if (pageKind === "foreign") {
+  let page = cors.pageOf(request.method, requestHeaders, origin);
+  if (page === "foreign") {
     cors = arrival.corsFor?.(origin) ?? cors;
-    pageKind = cors.pageOf(request.method, requestHeaders, origin);
+    page = cors.pageOf(request.method, requestHeaders, origin);
   }
-  if (pageKind === "foreign" && !target?.crossSite) {
-    return refuseRestRequest(request, cors.refusal(requestHeaders, policy.id), {
+  // Another site may show a file or a page as an image or a frame, because it cannot read the response.
+  const isForged = page === "foreign" ||
+    page === "embedding" && (target !== undefined || !isGetOrHead(request));
+  if (isForged && !(target ?? ownRoute)?.crossSite) {
+    const error = policy.cors.refusal(requestHeaders, policy.id);
+    // Never advise `crossSite` for the origin `null`, which is mostly the site's own page under a strict policy.
+    const hasHint = ownRoute !== undefined && origin !== "null";
+    return refuseRestRequest(request, hasHint ? withOpenRouteHint(error, "crossSite: true") : error, {
       headers: { vary: "origin" },
     });
   }
-  let headers = cors.headers(origin, requestHeaders, pageKind);
+  let headers = cors.headers(origin, requestHeaders, page);
   if (target?.crossSite) headers = { ...headers, "cross-origin-resource-policy": "cross-origin" };
-  if (request.method === "OPTIONS") {
-    return { status: 204, headers: { ...headers, ...cors.preflight(requestHeaders) }, body: null };
-  }
-  return { request, requestContext: arrival, path: pathOf(request), page: pageKind, headers };
+  return { request, requestContext: arrival, path: pathOf(request), page, headers };
+}
+
+/** Adds to a refusal the option of `openRoute` that lifts it. */
+export function withOpenRouteHint(error: MuonError, option: string): MuonError {
+  const { status, id, notProcessed } = error;
+  const detail = `${error.detail}. To open this route, give it openRoute({ ${option} })`;
+  return withReason(new MuonError(status, detail, { id, notProcessed }), errorReason(error));
 }
 
 /** Returns the HTTP method of the route that a request is for. */
@@ -110,7 +136,9 @@ export function pathOf(request: Pick<BareRequest, "url" | "path">): string {
 
 /** Returns the 405 response to a request whose path has routes only for other HTTP methods. */
 export function methodNotAllowedResponse(
-  { request, path, headers }: AdmittedRequest,
+  { request, path, headers }: Pick<AdmittedRequest, "path" | "headers"> & {
+    readonly request: Pick<BareRequest, "method" | "body">;
+  },
   methods: readonly string[],
   id: string,
 ): BareAnswer {

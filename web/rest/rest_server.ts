@@ -52,7 +52,7 @@ import {
   HTTP_CROSS_SITE,
   HTTP_EVENTS,
 } from "../../runtime/base/model/http_route.ts";
-import { withTypedItemMarks } from "./internal/typed_mark.ts";
+import { withTypedItemMarks } from "./typed_mark.ts";
 import { type RequestUpload, uploadOfRequest } from "./internal/upload.ts";
 import { type Upload, uploadOf } from "../../runtime/base/model/upload.ts";
 import { matchesTypedCallHeader } from "./written_request.ts";
@@ -207,7 +207,7 @@ export class RestServer<T extends RestTarget> {
     // client reads only the output, and would follow a redirect.
     const outputTarget = routed.input === undefined ? target : { download: target.download };
     const finishResponse = (callResponse: BareAnswer) =>
-      finalizeRouteResponse(request, callResponse, outputTarget);
+      finalizeRouteResponse(request, callResponse, outputTarget, this.#options);
     return isPromise(response) ? response.then(finishResponse) : finishResponse(response);
   }
 
@@ -279,7 +279,7 @@ export class RestServer<T extends RestTarget> {
       isPublic: true,
       hasMiddleware,
       hasOneForm: !servesTypedCalls && format.plain !== undefined,
-      form: target.variant === undefined ? format : withTypedItemMarks(format),
+      form: target.variant === undefined || hasMiddleware ? format : withTypedItemMarks(format),
       maxMessage,
       maxMetadata,
       window,

@@ -18,7 +18,7 @@ import { applyConditionalHeaders } from "./conditional.ts";
 import { bodilessResponse, responseToHead } from "./empty_response.ts";
 import type { Schema } from "./input.ts";
 import { applyRangeHeader } from "./ranges.ts";
-import { withTypedMark } from "./internal/typed_mark.ts";
+import { withTypedMark } from "./typed_mark.ts";
 
 /** Describes how the output of a method becomes an HTTP response. */
 export interface OutputTarget {
@@ -42,13 +42,14 @@ export function finalizeRouteResponse(
   request: BareRequest,
   callResponse: BareAnswer,
   target: OutputTarget,
+  { hasMiddleware }: { readonly hasMiddleware?: boolean | undefined } = {},
 ): BareAnswer {
   let response = withLocationAsUrl(withoutInternalHeaders(callResponse));
   const status = statusFor(request, callResponse, target);
   if (status !== response.status) {
     response = isBodiless(status) ? bodilessResponse(response, status) : { ...response, status };
   }
-  if (target.variant !== undefined) response = withTypedMark(response);
+  if (target.variant !== undefined && !hasMiddleware) response = withTypedMark(response);
   if (isGetOrHead(request)) {
     if (target.variant !== undefined) response = withEtagSuffix(response, target.variant);
     if (response.status === 200 || response.status === 206) {

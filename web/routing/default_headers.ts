@@ -23,3 +23,9 @@ export function withDefaultHeaders<T extends BareAnswer>(response: T, headers: B
 export function isDefaultHeader(response: BareAnswer, name: string): boolean {
   return response.defaultHeaders?.[name] === response.headers[name];
 }
+
+/** Makes a response `private` unless it has a `Cache-Control`, because many CDNs keep a response that has none. */
+export function withPrivate<T extends BareAnswer>(response: T): T {
+  if ("cache-control" in response.headers || response.status === 101) return response;
+  return { ...response, headers: { ...response.headers, "cache-control": "private" } };
+}

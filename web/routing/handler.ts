@@ -128,10 +128,15 @@ export type GatewayHandler = (
 /** Returns the paths that a handler serves, in the format `GET /openapi.json`. */
 export type HandlerPaths = (routes: Routes, prefix?: string) => readonly string[];
 
+/** What a handler needs to tell whether it has a file for a `GET` or a `HEAD`. */
+export type FileRequest = Pick<Unrouted, "request" | "path" | "prefix" | "environment" | "anySpelling">;
+
 /** A handler with what muon's own handlers say about themselves. */
 export interface DescribedHandler extends GatewayHandler {
   /** The paths that it serves. @default {any path} */
   readonly paths?: HandlerPaths | readonly string[];
+  /** Whether it serves a request to everybody, without `rate` and `--api_auth`. @default {it serves none so} */
+  readonly isPublic?: (request: FileRequest) => boolean | Promise<boolean>;
   /** Whether it takes over connections, which the runtimes' own servers cannot hand over. @default {false} */
   readonly tunnels?: boolean;
 }
@@ -145,6 +150,14 @@ export interface HandlerBody extends ReadableStream<Uint8Array> {
 /** Attaches to a handler the paths that it serves, so that the entry point can list them. Returns the same handler. */
 export function withPaths(paths: HandlerPaths | readonly string[], handler: GatewayHandler): GatewayHandler {
   return Object.assign(handler, { paths });
+}
+
+/** Attaches to a handler the function that tells which requests it serves to everybody. Returns the same handler. */
+export function withPublicRequests(
+  isPublic: NonNullable<DescribedHandler["isPublic"]>,
+  handler: GatewayHandler,
+): GatewayHandler {
+  return Object.assign(handler, { isPublic });
 }
 
 /**

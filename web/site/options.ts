@@ -95,7 +95,7 @@ export interface WebOptions<C = Context> {
   readonly websocket?: object | undefined;
   /**
    * Further settings of `Bun.serve`, such as `maxRequestBodySize` and `routes`. Those routes bypass the middleware and
-   * all of muon's checks. The option needs `server: "native"`, and has no effect on other runtimes.
+   * all of muon's checks, so they may be pages and files, but no functions. The option needs `server: "native"`, and has no effect on other runtimes.
    *
    * @default {none}
    */
@@ -223,6 +223,15 @@ export function checkWebOptions(options: WebOptions): void {
     throw new TypeError(
       `bun.maxRequestBodySize of defineWeb must be a number of bytes: current value is ${valueText(limit)}`,
     );
+  }
+  // `static` is Bun's older name for `routes`.
+  const { routes, static: staticRoutes } = Object(options.bun);
+  for (const [path, route] of [routes, staticRoutes].flatMap((table) => Object.entries(table ?? {}))) {
+    if ([route, ...Object.values(route ?? {})].some((value) => typeof value === "function")) {
+      throw new TypeError(
+        `The function for ${path} in bun.routes of defineWeb would pass no middleware and no check: make it a route of "app"`,
+      );
+    }
   }
   for (const key of Object.keys(metadata ?? {})) Metadata.from({ [key]: "" });
 }

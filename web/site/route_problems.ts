@@ -41,7 +41,7 @@ export function routeProblems(
 }
 
 /** Returns the request line at which a method is served, such as `GET /api/orders/:id`. */
-export function servedRouteOf(method: ExposedMethod, prefix: string): string {
+function servedRouteOf(method: ExposedMethod, prefix: string): string {
   return `${method.route?.method ?? "POST"} ${withPrefix(prefix, method.route?.path ?? namePathOf(method))}`;
 }
 

@@ -4,10 +4,9 @@
  * @module
  */
 
-import type { Hono } from "hono";
 import { HTTP_METHODS } from "../../runtime/base/model/http_route.ts";
 import { responseToHead } from "../rest/empty_response.ts";
-import { type AppRoute, pathsOf } from "../../runtime/service/hono_app.ts";
+import { pathsOf } from "../../runtime/service/hono_app.ts";
 import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
 import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/base/http/cors.ts";
 import { answerOf } from "../../runtime/base/http/web_messages.ts";
@@ -20,17 +19,17 @@ import type { NativeConnection } from "../../runtime/base/http/native_server.ts"
 import { withoutQuery } from "../../runtime/base/http/request_path.ts";
 import { responseOf } from "../../runtime/base/http/response.ts";
 import { joinVary } from "../../runtime/transport/http_calls.ts";
-import { ROUTES_PATH } from "../client/route_protocol.ts";
 import { wantsSocket } from "../calls/sockets.ts";
 import { Dispatcher } from "../dispatch/dispatcher.ts";
 import type { DispatcherOptions, DispatchSettings } from "../dispatch/settings.ts";
 import { methodTimeoutsHandler } from "../calls/typed_call_policy.ts";
 import { methodsWithoutRoutes } from "../handlers/methods_by_name.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
-import type { Admission } from "../access/admission.ts";
 import type { MethodRouter } from "../calls/router.ts";
 import { type GatewayHandler, pathsOfHandler } from "../routing/handler.ts";
-import { belowPrefix, withPrefix } from "../routing/prefix.ts";
+import { withPrivate } from "../routing/default_headers.ts";
+import { andThen } from "../../runtime/base/util/async.ts";
+import { withPrefix } from "../routing/prefix.ts";
 import { withRequestRecording } from "../dispatch/recorded_requests.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { withResponseCounting } from "./internal/counted_responses.ts";
@@ -39,13 +38,12 @@ import type { SiteRequestContext } from "./internal/last_handler.ts";
 import { checkLastRoute } from "./internal/last_route.ts";
 import { MiddlewareRunner, type MiddlewareRunnerOptions, type SiteResponse } from "./internal/middleware.ts";
 import { type HonoApp, WEB_TIMEOUT, type WebOptions } from "./options.ts";
-import { routeListWarnings } from "./internal/route_list_warnings.ts";
-import { type RouteProblem, routeProblems, servedRouteOf } from "./route_problems.ts";
+import { type RouteProblem, routeProblems } from "./route_problems.ts";
 
 /** The options that a process adds to the settings of a site. */
 export interface SiteOptions
   extends
-    Pick<DispatcherOptions, "backend" | "clock" | "limits" | "handlers">,
+    Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers">,
     Pick<DispatcherOptions, "apiAuth" | "requests" | "checksCredentials">,
     Pick<
       MiddlewareRunnerOptions,
@@ -53,7 +51,6 @@ export interface SiteOptions
     >,
     Pick<SiteEntryPointOptions, "stats" | "isReady">,
     CorsOptions {
-  readonly admission: Pick<Admission, "admit" | "checksCallers">;
   /** Queues a request before the application runs. @default {it runs at once} */
   readonly runQueued?: QueuedRunner | undefined;
 }
@@ -87,12 +84,10 @@ export class Site {
   readonly #options: SiteOptions;
   readonly #settings: DispatchSettings;
   readonly #middleware: MiddlewareRunner | undefined;
-  readonly #appRoutes: readonly AppRoute[];
   readonly #appPaths: readonly string[];
   readonly #app: HonoApp | undefined;
   /** Whether the site says under which names it is reached. */
   readonly #namesHosts: boolean;
-  readonly #loggedWarnings = new Set<string>();
   /** The problems because of which a gateway refuses methods. */
   #problems: readonly RouteProblem[] = [];
 
@@ -112,7 +107,7 @@ export class Site {
     }, { servesAnyHost });
     const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
     if (handlers.includes(typedCalls)) {
-      handlers.unshift(belowPrefix(methodTimeoutsHandler(timeout)));
+      handlers.unshift(methodTimeoutsHandler(timeout));
     }
     const dispatcher = this.dispatcher = new Dispatcher({
       ...options,
@@ -137,19 +132,13 @@ export class Site {
         app,
         metadata,
         forwardedProto,
-        routeChecks: {
-          ...settings,
-          admission: options.admission,
-          isForHandler: (request) =>
-            handlers.some((handler) =>
-              handler !== methodsWithoutRoutes && mayServe(handler, request, settings.router)
-            ),
-          askApp: (request, { env, executionCtx }) => (app as Hono).fetch(request, env, executionCtx),
-        },
+        isForHandler: (request) =>
+          handlers.some((handler) =>
+            handler !== methodsWithoutRoutes && mayServe(handler, request, settings.router)
+          ),
       });
-    this.#appRoutes = app?.routes ?? [];
     this.#app = app;
-    this.#appPaths = pathsOf(this.#appRoutes);
+    this.#appPaths = pathsOf(app?.routes ?? []);
     const isProbe = (request: BareRequest, requestContext: SiteRequestContext): boolean =>
       pathOf(request) === HEALTH_PATH || this.#isReadinessProbe(request, requestContext);
     const withMonitoring = <R>(
@@ -167,25 +156,18 @@ export class Site {
     );
     this.#respondWithoutApp = withMonitoring(
       (request, requestContext): ResponseOrPromise =>
-        this.#probeResponse(request, requestContext) ?? dispatcher.answer(request, requestContext),
+        this.#probeResponse(request, requestContext) ??
+          andThen(dispatcher.answer(request, requestContext), withPrivate),
       ({ status }) => status,
     );
   }
 
-  /** Returns the problems of the current methods. Also warns once of each pattern that blocks the list of routes. */
+  /** Returns the problems of the current methods. */
   checkRoutes(): readonly RouteProblem[] {
-    const { backend: { routes }, log } = this.#options;
-    const { prefix, servesTypedCalls } = this.#settings.router;
-    const served = routes.methods.map((method) => servedRouteOf(method, prefix));
-    for (
-      const { message, pattern } of servesTypedCalls ? routeListWarnings(this.#appRoutes, served, prefix) : []
-    ) {
-      if (!this.#loggedWarnings.has(message + pattern)) {
-        log.warn(message, { route: `GET ${prefix}${ROUTES_PATH}`, pattern });
-      }
-      this.#loggedWarnings.add(message + pattern);
-    }
-    return routeProblems(routes, { app: this.#app, prefix });
+    return routeProblems(this.#options.backend.routes, {
+      app: this.#app,
+      prefix: this.#settings.router.prefix,
+    });
   }
 
   /** Refuses exactly the methods with these problems from now on, and logs each new problem. */
@@ -279,14 +261,14 @@ export class Site {
     const routeAt = router.routeFinder();
     const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, requestContext, routeAt);
     if (runQueued === undefined && this.#problems.length === 0) return respond();
-    const refuse = (error: MuonError): SiteResponse => {
+    const refuse = (error: MuonError): Promise<SiteResponse> => {
       const bareResponse = refuseRestRequest(request, error);
-      return { response: responseOf(errorAnswer?.(bareResponse, request) ?? bareResponse) };
+      return siteResponseOf(errorAnswer?.(bareResponse, request) ?? bareResponse);
     };
     const target = router.match(request, routeAt)?.target ?? router.namedAt(pathOf(request));
     // Refuse before the application runs, because one of its routes may hide the method.
     const refusal = target && this.#refusalOf(target);
-    if (refusal !== undefined) return Promise.resolve(refuse(refusal));
+    if (refusal !== undefined) return refuse(refusal);
     return runQueued?.(request, target, respond).then((result) =>
       result instanceof MuonError ? refuse(result) : result
     ) ?? respond();
@@ -339,7 +321,7 @@ function mayServe(handler: GatewayHandler, request: Request, { backend, prefix }
 }
 
 async function siteResponseOf(pending: ResponseOrPromise): Promise<SiteResponse> {
-  const bareResponse = await pending;
+  const bareResponse = withPrivate(await pending);
   // Represent an upgrade as 204, because a `Response` cannot have the status 101.
   return bareResponse.status === 101
     ? { response: responseOf({ ...bareResponse, status: 204 }), upgrade: bareResponse }

@@ -10,7 +10,13 @@ import { pathOf } from "../rest/entry_checks.ts";
 import type { BareAnswer } from "../../runtime/base/http/host.ts";
 import { pathOfUrl } from "../../runtime/base/http/request_path.ts";
 import { withDefaultHeaders } from "../routing/default_headers.ts";
-import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
+import {
+  type FileRequest,
+  type GatewayHandler,
+  type Unrouted,
+  withPaths,
+  withPublicRequests,
+} from "../routing/handler.ts";
 import { assetsFolder, isUnderVite } from "./internal/assets_folder.ts";
 import { checkFolder, diskFolder, fileStatsOf, isMissingUnderDev } from "./internal/disk_folder.ts";
 import { type FileSource, FORBIDDEN_NAME } from "./internal/folder.ts";
@@ -28,6 +34,8 @@ export interface StaticFilesOptions {
 }
 
 const INDEX_FILE_NAME = "index.html";
+/** The maximum number of paths of which a handler remembers that they have a file. */
+const MAX_KNOWN_PATHS = 10_000;
 
 /** Vite serves its own modules below these paths, with names such as `.vite` and `virtual:routes`. */
 const VITE_PATH = /^\/(?:@(?:fs|id)|node_modules)\//;
@@ -76,17 +84,18 @@ export function staticFiles(
     );
   }
   const findFile = isWorkerd ? assetsFolder(binding) : diskFolder(folder);
-  return withPaths(
+  const wantsFallback = ({ request }: FileRequest): boolean =>
+    fallbackNames !== undefined && request.headers.get("accept")?.includes("text/html") === true;
+  const handler = withPaths(
     [`GET /* (files of ${folder}${isNotBuiltYet ? ", which is not built yet" : ""})`],
     async (unrouted) => {
-      const { request: { method, headers }, upgrade } = unrouted;
+      const { request: { method }, upgrade } = unrouted;
       if (upgrade || (method !== "GET" && method !== "HEAD")) return undefined;
       const requestedFile = await fileOrCanonicalRedirect(findFile, unrouted);
-      const takesFallback = requestedFile === undefined && fallbackNames &&
-        headers.get("accept")?.includes("text/html");
+      const takesFallback = requestedFile === undefined && wantsFallback(unrouted);
       // Accept any spelling of the fallback's name, because that name does not come from the request.
       const file = takesFallback
-        ? await findFile(fallbackNames, { ...unrouted, anySpelling: true })
+        ? await findFile(fallbackNames!, { ...unrouted, anySpelling: true })
         : requestedFile;
       if (file === undefined) return undefined;
       const response = withDefaultHeaders(
@@ -96,6 +105,26 @@ export function staticFiles(
       return method === "HEAD" ? responseToHead(response) : response;
     },
   );
+  const hasFile = createFileCheck(findFile);
+  return withPublicRequests((request) => wantsFallback(request) || hasFile(request), handler);
+}
+
+/**
+ * Returns a function that tells whether a path has a file. It remembers such paths, so that a file is not looked up
+ * twice for each request. A file that was deleted since only delays the check of the caller.
+ */
+function createFileCheck(files: FileSource): (request: FileRequest) => Promise<boolean> {
+  const knownPaths = new Set<string>();
+  return async (request) => {
+    if (knownPaths.has(request.path)) return true;
+    // Leave an error to the handler, which meets it again.
+    const file = await fileAt(files, request).catch(() => undefined);
+    if (file === undefined) return false;
+    if (file.body instanceof ReadableStream) await file.body.cancel();
+    if (knownPaths.size >= MAX_KNOWN_PATHS) knownPaths.clear();
+    knownPaths.add(request.path);
+    return true;
+  };
 }
 
 async function fileOrCanonicalRedirect(
@@ -113,7 +142,7 @@ async function fileOrCanonicalRedirect(
 }
 
 /** For `/about`, tries `about`, `about/index.html` and `about.html`. */
-async function fileAt(files: FileSource, unrouted: Unrouted): Promise<BareAnswer | undefined> {
+async function fileAt(files: FileSource, unrouted: FileRequest): Promise<BareAnswer | undefined> {
   const { path } = unrouted;
   const names = segmentsOf(path);
   if (names === undefined) return undefined;
@@ -143,7 +172,7 @@ function segmentsOf(path: string): readonly string[] | undefined {
  * Returns the redirect location for the request's path with a final slash. The location is relative, so that it also works
  * behind a proxy with a prefix.
  */
-function locationWithSlash({ request, path }: Unrouted): string {
+function locationWithSlash({ request, path }: FileRequest): string {
   const query = (request.path ?? pathOfUrl(request.url)).slice(pathOf(request).length);
   return `./${path.split("/").at(-1)}/${query}`;
 }

@@ -125,8 +125,7 @@ export interface StreamCall<T> extends Stream<T>, PromiseLike<Stream<T>> {}
 /** The header that makes the request of a route a call of the browser's client. */
 export const TYPED_CALL_HEADER = "muon-call";
 /**
- * The white space before the JSON of such a call's output. Unlike a header, it survives every cache, and it gives the output
- * another `ETag` than that of plain REST wherever a tag is a digest of the body.
+ * The white space before the JSON of such a call's output. Unlike a header, it survives every cache.
  */
 export const TYPED_OUTPUT_MARK = "\t";
 

@@ -210,6 +210,7 @@ export class Ports {
         before: mountedProtocols,
         uncovered: routesOf(this.#services),
         defaultTimeout: debuggerTimeoutOf(system.platform),
+        pages: { origins: options.cors ?? [], advertised: () => this.#address },
         stats: this.siteStats,
         inScope: this.#options.how.components.inScope?.here,
       });

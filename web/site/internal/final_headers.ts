@@ -1,5 +1,5 @@
 /**
- * The headers that a method's response gets after all middleware of a site.
+ * The headers that a response gets after all middleware of a site.
  *
  * @module
  */
@@ -14,26 +14,32 @@ export const DOWNLOAD_POLICY_HEADER = "muon-download-policy";
 
 /** What a site knows about the request that a response is for. */
 export interface ResponseOrigin {
-  /** Whether the request reads a method, so that a cache might keep the response. */
-  readonly readsMethod: boolean;
+  /** Whether the request's URL has the scheme `http:`. */
+  readonly isPlainHttp: boolean;
   /** The required policy, if a method has responded with a download. A middleware may have dropped its header. */
   readonly downloadPolicy: string | undefined;
 }
 
 /**
- * Makes the response of a method `private` unless it has a `Cache-Control`, and gives a download its required policy.
+ * Makes a response `private` unless it has a `Cache-Control`, and gives a download its required policy.
  * Both come last: Hono's `cache` stores nothing that is `private`, and `secureHeaders` replaces a policy.
+ *
+ * Over plain HTTP, it also turns the referrer policy `no-referrer` into `same-origin`. A browser sends no
+ * `Sec-Fetch-Site` there, so the site's own form would have only `Origin: null`, like a forged one.
  */
 export function withFinalHeaders(
   response: Response,
-  { readsMethod, downloadPolicy }: ResponseOrigin,
+  { isPlainHttp, downloadPolicy }: ResponseOrigin,
 ): Response {
   const policy = downloadPolicy ?? response.headers.get(DOWNLOAD_POLICY_HEADER);
-  const needsPrivate = readsMethod && !response.headers.has("cache-control");
+  const needsPrivate = !response.headers.has("cache-control");
+  const hidesOwnOrigin = isPlainHttp && policy === null &&
+    response.headers.get("referrer-policy")?.endsWith("no-referrer");
   // Never change the response to an upgrade, because a copy would lose its WebSocket.
   if (response.status === 101) return response;
   const complete = (target: Response): Response => {
     if (needsPrivate) target.headers.set("cache-control", "private");
+    if (hidesOwnOrigin) target.headers.set("referrer-policy", "same-origin");
     if (policy !== null) enforcePolicy(target.headers, policy);
     return target;
   };

@@ -6,7 +6,6 @@
 
 import type { Context } from "hono";
 import { headerList } from "../../../runtime/base/http/response.ts";
-import { Cors } from "../../../runtime/base/http/cors.ts";
 import type { BareAnswer } from "../../../runtime/base/http/host.ts";
 import { joinVary } from "../../../runtime/transport/http_calls.ts";
 import { isDefaultHeader } from "../../routing/default_headers.ts";
@@ -84,18 +83,4 @@ function withMiddlewareHeaders(page: Response, context: Context): Response {
   if (missingHeaders.length === 0 || page.status === 101) return page;
   const headers = new Headers([...missingHeaders, ...page.headers]);
   return new Response(page.body, { status: page.status, statusText: page.statusText, headers });
-}
-
-/**
- * Returns a CORS policy for an origin that a middleware, such as Hono's `cors`, has allowed; `undefined` if no
- * middleware has allowed it.
- */
-export function middlewareCorsOf(context: Pick<Context, "res">, origin: string | null): Cors | undefined {
-  if (origin === null) return undefined;
-  const { headers } = context.res;
-  const allowedOrigin = headers.get("access-control-allow-origin");
-  if (allowedOrigin !== origin && allowedOrigin !== "*") return undefined;
-  const allowsCookies = headers.get("access-control-allow-credentials") === "true" &&
-    /^[a-z][\w+.-]*:\/\//.test(allowedOrigin);
-  return new Cors({ origins: [allowsCookies ? origin : "*"] });
 }

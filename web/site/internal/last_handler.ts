@@ -12,6 +12,7 @@ import { pathOf } from "../../rest/entry_checks.ts";
 import { refuseRestRequest } from "../../rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../../runtime/base/http/host.ts";
 import type { NativeConnection } from "../../../runtime/base/http/native_server.ts";
+import { middlewareCorsOf } from "../../../runtime/service/app_cors.ts";
 import { limitsForBase64 } from "../../calls/typed_call_policy.ts";
 import type { RouteFinder } from "../../calls/router.ts";
 import type { Dispatcher } from "../../dispatch/dispatcher.ts";
@@ -21,13 +22,13 @@ import { requiredPolicyOf } from "../../routing/page_policy.ts";
 import { withPrefix } from "../../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../../routing/routes.ts";
 import { DOWNLOAD_POLICY_HEADER } from "./final_headers.ts";
-import { appNotFoundResponse, middlewareCorsOf, setHonoResponse } from "./hono_response.ts";
-import type { HonoDispatch, MatchedRoute } from "./last_route.ts";
+import { appNotFoundResponse, setHonoResponse } from "./hono_response.ts";
+import type { HonoDispatch, MatchedRoute, Matches } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
 import { OpenStreams } from "./open_streams.ts";
 import type { WebOptions } from "../options.ts";
 import { copyRequestWith, type MiddlewareView, withoutBodyHeaders } from "../../routing/middleware_view.ts";
-import { isPreflight, type Matches, type RouteChecks } from "./route_checks.ts";
+import { isPreflight, type RequestChecks } from "./request_checks.ts";
 import { SharedBody } from "./shared_body.ts";
 import type { CallProgress } from "./typed_refusal.ts";
 
@@ -58,8 +59,8 @@ export interface AppRequest {
   readonly routeAt: RouteFinder;
   /** The progress of the typed client's call, if this request is such a call. */
   readonly call: CallProgress | undefined;
-  /** The checks for the application's own routes. @default {the application itself has made the request} */
-  readonly checks?: RouteChecks;
+  /** The checks of the client's request. @default {the application itself has made the request} */
+  readonly checks?: RequestChecks;
 }
 
 const ESCAPED_ASCII = /%[2-7][\da-f]/gi;
@@ -70,8 +71,6 @@ export class LastHandler implements HonoDispatch {
   readonly streams: OpenStreams = new OpenStreams();
   /** muon's response, once the request has passed all middleware. */
   answer: ProxyAnswer | undefined;
-  /** Whether the request has reached a method, also through a request that the application has made for it. */
-  hasReachedMethod = false;
   /** Whether the dispatcher serves the request, and so has checked it. */
   isDispatched = false;
   /** The policy that the response must keep, if a method has responded with a download. */
@@ -124,23 +123,23 @@ export class LastHandler implements HonoDispatch {
     return route;
   }
 
-  beforeApp(context: Context, matches: Matches, proceed: () => unknown): unknown {
+  check(context: Context, matches: Matches): ReturnType<HonoDispatch["check"]> {
     const { checks, request } = this.appRequest;
-    if (checks === undefined) return proceed();
-    return checks.beforeApp(context, { ...matches, method: this.#matchOf(request)?.target }, proceed);
+    return checks?.beforeApp(context, matches, this.#matchOf(request)?.target);
   }
 
-  beforeRoute(context: Context, verb: string, proceed: () => unknown): unknown {
-    const { checks } = this.appRequest;
-    // A preflight is not checked, so it must not run a route that takes every HTTP method for a real request.
-    if (verb === "ALL" && isPreflight(context.req.raw) && !checks?.declaration.crossSite) {
-      return context.body(null, 204);
-    }
-    return checks === undefined ? proceed() : checks.beforeRoute(context, proceed);
+  stopPreflight(context: Context, verb: string): Response | undefined {
+    // A preflight is not checked, so it must not run a route that takes it for a real request.
+    const mayRun = verb === "OPTIONS" || !isPreflight(context.req.raw) ||
+      this.appRequest.checks?.declaration.crossSite;
+    // The route of another HTTP method is reached only by muon's own preflight, whose response no cache may keep.
+    return mayRun ? undefined : context.body(null, verb === "ALL" ? 204 : 403);
   }
 
   readonly respond = async (context: Context): Promise<Response> => {
-    const { middlewareView: view, requestContext, routeAt, call } = this.appRequest;
+    const { middlewareView: view, requestContext, routeAt, call, checks } = this.appRequest;
+    const openResponse = checks?.isOnlyForApp ? await appNotFoundResponse(context) : undefined;
+    if (openResponse !== undefined) return openResponse;
     this.isDispatched = true;
     // Do not run a call that was already refused. A slow middleware may pass a call on after another middleware has
     // responded that the method will not run.
@@ -157,7 +156,9 @@ export class LastHandler implements HonoDispatch {
         environment: requestContext.environment,
         anySpelling: requestContext.anySpelling,
         isUpgrade: requestContext.isUpgrade === true,
-        isAnonymous: this.appRequest.checks?.declaration.anonymous,
+        isAnonymous: checks?.declaration.anonymous,
+        admitted: checks?.admitted,
+        isCounted: requestContext.isCounted,
         routeAt,
         corsFor: (origin) => middlewareCorsOf(context, origin),
         metadata: this.metadataOf(context),
@@ -170,7 +171,6 @@ export class LastHandler implements HonoDispatch {
       dispatchedResponse = { ...dispatchedResponse, body: this.streams.add(dispatchedResponse.body) };
     }
     this.answer = dispatchedResponse;
-    if (calledMethod !== undefined) this.hasReachedMethod = true;
     const { error } = dispatchedResponse;
     // A refusal such as 404 for an unknown path is no error of the application, unless muon itself has failed.
     if (error !== undefined && (calledMethod !== undefined || restStatusOf(error) === 500)) {
@@ -178,8 +178,9 @@ export class LastHandler implements HonoDispatch {
     }
     if (isUnserved) {
       this.isDispatched = false;
-      const notFoundResponse = await appNotFoundResponse(context);
+      const notFoundResponse = await checks?.endExemption() ?? await appNotFoundResponse(context);
       if (notFoundResponse !== undefined) return notFoundResponse;
+      if (this.#body === undefined) request.body?.cancel().catch(() => {});
       this.isDispatched = true;
     }
     // Show an upgrade as 204, because a `Response` cannot have the status 101.

@@ -18,18 +18,26 @@ import {
   originalHandlerOf,
   requestStateOf,
 } from "../../../runtime/service/hono_app.ts";
+import { andThen } from "../../../runtime/base/util/async.ts";
 import { appNotFoundResponse } from "./hono_response.ts";
 import type { HonoApp } from "../options.ts";
-import type { Matches } from "./route_checks.ts";
+
+/** What matches a request. */
+export interface Matches {
+  /** The application's matching middleware, up to its first matching route. */
+  readonly handlers: readonly object[];
+  /** The pattern of that route, if there is one. */
+  readonly ownRoute: string | undefined;
+}
 
 /** The callbacks through which an entry point handles one Hono context. */
 export interface HonoDispatch {
   /** Is called before the first middleware, and returns the route of the request's method. */
   begin(context: Context, matches: Matches): MatchedRoute | undefined;
-  /** Runs around the first handler. It may respond instead of calling `proceed`. */
-  beforeApp(context: Context, matches: Matches, proceed: () => unknown): unknown;
-  /** Runs around the application's own route, whose HTTP method is `verb`. It may respond instead of calling `proceed`. */
-  beforeRoute(context: Context, verb: string, proceed: () => unknown): unknown;
+  /** Is called next, and returns a response if the request must not reach the middleware. */
+  check(context: Context, matches: Matches): Response | undefined | Promise<Response | undefined>;
+  /** Returns a response if an `OPTIONS` request must not reach the application's route for the HTTP method `verb`. */
+  stopPreflight(context: Context, verb: string): Response | undefined;
   /** Responds if the request passes all middleware, and no other route responds. */
   readonly respond: (context: Context) => Promise<Response>;
   /** Turns the application's response into the final response. @default {the caller of {@link runApp} does that} */
@@ -69,6 +77,8 @@ const routeCounts = new WeakMap<HonoApp, number>();
  * only an HTTP method and a path.
  */
 let nextPattern: string | undefined;
+/** Passes the `verb` of {@link runPreflight} to the router's next `match`, in the same way. */
+let nextVerb: string | undefined;
 
 /** Adds the last route to an application, once. */
 export function addLastRoute(app: HonoApp): void {
@@ -117,6 +127,20 @@ export function runApp(
   }
 }
 
+/** Sends a preflight through the middleware for the HTTP method `verb`, on behalf of the request with `context`. */
+export function runPreflight(
+  app: HonoApp,
+  preflight: Request,
+  { verb, context }: { readonly verb: string; readonly context: Context },
+): Response | Promise<Response> {
+  nextVerb = verb === "HEAD" ? "GET" : verb;
+  try {
+    return (app as Hono).fetch(preflight, context.env, context.executionCtx);
+  } finally {
+    nextVerb = undefined;
+  }
+}
+
 /** Returns the pattern of the application's own route for a request; `/*` if only middleware matches. */
 export function appPatternOf(app: HonoApp, { req: { method, path } }: Context): string {
   const [matches] = (app.router as LastRouteRouter).match(method === "HEAD" ? "GET" : method, path);
@@ -151,19 +175,18 @@ class LastRouteRouter {
 
   match(method: string, path: string): RouterResult {
     // Copy the lists before changing them, because the router may return the same lists for many requests.
-    const [sharedMatches, values] = this.#router.match(method, path);
+    const [sharedMatches, values] = this.#router.match(nextVerb ?? method, path);
+    nextVerb = undefined;
     const matches = [...sharedMatches];
     const routerResult: RouterResult = values === undefined ? [matches] : [matches, [...values]];
     if (matches.length === 0) return routerResult;
     const bindLastRoute = copyLastRoute(routerResult);
     let dispatch: HonoDispatch | undefined;
     const ownRouteIndex = sharedMatches.findIndex(isOwnRoute);
-    if (ownRouteIndex >= 0) {
+    if (ownRouteIndex >= 0 && method === "OPTIONS") {
       const [[routeHandler, ownRoute], routeParameters] = matches[ownRouteIndex]!;
       const checkedHandler = (context: Context, next: Next): unknown =>
-        dispatch === undefined
-          ? routeHandler(context, next)
-          : dispatch.beforeRoute(context, ownRoute.method, () => routeHandler(context, next));
+        dispatch?.stopPreflight(context, ownRoute.method) ?? routeHandler(context, next);
       matches[ownRouteIndex] = [[checkedHandler as MiddlewareHandler, ownRoute], routeParameters];
     }
     const [[handler, route], parameters] = matches[0]!;
@@ -179,7 +202,10 @@ class LastRouteRouter {
       };
       bindLastRoute?.(dispatch.begin(context, matched), dispatch.respond);
       const runHandlers = () =>
-        dispatch!.beforeApp(context, matched, () => handler(context, next)) as ReturnType<MiddlewareHandler>;
+        andThen(
+          dispatch!.check(context, matched),
+          (refusal) => refusal ?? handler(context, next),
+        ) as ReturnType<MiddlewareHandler>;
       return dispatch.finish === undefined
         ? runHandlers()
         : setFinalResponse(context, dispatch.finish(responseOf(context, runHandlers)));

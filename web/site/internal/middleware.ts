@@ -22,15 +22,18 @@ import { wantsSocket } from "../../calls/sockets.ts";
 import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../../calls/typed_socket.ts";
 import { isFromTypedClient } from "../../routing/by_name.ts";
 import { forwardedAddress } from "../../access/client_address.ts";
-import { RouteChecks, type RouteCheckSettings } from "./route_checks.ts";
+import { RequestChecks, type RequestCheckSettings } from "./request_checks.ts";
 import { canonicalPathOf } from "../../static/canonical_path.ts";
 import { hasStaleRoute, refuseMisroutedCall } from "../../calls/typed_call.ts";
 import { type ClientState, connectionBindings } from "./conn_info.ts";
 import { executionContextOf } from "./execution_context.ts";
 import { LastHandler, type LastHandlerSettings, type SiteRequestContext } from "./last_handler.ts";
 import { type DispatchState, type HonoDispatch, runApp } from "./last_route.ts";
-import type { HonoApp, WebOptions } from "../options.ts";
+import type { WebOptions } from "../options.ts";
 import { type MiddlewareView, socketMiddlewareView } from "../../routing/middleware_view.ts";
+import { TAGGED_OUTPUT } from "../../client/route_protocol.ts";
+import { withMarkAfterMiddleware } from "../../rest/typed_mark.ts";
+import { withPrivate } from "../../routing/default_headers.ts";
 import { withFinalHeaders } from "./final_headers.ts";
 import { AppRequestFactory, isForwardedHttps, isWebRequest } from "./app_request.ts";
 import { type CallProgress, refusalCorsHeaders, toTypedClientError } from "./typed_refusal.ts";
@@ -45,10 +48,9 @@ const LATE_ABORT_DELAY = 250;
 export interface MiddlewareRunnerOptions
   extends
     LastHandlerSettings,
+    RequestCheckSettings,
     Pick<SiteEntryPointOptions, "process">,
     Pick<WebOptions, "trustedProxies" | "forwardedProto"> {
-  readonly app: HonoApp;
-  readonly routeChecks: RouteCheckSettings;
   readonly log: Logger;
   /** The signal that becomes `c.env.stopping`. @default {a signal that is never aborted} */
   readonly stopping?: AbortSignal | undefined;
@@ -116,7 +118,7 @@ export class MiddlewareRunner {
         path: pathOf(original),
         headers: refusalCorsHeaders(original),
       };
-      return { response: responseOf(refuseMisroutedCall(refusedRequest, router)) };
+      return { response: responseOf(withPrivate(refuseMisroutedCall(refusedRequest, router))) };
     }
     // Read the headers now, because Deno discards the headers of a request once a route has upgraded it.
     const refusesOverSocket = requestContext.isUpgrade && isRefusedOverSocket(original, this.#options.cors);
@@ -132,11 +134,12 @@ export class MiddlewareRunner {
       request ??= this.#requestFactory.of(original, delivery);
       view = this.#middlewareViewOf(request, routeAt);
     } catch (error) {
-      return { response: responseOf(refuseRestRequest(original, error)) };
+      return { response: responseOf(withPrivate(refuseRestRequest(original, error))) };
     }
     request = view?.middlewareRequest ?? request;
+    const isPlainHttp = request.url.startsWith("http:");
     const callProgress: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
-    const checks = new RouteChecks(this.#options.routeChecks, request, requestContext.peer);
+    const checks = new RequestChecks(this.#options, request, requestContext);
     const handler = new LastHandler(this.#options, {
       checks,
       request,
@@ -162,13 +165,12 @@ export class MiddlewareRunner {
       execution: executionContext,
       hasResponded: false,
     };
-    const route = handler.routeOf(request);
     let response: Response | undefined;
     try {
       let appResponse = await runApp(app, request, {
         bindings: this.#bindingsOf(request, requestContext, routeRequestState),
         context: executionContext,
-        pattern: route?.path,
+        pattern: handler.routeOf(request)?.path,
       });
       if (!handler.isDispatched) {
         const checked = checks.afterApp(appResponse);
@@ -183,10 +185,8 @@ export class MiddlewareRunner {
       routeRequestState.hasResponded = true;
       routeRequestState.onResponse?.(response?.status ?? 500);
     }
-    const { answer: muonResponse, hasReachedMethod, downloadPolicy } = handler;
-    // Count a method's route even if the method has not run, because a middleware may have cached its response.
-    const readsMethod = isGetOrHead(original) && (hasReachedMethod || route !== undefined);
-    response = withFinalHeaders(response, { readsMethod, downloadPolicy });
+    const { answer: muonResponse, downloadPolicy } = handler;
+    response = withFinalHeaders(response, { isPlainHttp, downloadPolicy });
     if (refusesOverSocket && response.status >= 300) {
       const refusalResponse = await toTypedClientError(response, pathOf(request), { stage: "in middleware" });
       const upgrade = refusalOverSocket(await refusalResponse.text());
@@ -199,7 +199,13 @@ export class MiddlewareRunner {
       return { response: await toTypedClientError(response, pathOf(request), callProgress) };
     }
     const upgrade = muonResponse?.status === 101 && response.status === 204 ? muonResponse : undefined;
-    return { response, upgrade, bufferedBody: handler.wholeBodyOf(response) };
+    const result = { response, upgrade, bufferedBody: handler.wholeBodyOf(response) };
+    // Look at both responses, because a cache responds without a method, and a filter may drop the method's headers.
+    const variant = muonResponse?.headers[TYPED_CALL_HEADER] ??
+      (callProgress && response.headers.get(TYPED_CALL_HEADER));
+    return variant === TAGGED_OUTPUT && response.status === 200
+      ? withMarkAfterMiddleware(result, variant)
+      : result;
   }
 
   #clientAddressOf({ headers }: Request, peer: Peer): string | null {
@@ -264,7 +270,7 @@ export class MiddlewareRunner {
    */
   #innerDispatch(request: Request, outer: LastHandler): HonoDispatch {
     const { router } = this.#options;
-    const { requestContext, call } = outer.appRequest;
+    const { requestContext, call, checks } = outer.appRequest;
     if (request === outer.appRequest.request) return outer;
     const isSocket = requestContext.isUpgrade === true && request.headers.has("upgrade") &&
       router.streamAt(pathOf(request)) !== undefined;
@@ -272,7 +278,11 @@ export class MiddlewareRunner {
     const handler = new LastHandler(this.#options, {
       request,
       middlewareView: isSocket ? socketMiddlewareView(request, request.method) : undefined,
-      requestContext: { ...requestContext, anySpelling: this.#isSafeAlternativeSpelling(pathOf(request)) },
+      requestContext: {
+        ...requestContext,
+        anySpelling: this.#isSafeAlternativeSpelling(pathOf(request)),
+        isCounted: checks?.admitted !== undefined,
+      },
       routeAt: router.routeFinder(),
       call: isClientCall ? call : undefined,
     });
@@ -283,7 +293,6 @@ export class MiddlewareRunner {
         return response &&= handler.end(response);
       } finally {
         if (response === undefined) handler.abandon();
-        outer.hasReachedMethod ||= handler.hasReachedMethod;
         if (isClientCall) {
           outer.answer = handler.answer ?? outer.answer;
           outer.isDispatched ||= handler.isDispatched;

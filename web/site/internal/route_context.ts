@@ -33,7 +33,7 @@ import { CallHeaders } from "../../../runtime/transport/http_calls.ts";
 import { UNKNOWN_ADDRESS } from "../../../runtime/base/http/peer_address.ts";
 import { PROXY_HEADERS, unknownAddressOf } from "../../access/unknown_address.ts";
 import { nearestAddressOf } from "./conn_info.ts";
-import { middlewareCorsOf } from "./hono_response.ts";
+import { middlewareCorsOf } from "../../../runtime/service/app_cors.ts";
 import { appPatternOf } from "./last_route.ts";
 import type { RouteRequestState } from "./middleware.ts";
 

@@ -8,7 +8,7 @@ import { inMemory } from "../../../testing.ts";
 import { publicDoor } from "../../../tests/support/entry_points.ts";
 import { openGateway } from "../../gateway/gateway.ts";
 import { withPaths } from "../../routing/handler.ts";
-import { defineWeb, openApiDocument, openRoute, staticFiles } from "../mod.ts";
+import { defineWeb, docsPage, openApiDocument, openRoute, staticFiles, typedCalls } from "../mod.ts";
 
 @Service("shop")
 class Shop {
@@ -23,6 +23,8 @@ class Shop {
 const KEY = { authorization: "Bearer key" };
 const FOREIGN = { "origin": "https://other.example", "sec-fetch-site": "cross-site" };
 const PARTNER = { ...FOREIGN, origin: "https://partner.example" };
+const NAVIGATION = { accept: "text/html" };
+const PAGES = staticFiles(import.meta.dirname, { fallback: "open_route.ts" });
 const PREFLIGHT = { "access-control-request-method": "POST" };
 
 /** Serves an application at a gateway. `define` gets a route and a middleware that respond, and count their runs. */
@@ -89,8 +91,8 @@ for (const [form, define] of Object.entries(FORMS)) {
     await using site = await siteWith((app, ...handlers) => define(app.use(allowed), ...handlers));
     assert.equal(await site.status("POST /x", FOREIGN), 403);
     assert.equal(await site.status("POST /x", { "sec-fetch-site": "cross-site" }), 403);
-    assert.deepEqual(site.runs, []);
     assert.equal(await site.status("GET /x", FOREIGN), 403);
+    assert.deepEqual(site.runs, []);
     for (const headers of [{}, PARTNER, { origin: "http://localhost" }]) {
       assert.deepEqual([await site.status("POST /x", headers), await site.status("GET /x", headers)], [
         200,
@@ -115,9 +117,9 @@ for (const [form, define] of Object.entries(FORMS)) {
       401,
       true,
     ]);
-    assert.deepEqual(site.runs, []);
     const withoutKey = await site.send("GET /x");
     assert.deepEqual([withoutKey.status, (await withoutKey.json()).detail], [401, "no key"]);
+    assert.deepEqual(site.runs, []);
     const statuses = [];
     for (const verb of ["POST", "GET", "POST", "POST", "GET"]) {
       statuses.push(await site.status(`${verb} /x`, KEY));
@@ -130,7 +132,6 @@ for (const [form, define] of Object.entries(FORMS)) {
     await using site = await siteWith(define);
     assert.equal(await site.status("POST /x", ...bodyOf(1_025)), 413);
     assert.deepEqual(site.runs, []);
-    if (form === "the page for unknown paths") return;
     const refusal = await site.send("POST /x", ...chunksOf(1_025));
     assert.deepEqual([refusal.status, (await refusal.json()).status], [413, "resource_exhausted"]);
     for (const body of [bodyOf(1_024), chunksOf(1_024)]) {
@@ -138,7 +139,6 @@ for (const [form, define] of Object.entries(FORMS)) {
     }
   });
 
-  if (form === "the page for unknown paths") continue;
   test(`openRoute opens ${form} only to what it declares`, async () => {
     const declarations = [
       [{}, [403, 401, 413, 413]],
@@ -162,7 +162,7 @@ for (const [form, define] of Object.entries(FORMS)) {
   });
 }
 
-test("a route is checked after its middleware, and does not run for a refused GET", async () => {
+test("a refusal has the site's format, and no middleware can add a key", async () => {
   const addKey = (c, next) => {
     if (c.req.query("key")) c.req.raw = new Request(c.req.raw, { headers: KEY });
     return next();
@@ -173,8 +173,8 @@ test("a route is checked after its middleware, and does not run for a refused GE
     web: { errors },
   });
   assert.deepEqual(await (await site.send("GET /x")).json(), { refused: 401 });
-  assert.deepEqual([await site.status("GET /x?key=1"), await site.status("POST /x?key=1")], [200, 200]);
-  assert.deepEqual(site.runs, ["GET", "POST"]);
+  assert.deepEqual([await site.status("GET /x?key=1"), await site.status("POST /x?key=1")], [401, 401]);
+  assert.deepEqual(site.runs, []);
 });
 
 test("a route takes the token's cookie, and a token in the query only where browsers can set no header", async () => {
@@ -200,7 +200,7 @@ test("probes, preflights and static files need no key, and do not count", async 
     { hasKeys: true, rate: "1/h", handlers: [staticFiles(import.meta.dirname)] },
   );
   for (let round = 0; round < 2; round++) {
-    for (const path of ["/healthz", "/readyz", "/route_checks.ts"]) {
+    for (const path of ["/healthz", "/readyz", "/request_checks.ts"]) {
       assert.equal(await site.status(`GET ${path}`), 200);
     }
     const preflight = await site.send("OPTIONS /x", { ...FOREIGN, ...PREFLIGHT });
@@ -319,11 +319,11 @@ test("a route that takes one path of a method's route has its own checks", async
   assert.deepEqual([site.authorized, site.runs], [["muon.api"], ["POST"]]);
 });
 
-test("the preflight of a call by name and a GET that nothing serves need no key", async () => {
+test("the preflight of a call by name needs no key, and a GET that nothing serves needs one", async () => {
   await using site = await siteWith((app) => app.use(cors()), { hasKeys: true, expose: "shop" });
   assert.equal(await site.status("OPTIONS /shop/inner", { ...FOREIGN, ...PREFLIGHT }), 204);
-  assert.equal(await site.status("GET /nothing"), 404);
   assert.deepEqual(site.authorized, []);
+  assert.deepEqual([await site.status("GET /nothing"), await site.status("GET /nothing", KEY)], [401, 404]);
 });
 
 test("declarations add up, and an option that is undefined takes nothing back", async () => {
@@ -362,8 +362,8 @@ test("a response that is withheld is canceled, and one that is sent is whole", a
       headers: { "content-length": "9" },
     });
   const define = (app, _, responder) => app.use("/endless", endless).use("/x", responder);
-  await using site = await siteWith(define, { hasKeys: true });
-  assert.equal(await site.status("GET /endless"), 401);
+  await using site = await siteWith(define, { hasKeys: true, handlers: [PAGES] });
+  assert.equal(await site.status("GET /endless", NAVIGATION), 401);
   assert.equal((await site.send("OPTIONS /endless", PREFLIGHT)).headers.get("content-length"), null);
   assert.equal(await site.status("POST /endless", { ...KEY, ...FOREIGN }), 403);
   assert.deepEqual(canceled, ["GET", "OPTIONS", "OPTIONS"]);
@@ -404,5 +404,88 @@ test("the refusal of a foreign form and of a large body names openRoute", async 
   assert.match(await (await site.send("POST /pay", FOREIGN)).text(), /openRoute\(\{ crossSite/);
   const large = await site.send("POST /pay", { "content-length": "1500" }, "x".repeat(1_500));
   assert.match(await large.text(), /openRoute\(\{ maxMessage/);
-  assert.match(await (await site.send("POST /pay", { origin: "null" })).text(), /Referrer-Policy/);
+  const hidden = await (await site.send("POST /pay", { origin: "null" })).json();
+  assert.match(hidden.detail, /Referrer-Policy "same-origin"$/);
+});
+
+test("the exemption of a file covers neither a route, nor a middleware, nor the page for unknown paths", async () => {
+  const define = (app, route, responder) =>
+    app.get("/conn_info.ts", route).use("/app_request.ts", responder).use("/x", responder).notFound(route);
+  await using site = await siteWith(define, { hasKeys: true, handlers: [PAGES, docsPage, typedCalls] });
+  for (const path of ["/open_route.ts", "/open_route.ts", "/docs", "/.well-known/muon/timeout"]) {
+    assert.equal(await site.status(`GET ${path}`), 200, path);
+  }
+  assert.equal(await site.status("GET /any/page", NAVIGATION), 200);
+  assert.deepEqual(site.authorized, []);
+  for (
+    const request of [["GET /conn_info.ts"], ["GET /x"], ["GET /a//b", NAVIGATION], ["POST /app_request.ts"]]
+  ) {
+    assert.equal(await site.status(...request), 401, request[0]);
+  }
+  assert.equal(await site.status("GET /app_request.ts", { upgrade: "websocket" }), 401);
+  assert.deepEqual(site.runs, []);
+  assert.deepEqual([await site.status("GET /app_request.ts"), await site.status("GET /x", NAVIGATION)], [
+    401,
+    401,
+  ]);
+  assert.equal(await site.status("GET /x", { ...NAVIGATION, ...KEY }), 200);
+});
+
+test("a cors() for one HTTP method is asked, without the credentials of the request", async () => {
+  const cookies = [];
+  const allowed = cors({
+    origin: (_, c) => (cookies.push(c.req.header("cookie")), PARTNER.origin),
+    credentials: true,
+  });
+  const define = (app, route) =>
+    app.on(["GET", "POST"], "/x", allowed, route).get("/items", allowed).get("/open_route.ts", allowed);
+  await using site = await siteWith(define, { handlers: [PAGES] });
+  for (const line of ["GET /x", "HEAD /x", "POST /x", "GET /items", "GET /open_route.ts"]) {
+    cookies.length = 0;
+    assert.equal(await site.status(line, { ...FOREIGN, cookie: "a=1" }), 403, line);
+    assert.ok(await site.status(line, { ...PARTNER, cookie: "a=1" }) < 300, line);
+    assert.deepEqual(cookies, [undefined, undefined, "a=1"]);
+  }
+  assert.deepEqual(site.runs, ["GET", "HEAD", "POST"]);
+});
+
+test("the list of routes needs the caller of the method that is asked for, also without an application", async () => {
+  const list = "GET /.well-known/muon/routes?service=shop";
+  for (const web of [{}, { app: undefined }]) {
+    await using site = await siteWith(() => {}, { hasKeys: true, handlers: [typedCalls], web });
+    assert.equal(await site.status(list), 401);
+    assert.deepEqual([await site.status(list, KEY), await site.status(`${list}&method=items`, KEY)], [
+      200,
+      200,
+    ]);
+    assert.deepEqual(site.authorized, ["shop", "shop", "shop"]);
+  }
+  const open = (app) => app.use("/.well-known/*", openRoute({ anonymous: true }));
+  await using site = await siteWith(open, { hasKeys: true, handlers: [typedCalls] });
+  assert.equal(await site.status(list), 200);
+});
+
+test("a request that is led to another method needs that method's permission, and counts once", async () => {
+  const define = (app) =>
+    app.get("/alias", (c) => app.request("/items", { headers: c.req.raw.headers }, c.env))
+      .use(
+        "/items/:id",
+        (c, next) => (c.req.raw = new Request("http://localhost/shop/inner", c.req.raw), next()),
+      );
+  const methods = [];
+  const authorize = ({ service, method }) => (methods.push(`${service}.${method}`), { name: "partner" });
+  await using site = await siteWith(define, { authorize, rate: "3/h", expose: "shop" });
+  const statuses = [];
+  for (const line of ["GET /alias", "POST /items/1", "GET /items", "GET /items"]) {
+    statuses.push(await site.status(line));
+  }
+  assert.deepEqual(statuses, [204, 204, 204, 429]);
+  assert.deepEqual(methods, [
+    "muon.api.",
+    "shop.items",
+    "shop.put",
+    "shop.inner",
+    "shop.items",
+    "shop.items",
+  ]);
 });
