@@ -5,6 +5,12 @@
  */
 
 import { Cors } from "../base/http/cors.ts";
+import type { Clock } from "../base/system/clock.ts";
+
+/** How long a permission is cached, in ms. Browsers cache a preflight for as long, unless it names another time. */
+const PERMISSION_TTL = 5_000;
+/** The most characters that the keys of the cached permissions have together. */
+const MAX_CACHE_SIZE = 1_000_000;
 
 /**
  * Returns a CORS policy for an origin that a middleware has allowed in its response; `undefined` if no middleware has
@@ -43,4 +49,33 @@ export async function askAppForCors(
   );
   res.body?.cancel().catch(() => {});
   return middlewareCorsOf({ res }, origin);
+}
+
+/** Asks one application about pages. It caches a permission briefly for its URL and HTTP method, but never a refusal. */
+export class PagePermissions {
+  readonly #clock: Pick<Clock, "now">;
+  readonly #policies = new Map<string, Cors>();
+  #size = 0;
+  #expires = 0;
+
+  constructor(clock: Pick<Clock, "now">) {
+    this.#clock = clock;
+  }
+
+  /** Like {@link askAppForCors}, but without a promise if the permission is cached. */
+  ask(request: Request, send: Parameters<typeof askAppForCors>[1]): Cors | Promise<Cors | undefined> {
+    const now = this.#clock.now();
+    if (now >= this.#expires || this.#size > MAX_CACHE_SIZE) {
+      this.#policies.clear();
+      this.#size = 0;
+      this.#expires = now + PERMISSION_TTL;
+    }
+    const key = `${request.method} ${request.url} ${request.headers.get("origin")}`;
+    return this.#policies.get(key) ?? askAppForCors(request, send).then((policy) => {
+      if (policy === undefined) return undefined;
+      this.#policies.set(key, policy);
+      this.#size += key.length;
+      return policy;
+    });
+  }
 }

@@ -27,5 +27,5 @@ export function isDefaultHeader(response: BareAnswer, name: string): boolean {
 /** Makes a response `private` unless it has a `Cache-Control`, because many CDNs keep a response that has none. */
 export function withPrivate<T extends BareAnswer>(response: T): T {
   if ("cache-control" in response.headers || response.status === 101) return response;
-  return { ...response, headers: { ...response.headers, "cache-control": "private" } };
+  return { ...response, headers: { "cache-control": "private", ...response.headers } };
 }

@@ -6,6 +6,7 @@
 
 import { HTTP_METHODS } from "../../runtime/base/model/http_route.ts";
 import { responseToHead } from "../rest/empty_response.ts";
+import { PagePermissions } from "../../runtime/service/app_cors.ts";
 import { pathsOf } from "../../runtime/service/hono_app.ts";
 import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
 import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/base/http/cors.ts";
@@ -132,6 +133,7 @@ export class Site {
         app,
         metadata,
         forwardedProto,
+        pages: new PagePermissions(options.clock),
         isForHandler: (request) =>
           handlers.some((handler) =>
             handler !== methodsWithoutRoutes && mayServe(handler, request, settings.router)

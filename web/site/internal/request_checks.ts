@@ -17,7 +17,7 @@ import { refuseRestRequest } from "../../rest/rest_server.ts";
 import { type Cors, pageHeaders } from "../../../runtime/base/http/cors.ts";
 import type { BareAnswer } from "../../../runtime/base/http/host.ts";
 import { responseOf } from "../../../runtime/base/http/response.ts";
-import { askAppForCors, middlewareCorsOf } from "../../../runtime/service/app_cors.ts";
+import { middlewareCorsOf, type PagePermissions } from "../../../runtime/service/app_cors.ts";
 import { andThen, isPromise } from "../../../runtime/base/util/async.ts";
 import { tooLarge } from "../../../runtime/base/http/body.ts";
 import { callOfSite } from "../../access/admission.ts";
@@ -34,6 +34,7 @@ import type { HonoApp } from "../options.ts";
 export interface RequestCheckSettings {
   readonly app: HonoApp;
   readonly dispatcher: Dispatcher;
+  readonly pages: PagePermissions;
   /** Whether one of the site's `handlers` may serve a request. Such a handler limits the body itself. */
   isForHandler(request: Request): boolean;
 }
@@ -197,11 +198,14 @@ export class RequestChecks {
    * Asks the middleware whether it allows the request's page. Where something else serves the request, the preflight
    * passes the middleware of the request's own HTTP method, so that `app.get(path, cors(), route)` is asked, too.
    */
-  #askAppForCors(context: Context, isFile: boolean): Promise<Cors | undefined> {
+  #askAppForCors(context: Context, isFile: boolean): Cors | Promise<Cors | undefined> {
     const request = this.#request;
     const isServed = isFile || this.#method !== undefined || this.#hasOwnRoute && !wantsSocket(request);
     const verb = isServed ? request.method : "OPTIONS";
-    return askAppForCors(request, (preflight) => runPreflight(this.#site.app, preflight, { verb, context }));
+    return this.#site.pages.ask(
+      request,
+      (preflight) => runPreflight(this.#site.app, preflight, { verb, context }),
+    );
   }
 }
 
