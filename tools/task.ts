@@ -17,6 +17,7 @@ const FILES: Readonly<Record<string, string>> = {
   ok: "tools/check/ok.ts",
   check: "tools/check/main.ts",
   build: "tools/build/main.ts",
+  publish: "tools/npm/publish.ts",
   site: "tools/site/main.ts",
   exports: "tools/check/write_exports.ts",
   bench: "bench/main.ts",

@@ -167,7 +167,7 @@ describe("README's tour", () => {
   test("muon check prints what README shows for the renamed field", async () => {
     const readme = await readFile(join(ROOT, "README.md"), "utf8");
     const [, shown] = /`muon\scheck\smain\.ts`[^`]*`muon`\scommand:\n\n```text\n([\s\S]*?)```/.exec(readme);
-    const env = { MICRO_REGISTRY_ADDRESS: join(folder, "registry") };
+    const env = { MICRO_REGISTRY_ADDRESS: join(folder, "registry"), MUON_NAMESPACE: "greeter" };
     await using running = spawnOn(here, join(folder, "main.ts"), { env });
     await running.ready(/^muon: greeter/m);
     const code = await readFile(join(folder, "main.ts"), "utf8");

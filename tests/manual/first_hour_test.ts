@@ -4,6 +4,7 @@
 // test: posix
 // test: very heavy
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -22,10 +23,10 @@ async function pageOf(path) {
   return { text, sh: of("sh"), printed: of("text"), ts: of("ts") };
 }
 
-async function saveFiles(machine, blocks) {
+async function saveFiles(folder, blocks) {
   for (const code of blocks) {
     const name = /^\/\/ (\w+\.ts)\b/.exec(code)?.[1];
-    if (name !== undefined) await writeFile(join(machine.folder, name), code);
+    if (name !== undefined) await writeFile(join(folder, name), code);
   }
 }
 
@@ -37,59 +38,54 @@ async function assertFewDownloads(machine) {
 for (const runtime of RUNTIMES) {
   const name = NAMES[runtime];
 
-  test(`the README works with only ${name}`, { skip }, async () => {
-    const { text, sh, printed: [greeted, checked], ts } = await pageOf("README.md");
-    const row = text.split("\n").find((line) => line.startsWith(`| ${name} `));
-    const [serve, call, muon] = [...row.matchAll(/`(.*?)`/g)].map(([, command]) => command);
+  test(`the README and docs/start.md work with only ${name}`, { skip }, async () => {
+    const [readme, start] = [await pageOf("README.md"), await pageOf("docs/start.md")];
+    const linesOf = ({ sh }) =>
+      sh.flatMap((code) => code.split("\n")).filter((line) => line.endsWith(` # ${name}`));
+    const [create, install, serve, call, look] = linesOf(start);
+    assert.deepEqual(linesOf(readme), [create]);
+    assert.deepEqual(linesOf(await pageOf("docs/guides/install.md")), [create]);
     await using machine = await OneRuntime.of(runtime);
-    const created = await machine.sh(sh.find((code) => code.startsWith(`# ${name}`)));
-    await saveFiles(machine, ts);
+    // Bun and Node build inside the clone, which other tests share.
+    await machine.sh(`git clone -q "${await repository()}" ../muon`);
+    const created = await machine.sh(create.replace(await repository(), "../muon"));
+    if (runtime === "deno") await assertFewDownloads(machine);
+    const [, printedInstall, devCommand] = /^Next: +(cd greeter && .*) && (.* dev)$/m.exec(created);
+    assert.equal(printedInstall, install.replace(/ +#.*/, ""));
+    await machine.sh(install);
+    const cwd = join(machine.folder, "greeter");
+    assert.equal(existsSync(join(cwd, "vendor")), runtime !== "deno");
     {
-      await using service = machine.start(serve);
-      await service.ready(/greeter 1\.0\.0/);
-      assert.equal(await machine.sh(call), greeted);
-      await saveFiles(machine, [ts[0].replaceAll("greeting", "text").replace("1.0.0", "1.1.0")]);
-      const output = await machine.sh(`${muon} check main.ts 2>&1`, { code: 1 });
-      assert.equal(output.replace(/^.*Task.*\n/, ""), checked);
+      await using dev = machine.start(`${devCommand} --web_address 127.0.0.1:0 --api_address 127.0.0.1:0`, {
+        cwd,
+      });
+      await dev.ready(/^web +http/m);
+      assert.match(await machine.sh(/^Then .*or: +(.*)$/m.exec(created)[1], { cwd }), /Hello John/);
+      if (runtime === "deno") await machine.sh("deno fmt --check && deno lint", { cwd });
+    }
+    {
+      await saveFiles(cwd, start.ts);
+      await using service = machine.start(serve, { cwd });
+      await service.ready(/greeter latest/);
+      assert.deepEqual([await machine.sh(call, { cwd }), await machine.sh(look, { cwd })], start.printed);
     }
     if (runtime === "deno") {
-      await using dev = machine.start(`${muon} dev main.ts --no_web`);
-      await dev.ready(/ready +main\.ts/);
-      // `muon dev` reads the imports of a file beside its start.
-      await saveFiles(machine, [ts[0]]);
-      await dev.ready(/ready +main\.ts[^]*ready +main\.ts/);
-      await assertFewDownloads(machine);
+      assert.match(
+        await machine.sh("deno run --no-prompt greeter.ts 2>&1", { cwd, code: 1 }),
+        /Run Deno with -A, .*--allow-write/,
+      );
     }
 
-    const [, install, start] = /^Next: +(cd hello && .*) && (.* dev)$/m.exec(created);
-    await machine.sh(install);
-    const cwd = join(machine.folder, "hello");
-    await using dev = machine.start(`${start} --web_address 127.0.0.1:0 --api_address 127.0.0.1:0`, {
-      cwd,
-    });
-    await dev.ready(/^web +http/m);
-    assert.match(await machine.sh(/^Then .*or: +(.*)$/m.exec(created)[1], { cwd }), /Hello John/);
-    if (runtime === "deno") await machine.sh("deno fmt --check && deno lint", { cwd });
-  });
-
-  test(`docs/start.md works with only ${name}`, { skip }, async () => {
-    const { sh, printed: [greeted, called], ts } = await pageOf("docs/start.md");
-    const [serve, call, look] = sh.flatMap((code) => code.split("\n")).filter((line) =>
-      line.endsWith(` # ${name}`)
-    );
-    await using machine = await OneRuntime.of(runtime);
-    await machine.sh(sh.find((code) => code.startsWith(`# ${name}\n`)));
-    await saveFiles(machine, ts);
-    await using service = machine.start(serve);
-    await service.ready(/greeter latest/);
-    assert.equal(await machine.sh(call), greeted);
-    assert.equal(await machine.sh(look), called);
-    if (runtime !== "deno") return;
-    await assertFewDownloads(machine);
-    assert.match(
-      await machine.sh("deno run --no-prompt greeter.ts 2>&1", { code: 1 }),
-      /Run Deno with -A, .*--allow-write/,
-    );
+    const { text, printed: [greeted, checked], ts } = readme;
+    const row = text.split("\n").find((line) => line.startsWith(`| ${name} `));
+    const [serveMain, callMain, muon] = [...row.matchAll(/`(.*?)`/g)].map(([, command]) => command);
+    await saveFiles(cwd, ts);
+    await using service = machine.start(serveMain, { cwd });
+    await service.ready(/greeter 1\.0\.0/);
+    assert.equal(await machine.sh(callMain, { cwd }), greeted);
+    await saveFiles(cwd, [ts[0].replaceAll("greeting", "text").replace("1.0.0", "1.1.0")]);
+    const output = await machine.sh(`${muon} check main.ts 2>&1`, { cwd, code: 1 });
+    assert.equal(output.replace(/^.*Task.*\n/, ""), checked);
   });
 }
 

@@ -58,7 +58,11 @@ test(
   async () => {
     const [api, web] = await freePorts(2);
     const page = await readFile(join(ROOT, "docs/tutorial.md"), "utf8");
-    const commands = blocksOf(page.replaceAll("localhost:8080", `127.0.0.1:${api}`)).flatMap(commandsOf);
+    const commands = blocksOf(
+      page.replaceAll("localhost:8080", `127.0.0.1:${api}`)
+        // Use the package that is built already. `first_hour_test.ts` runs this command as it is.
+        .replace("bun /path/to/muon/tools/new.ts", "bunx --bun muon new"),
+    ).flatMap(commandsOf);
     assert.ok(commands.length > 40);
 
     await using project = await Project.of("greeter");

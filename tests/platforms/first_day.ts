@@ -36,10 +36,13 @@ export async function createProject(
   const { devDependencies: { tsx, zod } } = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8"));
   const dependencies = { "@muon/muon": from ?? `file:${(await builtPackage()).tarball}`, tsx, zod };
   const workflow = await blockWith("README.md", "class Trials");
+  // This folder has no muon.json that would give the command the same namespace.
+  const withoutNamespace = async (text: string) =>
+    (await blockWith("README.md", text)).replace('{ namespace: "greeter" }', "{}");
   const files = {
     "package.json": JSON.stringify({ type: "module", dependencies }),
-    "main.ts": await blockWith("README.md", "// main.ts"),
-    "client.ts": await blockWith("README.md", "// client.ts"),
+    "main.ts": await withoutNamespace("// main.ts"),
+    "client.ts": await withoutNamespace("// client.ts"),
     "trials.ts": `import { run } from "@muon/muon";\n${workflow}await run(Trials);\n`,
   };
   for (const [name, text] of Object.entries(files)) await writeFile(join(folder, name), text);

@@ -1,5 +1,5 @@
 /**
- * The scripts `prepare`, `prepack` and `postpack` of package.json. Plain JavaScript without packages, as package
+ * The lifecycle scripts of package.json, and the build for `tools/new.ts`. Plain JavaScript without packages, as package
  * managers run it on any Node or Bun, also before anything is installed.
  *
  * @module
@@ -42,10 +42,12 @@ const NPM_INSTALL = [
 ];
 
 const { env } = process;
-const bun = env.npm_config_user_agent?.startsWith("bun/") ? env.npm_execpath : undefined;
+const bun = env.npm_config_user_agent?.startsWith("bun/")
+  ? env.npm_execpath
+  : process.versions.bun && process.execPath;
 
 try {
-  ({ prepare, prepack, postpack })[process.argv[2]]();
+  ({ prepare, prepack, postpack, prepublishOnly, build })[process.argv[2]]();
 } catch (error) {
   console.error(`muon: ${error.message}`);
   process.exitCode = 1;
@@ -78,8 +80,15 @@ function prepack() {
   build();
   const packed = readManifest();
   delete packed.dependencies["cbor-x"];
+  // `muon new` reads the mark. A registry's package needs no script, and npm would warn about them.
+  const fields = env.PUBLISH_MUON === "true" ? { published: true, scripts: undefined } : {};
   renameSync(MANIFEST, SET_ASIDE);
-  writeFileSync(MANIFEST, `${JSON.stringify(packed, null, 2)}\n`);
+  writeFileSync(MANIFEST, `${JSON.stringify({ ...packed, ...fields }, null, 2)}\n`);
+}
+
+/** Refuses `npm publish` of the folder, which would give the registry the checkout's package.json. */
+function prepublishOnly() {
+  throw new Error("publish with the task: deno task publish");
 }
 
 /** Puts the checkout's package.json back. */

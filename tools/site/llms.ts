@@ -18,7 +18,7 @@ export interface Excerpt {
 
 /** What an assistant must know to write a correct program, even if it opens no other page. */
 const ESSENTIALS: readonly Excerpt[] = [
-  { page: "docs/start.md", heading: "1. Install" },
+  { page: "docs/start.md", heading: "1. Create a project" },
   { page: "README.md", heading: "Write a service and call it" },
   { page: "docs/guides/services.md", heading: "Write a service and call it" },
   { page: "docs/guides/services.md", heading: "Pass options to a call" },

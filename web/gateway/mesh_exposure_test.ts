@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { allow, allowPublic } from "../../os/mod.ts";
+import { MESH_ONLY } from "../../runtime/base/model/workflow.ts";
 import { inMemory } from "../../testing.ts";
 import { testGateway } from "../../tests/support/gateway.ts";
 import { meshExposureOf } from "./mesh_exposure.ts";
@@ -46,6 +47,13 @@ test("a gateway keeps the unguarded routes of a node that has started with them"
     meshExposureOf("*", { log: SILENT }).allows({ name: "users" }, { name: "Users.Get", metadata: {} }),
     true,
   );
+});
+
+test("a method that is only for the mesh is exposed only to callers in the mesh", () => {
+  const endpoint = { name: "Flow.Cancel", metadata: { [MESH_ONLY]: "true" } };
+  const isExposed = (options) =>
+    meshExposureOf("*", { log: SILENT, ...options }).allows({ name: "shop" }, endpoint);
+  assert.deepEqual([isExposed({}), isExposed({ areInMesh: true })], [false, true]);
 });
 
 test("the log names each method that is left out, once", () => {

@@ -27,7 +27,7 @@ export async function callAndPullCable({ outage = 0, ip6 = false } = {}): Promis
   await mkdir(join(ROOT, app));
   await using _ = { [Symbol.asyncDispose]: () => rm(join(ROOT, app), { recursive: true }) };
   for (const { file, code } of snippetsOf(await readFile(join(ROOT, "docs/start.md"), "utf8"))) {
-    await writeFile(join(ROOT, app, file!), code);
+    await writeFile(join(ROOT, app, file!), code.replace('{ namespace: "greeter" }', "{}"));
   }
   await using first = await Namespace.open();
   await using second = await Namespace.open();

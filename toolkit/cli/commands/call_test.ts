@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service } from "../../../mod.ts";
+import { checkFields } from "../../inspect/unknown_fields.ts";
 import { runMuon } from "../../../tests/support/command.ts";
 import { commandDoor, IN_PROCESS } from "../../../tests/support/entry_points.ts";
 
@@ -105,4 +106,17 @@ test("a name with dots sets an inner field, and a preprocess may read any field"
   assert.equal(await call("rename title=a"), '{"name":"a"}\n');
   assert.equal(await call("move old.title=a"), '{"old":{"name":"a"}}\n');
   assert.match(await call("move old.title=a new.title=b"), /no field new.title/);
+});
+
+test("an object that does not list all its fields takes any field", () => {
+  const listed = { type: "object", properties: { a: {} } };
+  for (
+    const schema of [{ type: "object" }, { type: "string" }, { ...listed, additionalProperties: true }, {
+      ...listed,
+      patternProperties: { b: {} },
+    }]
+  ) {
+    assert.doesNotThrow(() => checkFields({ b: 1 }, schema));
+  }
+  assert.throws(() => checkFields({ b: 1 }, listed), /no field b/);
 });

@@ -72,7 +72,8 @@ export default defineCommand({
     });
     const projectFolder = resolve(serviceName);
     const muonPackage = await shareOwnPackage(projectFolder);
-    if (isForEdge && muonPackage?.isClone === false) await useFullDeclarationNames(projectFolder);
+    const isCopied = muonPackage?.isClone === false && muonPackage.path !== undefined;
+    if (isForEdge && isCopied) await useFullDeclarationNames(projectFolder);
     const muonLocation = muonPackage ?? { path: VENDOR_FOLDER, isClone: true };
     const projectChoices = { template, runtime: runtimeName, muon: muonPackage };
     const baseContentByPath = {
@@ -89,7 +90,7 @@ export default defineCommand({
       await writeFile(join(projectFolder, file), fileContent);
     }
     const createdPaths = Object.keys(contentByPath).map((file) => `${serviceName}/${file}`);
-    if (muonPackage?.isClone === false) createdPaths.push(`${serviceName}/${VENDOR_FOLDER.slice(2)}`);
+    if (isCopied) createdPaths.push(`${serviceName}/${VENDOR_FOLDER.slice(2)}`);
     if (muonPackage === undefined) {
       writeNote(
         io,

@@ -14,6 +14,7 @@ import {
   jsonFileText,
   namespaceOf,
   type ProjectFiles,
+  settingsSourceOf,
   siteSourceOf,
 } from "../internal/project_sources.ts";
 
@@ -206,6 +207,7 @@ export function drizzleSourcesOf(serviceName: string): ProjectFiles {
     "main.ts": mainSourceOf(serviceName),
     "main_test.ts": testSourceOf(serviceName),
     "web.ts": siteSourceOf(serviceName, { isForEdge: false, method: "register" }),
+    "settings.ts": settingsSourceOf("MUON_SQL: z.string().optional()"),
     "schema.ts": SCHEMA_SOURCE,
     "db.ts": DB_SOURCE,
     "migrate.ts": MIGRATE_SOURCE,
@@ -229,6 +231,7 @@ import { db, events } from "./db.ts";
 import { migrateDatabase } from "./migrate.ts";
 import project from "./${PROJECT_FILE}" with { type: "json" };
 import { Customer, customers, NewCustomer } from "./schema.ts";
+import { settings } from "./settings.ts";
 import web from "./web.ts";
 
 const CustomerId = Customer.pick({ id: true });
@@ -291,7 +294,7 @@ export const services = [Customers];
 // With --public_address 127.0.0.1:8080, this process serves the site itself.
 if (import.meta.main) {
   // muon keeps its events, jobs and logins in the project's database, too.
-  const url = process.env.MUON_SQL;
+  const url = settings.MUON_SQL;
   const data = url ? { broker: url, settings: { kv: url } } : {};
   if (process.argv[2] === "migrate") await migrateDatabase();
   else await run(services, { namespace: project.namespace, web, ...data });

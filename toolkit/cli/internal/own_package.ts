@@ -1,6 +1,6 @@
 /**
- * Locates the running copy of muon. A new project depends on this copy, because muon is not published in any package
- * registry.
+ * Locates the running copy of muon. A new project depends on this copy, unless it comes from a package registry.
+ * Otherwise the name might mean no package there, or that of a stranger.
  *
  * @module
  */
@@ -12,10 +12,19 @@ import { fileURLToPath } from "node:url";
 
 /** The location of the muon package that a project depends on. */
 export interface OwnPackage {
-  /** The package's folder, relative to the project's folder, with `/` as the separator. */
-  readonly path: string;
+  /**
+   * The package's folder, relative to the project's folder, with `/` as the separator. It is `undefined` if the package
+   * is published, so that the project depends on its name.
+   */
+  readonly path: string | undefined;
   /** Whether the package is a clone of muon's repository, which runs from its sources. */
   readonly isClone: boolean;
+}
+
+interface Manifest {
+  readonly name?: string;
+  /** Only the task `publish` sets this field. */
+  readonly published?: boolean;
 }
 
 /** The folder in which a project keeps its own copy of muon. */
@@ -23,7 +32,8 @@ export const VENDOR_FOLDER = "./vendor/muon";
 
 /**
  * Makes the running copy of muon available to a project. A built package is copied into the project, because its own
- * folder may be a cache, and is outside a container's build context. A clone stays where it is.
+ * folder may be a cache, and is outside a container's build context. A clone stays where it is, and a
+ * published package is not copied.
  *
  * @returns `undefined` if muon runs as a single binary, which has no package.
  */
@@ -33,6 +43,7 @@ export async function shareOwnPackage(projectFolder: string): Promise<OwnPackage
   if (import.meta.url.endsWith(".ts")) {
     return { path: relative(projectFolder, ownPackage.home).replaceAll(sep, "/"), isClone: true };
   }
+  if (ownPackage.manifest.published === true) return { path: undefined, isClone: false };
   for (const copiedEntryName of ["dist", "LICENSE"]) {
     await cp(join(ownPackage.home, copiedEntryName), join(projectFolder, VENDOR_FOLDER, copiedEntryName), {
       recursive: true,
@@ -76,7 +87,7 @@ export async function useFullDeclarationNames(projectFolder: string): Promise<vo
   }
 }
 
-async function findOwnPackage(): Promise<{ readonly home: string; readonly manifest: object } | undefined> {
+async function findOwnPackage(): Promise<{ readonly home: string; readonly manifest: Manifest } | undefined> {
   for (
     let folder = dirname(fileURLToPath(import.meta.url));
     folder !== dirname(folder);
@@ -84,7 +95,7 @@ async function findOwnPackage(): Promise<{ readonly home: string; readonly manif
   ) {
     const file = join(folder, "package.json");
     if (!existsSync(file)) continue;
-    const manifest = JSON.parse(await readFile(file, "utf8")) as { readonly name?: string };
+    const manifest = JSON.parse(await readFile(file, "utf8")) as Manifest;
     return manifest.name === "@muon/muon" ? { home: folder, manifest } : undefined;
   }
 }

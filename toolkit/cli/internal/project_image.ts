@@ -59,7 +59,7 @@ export function dockerFilesOf(
   { path: muonPackagePath }: OwnPackage,
 ): Readonly<Record<string, string>> {
   const { baseImage, installCommand, entrypoint } = IMAGES_BY_RUNTIME[runtimeName]!;
-  const outsideBuildContextWarning = muonPackagePath === VENDOR_FOLDER
+  const outsideBuildContextWarning = (muonPackagePath ?? VENDOR_FOLDER) === VENDOR_FOLDER
     ? ""
     : `# Docker copies only this folder, and muon is in ${muonPackagePath}. First move muon to ${VENDOR_FOLDER}, and change its path in the manifest.\n`;
   return {

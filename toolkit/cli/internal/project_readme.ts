@@ -20,6 +20,14 @@ export interface NewProject {
   readonly databaseReadmeSections?: string;
 }
 
+const SETTINGS_PARAGRAPH = "Declare each variable that the service needs in `settings.ts`.\n\n";
+
+const ADD_COMMAND_BY_RUNTIME: Readonly<Record<string, string>> = {
+  node: "npm install ",
+  bun: "bun add ",
+  deno: "deno add npm:",
+};
+
 /** Returns the text of a project's README. */
 export function readmeOf(serviceName: string, project: NewProject): string {
   const {
@@ -46,7 +54,7 @@ further code and tests into \`src/\`. Git ignores \`.env\`.${
     !needsEnvFlag ? "" : ` To load that file, write\n\`${muonCommand} dev -- --env-file=.env\`.`
   }
 
-${databaseSections ?? ""}## Check a change
+${edgeDevCommand === undefined ? SETTINGS_PARAGRAPH : ""}${databaseSections ?? ""}## Check a change
 
 Run the first command for each release, and commit its file. Run the second
 command in CI. It fails if the code would break a caller or stored data.
@@ -69,6 +77,13 @@ function updateInstructionsOf(
     muon: muonPackage,
   }: NewProject,
 ): string {
+  if (muonPackage !== undefined && muonPackage.path === undefined) {
+    return `Read muon's changelog, and run:
+
+\`\`\`sh
+${ADD_COMMAND_BY_RUNTIME[runtimeName]}@muon/muon@latest
+\`\`\``;
+  }
   if (muonPackage?.isClone !== false) {
     return `This project uses a clone of muon. Delete the project's \`node_modules\`, and run:
 

@@ -62,10 +62,9 @@ export function classNamesOf(
 }
 
 /**
- * Returns the source files for a service of this name: the service, its test, its site, and `muon.json`.
+ * Returns the source files for a service of this name: the service, its test, its settings, its site, and `muon.json`.
  *
- * @param options `route`: whether the method gets an `http` route and the constructor a setting, as in the edge
- *   templates.
+ * @param options `route`: whether the project is for the edge, where the method gets an `http` route.
  */
 export function projectSourcesOf(
   serviceName: string,
@@ -73,13 +72,13 @@ export function projectSourcesOf(
 ): ProjectFiles {
   const { type: className, handler: handlerOptionSources } = classNamesOf(serviceName);
   const httpOptionSource = isForEdge ? '\n    http: "GET /hello/:name",' : "";
-  const constructorSource = isForEdge ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
-  const greetingSource = isForEdge ? "${this.greeting}" : "Hello";
+  // On the edge, the platform passes the variables to the entry file.
+  const greetingSource = isForEdge ? '"Hello"' : "settings.GREETING";
   return {
     "main.ts": `import { Method, run, Service } from "@muon/muon";
 import * as z from "zod";
 import project from "./${PROJECT_FILE}" with { type: "json" };
-import web from "./web.ts";
+${isForEdge ? "" : 'import { settings } from "./settings.ts";\n'}import web from "./web.ts";
 
 const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
@@ -91,14 +90,16 @@ ${
       ], ")")
     }
 export class ${className} {
-${constructorSource}  @Method({
+  constructor(readonly greeting = ${greetingSource}) {}
+
+  @Method({
     input: HelloRequest,
     output: HelloReply,
     readOnly: true,
     description: "Greets by name",${httpOptionSource}
   })
   hello({ name }: z.infer<typeof HelloRequest>) {
-    return { greeting: \`${greetingSource} \${name}\` };
+    return { greeting: \`\${this.greeting} \${name}\` };
   }
 }
 
@@ -123,9 +124,41 @@ ${formatOneArgumentCall(`  const client = mesh.client<${className}>`, `"${servic
   assert.deepEqual(reply, { greeting: "Hello John" });
 });
 `,
+    ...!isForEdge && { "settings.ts": settingsSourceOf('GREETING: z.string().default("Hello")') },
     "web.ts": siteSourceOf(serviceName, { isForEdge, method: "hello" }),
     [PROJECT_FILE]: jsonFileText({ namespace: namespaceOf(serviceName), dev: { api_web: "web.ts" } }),
   };
+}
+
+/** Returns the text of `settings.ts`, with one variable. */
+export function settingsSourceOf(variableSource: string): string {
+  return `import process from "node:process";
+import * as z from "zod";
+
+// The variables of the environment, which never change while the service runs.
+const Settings = z.object({
+  ${variableSource},
+  // MAIL_URL: z.url(),
+});
+
+// Tests and muon check use these values for the variables that are not set.
+const examples: Partial<z.input<typeof Settings>> = {
+  // MAIL_URL: "smtp://localhost",
+};
+const isTestOrCheck = process.argv.some((argument) =>
+  /[._]test\\.ts$|^--describe/.test(argument)
+);
+
+const result = Settings.safeParse({
+  ...isTestOrCheck ? examples : {},
+  ...process.env,
+});
+if (!result.success) {
+  throw new Error(\`Set these variables:\\n\${z.prettifyError(result.error)}\`);
+}
+
+export const settings = result.data;
+`;
 }
 
 /** Returns the text of `web.ts`, which makes one method of the service public. */

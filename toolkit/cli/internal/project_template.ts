@@ -53,10 +53,14 @@ export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
         // Add tsx, because Node runs TypeScript, but not decorators.
         ...packageJsonOf(serviceName, muonPackage, { tsx: "^4.23.0" }),
         devDependencies: NODE_TYPES_DEPENDENCY,
-        scripts: { start: "tsx main.ts", test: NODE_TEST_COMMAND },
+        // Start Node itself, because the command `tsx` kills a busy service at a signal.
+        scripts: { start: "node --import tsx main.ts", test: NODE_TEST_COMMAND },
       }),
-      ".npmrc":
-        "# Copy muon into node_modules, where it finds the packages of this project.\ninstall-links=true\n",
+      ...muonPackage.path !== undefined &&
+        {
+          ".npmrc":
+            "# Copy muon into node_modules, where it finds the packages of this project.\ninstall-links=true\n",
+        },
       "tsconfig.json": TSCONFIG,
       ".gitignore": GITIGNORE,
     }),
@@ -101,10 +105,10 @@ type DenoConfig = Readonly<Record<string, unknown> & Record<"imports" | "tasks",
 
 function denoConfigOf({ path: muonPackagePath, isClone }: OwnPackage): DenoConfig {
   return {
-    links: [muonPackagePath],
+    links: muonPackagePath === undefined ? undefined : [muonPackagePath],
     imports: {
       ...(isClone ? {} : {
-        "@muon/muon": `npm:@muon/muon@${VERSION}`,
+        "@muon/muon": `npm:@muon/muon@${muonPackagePath === undefined ? "^" : ""}${VERSION}`,
         "@types/node": `npm:@types/node@${NODE_TYPES_DEPENDENCY["@types/node"]}`,
       }),
       zod: `npm:zod@${ZOD_VERSION}`,
@@ -140,6 +144,7 @@ const DENO_DEPLOY_TEMPLATE: EdgeTemplate = {
   port: 8000,
   manifests(serviceName, muonPackage) {
     const denoConfig = denoConfigOf(muonPackage);
+    const isCopied = !muonPackage.isClone && muonPackage.path !== undefined;
     return {
       "deploy.ts": `import { denoDeploy } from "@muon/muon/deno";
 import { ${classNamesOf(serviceName).type} } from "./main.ts";
@@ -160,7 +165,7 @@ ${
         ...denoConfig,
         // Use a workspace instead of `links`, because Deno Deploy runs Deno 2.5, which links only packages that are
         // also on npm.
-        ...!muonPackage.isClone &&
+        ...isCopied &&
           { links: undefined, workspace: [muonPackage.path], nodeModulesDir: "auto" },
         // List Hono here, because Deno cannot read its version range in the manifest of a workspace member.
         imports: {
@@ -178,7 +183,7 @@ ${
           ...denoConfig.tasks,
           start: "deno run -A deploy.ts",
           check: 'deno check *.ts "src/**/*.ts"',
-          ...!muonPackage.isClone && { muon: `deno run -A ${muonPackage.path}/dist/bin/muon.mjs` },
+          ...isCopied && { muon: `deno run -A ${muonPackage.path}/dist/bin/muon.mjs` },
         },
         deploy: { install: "deno install", runtime: { type: "dynamic", entrypoint: "./deploy.ts" } },
       }),
@@ -273,6 +278,10 @@ function packageJsonOf(
   { path: muonPackagePath }: OwnPackage,
   extraDependencies: Readonly<Record<string, string>> = {},
 ): object {
-  const dependencies = { "@muon/muon": `file:${muonPackagePath}`, ...extraDependencies, zod: ZOD_VERSION };
+  const dependencies = {
+    "@muon/muon": muonPackagePath === undefined ? `^${VERSION}` : `file:${muonPackagePath}`,
+    ...extraDependencies,
+    zod: ZOD_VERSION,
+  };
   return { name: serviceName.toLowerCase(), version: "0.1.0", private: true, type: "module", dependencies };
 }

@@ -4,13 +4,14 @@ import { spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import process from "node:process";
 import { test } from "node:test";
-import { binaryOf, ROOT } from "../../../tools/runtimes.ts";
+import { binaryOf, ROOT, RUNTIMES } from "../../../tools/runtimes.ts";
 import { blocksOf } from "../../../tests/support/snippets.ts";
 import { withDrizzle } from "../drizzle_project/project.ts";
 import { drizzleSourcesOf } from "../drizzle_project/sources.ts";
 import { readmeOf } from "./project_readme.ts";
-import { projectSourcesOf } from "./project_sources.ts";
+import { projectSourcesOf, settingsSourceOf } from "./project_sources.ts";
 import { EDGE_TEMPLATES, TEMPLATES } from "./project_template.ts";
 
 test("each project for Deno turns off the warning about the signal of a request", () => {
@@ -28,9 +29,9 @@ test("a project for Deno passes deno fmt --check and deno lint, whatever its nam
     for (const kind of ["plain", "edge", "drizzle"]) {
       const route = kind === "edge";
       const template = route ? EDGE_TEMPLATES.deno : TEMPLATES.deno;
-      const muon = at % 2 === 0
-        ? { path: `../${name}/muon`, isClone: true }
-        : { path: "./vendor/muon", isClone: false };
+      const muon = [{ path: `../${name}/muon`, isClone: true }, { path: "./vendor/muon", isClone: false }, {
+        isClone: false,
+      }][at % 3];
       const plain = {
         ...projectSourcesOf(name, { route }),
         ...template.manifests(name, muon),
@@ -78,5 +79,50 @@ test("a new project gets muon's own server, which has the limits for the interne
   for (const site of sites) {
     assert.match(site, /defineWeb\(/);
     assert.doesNotMatch(site, /^ *(server|bun):/m);
+  }
+});
+
+test("a project depends on a published muon by name, and on any other by its path", () => {
+  for (const template of [...Object.values(TEMPLATES), ...Object.values(EDGE_TEMPLATES)]) {
+    const textOf = (path) => Object.values(template.manifests("shop", { path, isClone: false })).join("");
+    assert.match(textOf(undefined), /"@muon\/muon": "(npm:@muon\/muon@)?\^\d/);
+    assert.doesNotMatch(textOf(undefined), /vendor\/muon|undefined|null/);
+    assert.match(textOf("./vendor/muon"), /vendor\/muon/);
+  }
+});
+
+test("a project for Node starts as the manual advises", async () => {
+  const { scripts } = JSON.parse(TEMPLATES.node.manifests("shop", { isClone: false })["package.json"]);
+  assert.ok((await readFile(join(ROOT, "docs/guides/node.md"), "utf8")).includes(`| \`${scripts.start}\``));
+});
+
+test("a start names all missing variables, and a test or a description needs none", async (t) => {
+  // Inside the tree, so that zod is found.
+  const cwd = await mkdtemp(join(ROOT, "tests", ".scratch-settings-"));
+  t.after(() => rm(cwd, { recursive: true }));
+  const settings = settingsSourceOf("SHOP_KEY: z.string()").replaceAll("// MAIL_URL", "MAIL_URL")
+    .replace('MAIL_URL: "', 'SHOP_KEY: "a", $&');
+  await writeFile(join(cwd, "settings.ts"), settings);
+  await writeFile(
+    join(cwd, "a_test.ts"),
+    'import { test } from "node:test"; import "./settings.ts"; test("a", () => {});',
+  );
+  for (const runtime of RUNTIMES) {
+    const run = (...args) =>
+      spawnSync(binaryOf(runtime), args, { cwd, encoding: "utf8", env: { HOME: process.env.HOME } });
+    const [start, runTests] = {
+      deno: [["run", "-A"], ["test", "-A", "--no-check", "--no-config", "--node-modules-dir=manual"]],
+      bun: [[], ["test"]],
+      node: [[], ["--test"]],
+    }[runtime];
+    assert.match(
+      run(...start, "settings.ts").stderr,
+      /Set these variables:[^]*at SHOP_KEY[^]*at MAIL_URL/,
+      runtime,
+    );
+    for (const args of [[...start, "settings.ts", "--describe"], [...runTests, "./a_test.ts"]]) {
+      const { status, stdout, stderr } = run(...args);
+      assert.equal(status, 0, `${runtime} ${args}: ${stdout}${stderr}`);
+    }
   }
 });
