@@ -49,7 +49,7 @@ for (const runtime of RUNTIMES) {
     // Bun and Node build inside the clone, which other tests share.
     await machine.sh(`git clone -q "${await repository()}" ../muon`);
     const created = await machine.sh(create.replace(await repository(), "../muon"));
-    if (runtime === "deno") await assertFewDownloads(machine);
+    if (runtime === "deno") assert.deepEqual(await machine.denoPackages(), []);
     const [, printedInstall, devCommand] = /^Next: +(cd greeter && .*) && (.* dev)$/m.exec(created);
     assert.equal(printedInstall, install.replace(/ +#.*/, ""));
     await machine.sh(install);
