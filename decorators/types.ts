@@ -11,6 +11,7 @@ import type { DataOf, DeclaredBy } from "../runtime/base/model/declared_errors.t
 import type { Kind } from "../runtime/base/model/endpoint.ts";
 import type { Returned, Sendable, Settled } from "../runtime/base/schema/input.ts";
 import type { AnySchema, StandardSchemaV1 } from "../runtime/base/schema/schema.ts";
+import type { Difference, DroppedFields } from "./internal/differences.ts";
 
 /** A unary method. */
 export type UnaryHandler<I, O> = (input: I, ctx: Context) => O | Promise<O>;
@@ -69,39 +70,26 @@ export type Got<V> = V extends (input: never, ctx: Context) => infer R
   : never;
 
 /**
- * Keys of an object that a schema does not have and would drop. For a union of schemas: keys that no member has.
- * `never` if either type is not a plain object.
+ * `void` if the method's types, which callers see, match the schemas' types, which are those of the data that is sent.
+ * A field with a default is required for callers, unless the parameter has the type `Input`.
  */
-export type ExtraKeys<G, O> = G extends readonly unknown[] | undefined | null ? never
-  // A record keeps every key. `keyof` an index signature also has `number`.
-  : string extends KeyOf<Extract<O, object>> ? never
-  : G extends object
-    ? ([Extract<O, object>] extends [never] ? never : Exclude<keyof G, KeyOf<Extract<O, object>>>)
-  : never;
-
-type KeyOf<O> = O extends unknown ? keyof O : never;
-
-/**
- * `unknown` if the method's types, which callers see, match the schemas' types, which are those of the data that is
- * sent. Otherwise a {@link Misfit} that describes the difference. Intersected with the method's type, it makes the
- * decorator a compiler error.
- *
- * Extra keys are found at the top level only. A field with a default is required for callers, unless the parameter has
- * the type `Input`.
- */
-export type Faithful<V, I, O> = [Sent<V>] extends [Wire<I>] ? FaithfulOutput<Got<V>, Parsed<O>>
+type Faithful<V, I, O> = [Sent<V>] extends [Wire<I>] ? FaithfulOutput<Got<V>, Parsed<O>>
   : [Mutable<Sent<V>>] extends [Wire<I>] ? FaithfulOutput<Got<V>, Parsed<O>>
   : [Sent<V>] extends [void]
     ? Misfit<"the method takes no input, but has an input schema: give it a parameter">
   : [undefined, Exclude<Sent<V>, undefined>] extends [Sent<V>, Wire<I>]
     ? Misfit<"the parameter is optional, and the input schema is not: make both so, or neither">
+  : [Parsed<I>] extends [Wire<I>]
+    ? Misfit<Difference<Mutable<Sent<V>>, Wire<I>, "input", "is missing in the parameter">>
   : Misfit<
     "the input schema changes the type: give the parameter the type Input<typeof schema>, so that callers send what the schema takes"
   >;
 
-type FaithfulOutput<G, P> = [G] extends [P] ? [ExtraKeys<G, P>] extends [never] ? unknown
-  : Misfit<`returns '${ExtraKeys<G, P> & string}', which the output schema drops`>
-  : [P] extends [G] ? unknown
+type FaithfulOutput<G, P> = [G] extends [P] ? [DroppedFields<G, P, "result">] extends [never] ? void
+  : Misfit<
+    `${DroppedFields<G, P, "result">} never arrives: add it to the output schema, or declare the return type`
+  >
+  : [P] extends [G] ? void
   : Misfit<
     "the output schema changes the type: callers would see another type than the method returns"
   >;
@@ -115,28 +103,43 @@ type Mutable<T> = T extends (...parameters: never) => unknown ? T
   : T extends object ? { -readonly [K in keyof T]: Mutable<T[K]> }
   : T;
 
-/** The type that a method was probably meant to have. The compiler's message compares the two. */
-export type Nearest<V, I, O> = V extends (input: infer P, ...rest: never) => infer R
-  ? IsStream<R> extends true ? (IsStream<P> extends true ? BidiHandler<I, O> : ServerStreamHandler<I, O>)
-  : (
-    input: IsStream<P> extends true ? AsyncIterable<I> : I,
-    ctx: Context,
-  ) => R extends PromiseLike<unknown> ? Promise<O> : O
-  : never;
+/** Says why a method does not have the {@link Shape} of its schemas and its kind. */
+type Mismatch<V, I, O, K> = V extends (input: never, ctx: Context) => unknown
+  ? [Parsed<I>] extends [Taken<V>] ? [Got<V>] extends [Wire<O>] ? KindMismatch<V, K>
+    : Difference<Got<V>, Wire<O>, IsStream<ReturnOf<V>> extends true ? "result item" : "result", "is missing">
+  : Difference<
+    Parsed<I>,
+    Taken<V>,
+    ParameterOf<V> extends AsyncIterable<unknown> ? "input item" : "input",
+    "is not in the schema"
+  >
+  : ParametersProblem;
 
-type IsStream<T> = [T] extends [AsyncIterable<unknown>] ? true : false;
+type ParametersProblem = "a method takes its input, then a Context, and nothing else";
+
+type KindMismatch<V, K> = [K] extends [undefined] ? "the method must return either a value or a stream"
+  : `kind is '${K & string}', but the method is of the kind '${KindOf<V>}'`;
+
+type KindOf<V> = IsStream<ParameterOf<V>> extends true
+  ? (IsStream<ReturnOf<V>> extends true ? "bidi" : "client")
+  : IsStream<ReturnOf<V>> extends true ? "server"
+  : "unary";
+
+type ParameterOf<V> = V extends (input: infer P, ...rest: never) => unknown ? P : never;
+/** Type of a method's first parameter, or of its items if it is a stream. */
+type Taken<V> = [ParameterOf<V>] extends [AsyncIterable<infer X>] ? X : ParameterOf<V>;
+type IsStream<T> = Is<T, AsyncIterable<unknown>>;
 
 /**
- * `unknown` if method, schemas and kind match. Otherwise a type that explains the difference in the compiler's message:
- * a {@link Misfit}, or the type that the method should have. `D` says in which form: `"value"` is the method itself,
- * `"descriptor"` the property descriptor that legacy decorators receive.
+ * `void` if method, schemas and kind match, and otherwise a {@link Misfit}. A decorator returns this type, because the
+ * compiler then prints the cause first, and the method once.
  */
-export type Fit<V, I, O, K extends Kind | undefined, D extends "value" | "descriptor"> =
-  IsUsual<V, I, O, K> extends true ? unknown : ExplainedFit<V, I, O, K, D>;
+export type Fit<V, I, O, K extends Kind | undefined> = IsUsual<V, I, O, K> extends true ? void
+  : ExplainedFit<V, I, O, K>;
 
 /**
  * A cheap test for most correct methods, which saves the compiler much work. It may be false for a correct method, but
- * must be true only where {@link ExplainedFit} is `unknown`.
+ * must be true only where {@link ExplainedFit} is `void`.
  */
 type IsUsual<V, I, O, K extends Kind | undefined> = V extends Shape<Parsed<I>, Wire<O>, K>
   ? [Sent<V>] extends [Wire<I>] ? IsUsualResult<ReturnOf<V>, Parsed<O>> : false
@@ -145,48 +148,40 @@ type IsUsual<V, I, O, K extends Kind | undefined> = V extends Shape<Parsed<I>, W
 type IsUsualResult<R, P> = R extends Promise<infer G> ? IsUsualOutput<G, P> : IsUsualOutput<R, P>;
 
 type IsUsualOutput<G, P> = G extends P
-  ? keyof G extends keyof P ? keyof G & SpecialKey extends never ? true : false : false
+  ? keyof G extends keyof P ? keyof G & SpecialKey extends never ? [P] extends [G] ? true : false : false
+  : false
   : false;
 
 /** Keys of what is not sent as it is: a promise, a generator, a stream, and an `Input`. */
 type SpecialKey = "then" | "throw" | typeof Symbol.asyncIterator | typeof Symbol.species;
 
 /** The whole test of {@link Fit}. */
-export type ExplainedFit<V, I, O, K extends Kind | undefined, D extends "value" | "descriptor"> =
-  [IsAny<Got<V>>, IsAny<Parsed<O>>] extends [true, false]
-    ? Misfit<"the method returns `any`, of which nothing can be checked: give its return type">
-    : IsSyncGenerator<V> extends true ? Misfit<"a synchronous generator: write `async *`">
-    : IsPromisedStream<V> extends true
-      ? Misfit<"a promise of a stream: return the stream itself, or write `async *`">
-    : [I, IsVoid<Sent<V>>] extends [undefined, false] ? Misfit<
-        "the method takes an input, but has no input schema; context comes second: (_: void, ctx: Context)"
-      >
-    : V extends Shape<Parsed<I>, Wire<O>, K> ? Faithful<V, I, O>
-    : [O, IsVoid<Got<V>>] extends [undefined, false]
-      ? Misfit<"the method returns an output, but has no output schema">
-    : K extends undefined ? As<D, Nearest<V, Parsed<I>, Wire<O>>>
-    : As<D, Shape<Parsed<I>, Wire<O>, K>>;
+export type ExplainedFit<V, I, O, K extends Kind | undefined> = [IsAny<Got<V>>, IsAny<Parsed<O>>] extends
+  [true, false] ? Misfit<"the method returns `any`, of which nothing can be checked: give its return type">
+  : IsSyncGenerator<V> extends true ? Misfit<"a synchronous generator: write `async *`">
+  : IsPromisedStream<V> extends true
+    ? Misfit<"a promise of a stream: return the stream itself, or write `async *`">
+  : [I, IsVoid<Sent<V>>] extends [undefined, false] ? Misfit<
+      "the method takes an input, but has no input schema; context comes second: (_: void, ctx: Context)"
+    >
+  : V extends Shape<Parsed<I>, Wire<O>, K> ? Faithful<V, I, O>
+  : [O, IsVoid<Got<V>>] extends [undefined, false]
+    ? Misfit<"the method returns an output, but has no output schema">
+  : Misfit<Mismatch<V, I, O, K>>;
 
 /** As {@link Fit}, for a method that may declare the errors `E`. `N` names its second parameter, for messages. */
-export type FitWith<
-  V,
-  I,
-  O,
-  K extends Kind | undefined,
-  E,
-  D extends "value" | "descriptor",
-  N extends "ctx" | "flow" = "ctx",
-> = [DeclaredBy<V>] extends [never] ? [keyof Declarations<E>] extends [never] ? Fit<V, I, O, K, D>
-  : Misfit<
-    `callers would not know the errors: give ${N} the type ${N extends "ctx" ? "Context"
-      : "Flow"} & Throws<typeof errors>`
-  >
-  : [DeclaredBy<V>, DataOf<Declarations<E>>] extends [DataOf<Declarations<E>>, DeclaredBy<V>]
-    ? Fit<V extends (input: infer P, ctx: never) => infer R ? (input: P, ctx: Context) => R : V, I, O, K, D>
-  : Misfit<`the option errors and Throws<…> of ${N} differ: use the same object for both`>;
+export type FitWith<V, I, O, K extends Kind | undefined, E, N extends "ctx" | "flow" = "ctx"> =
+  [DeclaredBy<V>] extends [never] ? [keyof Declarations<E>] extends [never] ? Fit<V, I, O, K>
+    : Misfit<
+      `callers would not know the errors: give ${N} the type ${N extends "ctx" ? "Context"
+        : "Flow"} & Throws<typeof errors>`
+    >
+    : [DeclaredBy<V>, DataOf<Declarations<E>>] extends [DataOf<Declarations<E>>, DeclaredBy<V>]
+      ? Fit<V extends (input: infer P, ctx: never) => infer R ? (input: P, ctx: Context) => R : V, I, O, K>
+    : Misfit<`the option errors and Throws<…> of ${N} differ: use the same object for both`>;
 
 /** As `NoInfer`, but error messages do not show it. Without it, the compiler searches each branch of `T` for the method's type. */
-type Opaque<T> = [T] extends [infer Same] ? Same : never;
+export type Opaque<T> = [T] extends [infer Same] ? Same : never;
 
 type Declarations<E> = [E] extends [undefined] ? Record<never, never> : E;
 type IsVoid<T> = [T] extends [void] ? true : false;
@@ -198,7 +193,6 @@ type IsSyncGenerator<V> = Is<ReturnOf<V>, Generator>;
 type IsPromisedStream<V> = ReturnOf<V> extends Promise<infer R> ? Is<R, AsyncIterable<unknown>>
   : ReturnOf<V> extends PromiseLike<infer R> ? Is<R, AsyncIterable<unknown>>
   : false;
-type As<D, F> = D extends "value" ? F : { readonly value?: F };
 
 /** Any method. */
 // deno-lint-ignore no-explicit-any
@@ -214,6 +208,12 @@ export interface PublicMember {
   readonly private: false;
 }
 
+/** The context that a standard decorator of a method must receive. */
+export interface MethodContext extends PublicMember {
+  /** Not a field or an accessor. */
+  readonly kind: "method";
+}
+
 /**
  * First argument of a legacy decorator on an instance member: a prototype. A class does not match: it has `prototype`.
  */
@@ -222,16 +222,13 @@ export type InstanceSide = object & { readonly prototype?: never };
 /** A method decorator, standard and legacy, that checks the method against schemas `I` and `O`, the kind `K` and the errors `E`. */
 export interface MethodDecoratorOf<I, O, K extends Kind | undefined = undefined, E = undefined> {
   /** As a standard decorator. */
-  <This, V extends AnyMethod>(
-    value: V & Opaque<FitWith<V, I, O, K, E, "value">>,
-    context: ClassMethodDecoratorContext<This, V> & PublicMember,
-  ): void;
+  <V extends AnyMethod>(value: V, context: MethodContext): Opaque<FitWith<V, I, O, K, E>>;
   /** As a legacy decorator, with `experimentalDecorators`. */
   <V extends AnyMethod>(
     target: InstanceSide,
     key: string,
-    descriptor: TypedPropertyDescriptor<V> & Opaque<FitWith<V, I, O, K, E, "descriptor">>,
-  ): void;
+    descriptor: TypedPropertyDescriptor<V>,
+  ): Opaque<FitWith<V, I, O, K, E>>;
 }
 
 /**
@@ -239,15 +236,25 @@ export interface MethodDecoratorOf<I, O, K extends Kind | undefined = undefined,
  */
 export type Subscriber<E> = (event: E, ctx: Context) => DeliveryResult | Promise<DeliveryResult>;
 
+/** `void` if a method handles events of type `E`, and otherwise a {@link Misfit}. */
+type SubscriberFit<V, E> = V extends Subscriber<E> ? void
+  : V extends (event: never, ctx: Context) => unknown ? Misfit<
+      [E] extends [ParameterOf<V>] ? "an event has no response: return nothing, { retry } or { deadLetter }"
+        : unknown extends E ? "event is unknown: give the topic a schema, or the decorator the option input"
+        : Difference<E, ParameterOf<V>, "event", "is not in the schema">
+    >
+  : Misfit<ParametersProblem>;
+
 /** A decorator for methods that handle events of type `E`, standard and legacy. */
 export interface SubscribeDecoratorOf<E> {
   /** As a standard decorator. */
-  <This, V extends Subscriber<E>>(
-    value: V,
-    context: ClassMethodDecoratorContext<This, V> & PublicMember,
-  ): void;
+  <V extends AnyMethod>(value: V, context: MethodContext): Opaque<SubscriberFit<V, E>>;
   /** As a legacy decorator, with `experimentalDecorators`. */
-  <V extends Subscriber<E>>(target: InstanceSide, key: string, descriptor: TypedPropertyDescriptor<V>): void;
+  <V extends AnyMethod>(
+    target: InstanceSide,
+    key: string,
+    descriptor: TypedPropertyDescriptor<V>,
+  ): Opaque<SubscriberFit<V, E>>;
 }
 
 /** Any class, including abstract ones. */

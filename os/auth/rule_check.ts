@@ -87,9 +87,9 @@ function serviceNamesOf({ records, own }: KnownServices): ServiceNames[] {
   ];
   // The gateway and sidecars check a topic against the rules as if it were a service.
   const topics = records.flatMap(({ endpoints }) =>
-    endpoints.flatMap(({ metadata }) => metadata.topic ?? [])
+    endpoints.flatMap(({ metadata }): string | never[] => metadata.topic ?? [])
   );
-  return [...services, ...topics.map((name) => ({ name, endpoints: [] }))];
+  return [...services, ...topics.map((name): ServiceNames => ({ name, endpoints: [] }))];
 }
 
 /** Compares part by part, so that a long common part, as in `Billing.Get` and `Billing.Put`, allows no further typo. */

@@ -12,9 +12,10 @@ import type {
   FitWith,
   InstanceSide,
   MaybeSchema,
+  MethodContext,
   Misfit,
+  Opaque,
   Parsed,
-  PublicMember,
 } from "../../decorators/types.ts";
 import type { HostedJob } from "../../runtime/mesh/jobs.ts";
 import type { Context, Resource, ResourceContext } from "../../runtime/base/model/context.ts";
@@ -65,32 +66,27 @@ type RestartTypeCheck<V, Otherwise> = V extends (input: infer P, flow: never) =>
   : Otherwise;
 
 type SignalsTypeCheck<V, S extends Signals> = V extends (input: never, flow: infer F) => unknown
-  ? [F, Flow<S>] extends [Flow<S>, Pick<F, keyof Flow & keyof F>] ? unknown
+  ? [F, Flow<S>] extends [Flow<S>, Pick<F, keyof Flow & keyof F>] ? void
   : Misfit<"give the second parameter the type Flow, or Flow<typeof signals> if the workflow has signals">
-  : never;
+  : Misfit<"a workflow takes its input, then a Flow, and nothing else">;
 
-type WorkflowTypeCheck<V, I, O, S extends Signals, E, D extends "value" | "descriptor"> =
-  [Recorded<Parsed<I>>] extends [Parsed<I>]
-    ? unknown extends SignalsTypeCheck<V, S>
-      ? RestartTypeCheck<V, FitWith<AsMethod<V>, I, O, "unary", E, D, "flow">>
-    : SignalsTypeCheck<V, S>
-    : Misfit<
-      "the input schema returns an instance of a class, and a journal keeps only data: convert it in the method"
-    >;
+type WorkflowTypeCheck<V, I, O, S extends Signals, E> = [Recorded<Parsed<I>>] extends [Parsed<I>]
+  ? SignalsTypeCheck<V, S> extends void ? RestartTypeCheck<V, FitWith<AsMethod<V>, I, O, "unary", E, "flow">>
+  : SignalsTypeCheck<V, S>
+  : Misfit<
+    "the input schema returns an instance of a class, and a journal keeps only data: convert it in the method"
+  >;
 
 /** A decorator for workflows, standard and legacy, that checks the method against its schemas, signals and errors. */
 export interface WorkflowDecorator<I, O, S extends Signals, E> {
   /** As a standard decorator. */
-  <This, V extends AnyMethod>(
-    value: V & WorkflowTypeCheck<V, I, O, S, E, "value">,
-    context: ClassMethodDecoratorContext<This, V> & PublicMember,
-  ): void;
+  <V extends AnyMethod>(value: V, context: MethodContext): Opaque<WorkflowTypeCheck<V, I, O, S, E>>;
   /** As a legacy decorator, with `experimentalDecorators`. */
   <V extends AnyMethod>(
     target: InstanceSide,
     key: string,
-    descriptor: TypedPropertyDescriptor<V> & WorkflowTypeCheck<V, I, O, S, E, "descriptor">,
-  ): void;
+    descriptor: TypedPropertyDescriptor<V>,
+  ): Opaque<WorkflowTypeCheck<V, I, O, S, E>>;
 }
 
 /**

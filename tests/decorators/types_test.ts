@@ -73,30 +73,18 @@ describe("types", () => {
           JSON.stringify({ extends: join(here, `tsconfig.${dialect}.json`), include: ["misuse.ts"] }),
         );
         const text = await diagnostics(join(folder, "tsconfig.json"));
-        const lines = new Set(text.match(/misuse\.ts\(\d+/g)?.map((at) => Number(at.slice(10))));
-        assert.deepEqual([...lines], [5, 7, 9, 11, 13, 15, 17, 19, 21, 23, 25, 27, 29, 31], text);
-        for (
-          const words of [
-            "Property 'nam' is missing in type '{ name: string; }' but required in type '{ nam: string; }'",
-            "Property 'name' is missing in type '{ nam: string; }' but required in type '{ name: string; }'",
-            "the method takes an input, but has no input schema",
-            "the method returns an output, but has no output schema",
-            "returns 'more', which the output schema drops",
-            "returns 'neither', which the output schema drops",
-            "the method returns `any`",
-            "the parameter is optional, and the input schema is not",
-            "a promise of a stream",
-            "http: the input has no field 'id'",
-            "http: write a method and a path, as GET /users/:id",
-            "the input schema changes the type: give the parameter the type Input<typeof schema>",
-          ]
-        ) assert.ok(text.includes(words), `${words}\nis not in\n${text}`);
-        const told = text.split(/^(?=\S*misuse\.ts\()/m);
-        for (
-          const [line, words] of [[17, "`any`"], [19, "`any`"], [21, "but has no input schema"]] as const
-        ) {
-          assert.ok(told.some((one) => one.includes(`misuse.ts(${line},`) && one.includes(words)), text);
-        }
+        const errors = text.trimEnd().split(/\n(?=\S)/);
+        assert.equal(errors.length, MISUSES.length, text);
+        MISUSES.forEach(([, words], at) => {
+          assert.ok(
+            errors[at].includes(`misuse.ts(${at + FIRST_LINE},`) && errors[at].includes(words),
+            errors[at],
+          );
+          if (words.startsWith("http:")) return;
+          // The cause comes first, and the method once.
+          assert.match(errors[at], /^\S+ error TS1270: Decorator function return type 'Misfit<"[^\n]*$/);
+          assert.ok(errors[at].length - errors[at].indexOf("error") < 400, errors[at]);
+        });
       } finally {
         await rm(folder, { recursive: true });
       }
@@ -104,39 +92,103 @@ describe("types", () => {
   }
 });
 
+const FIRST_LINE = 9;
+
+/** Members of a class, each with what its error says. */
+const MISUSES = [
+  ["@Method({ input: Name }) (_: { nam: string }) {}", '<"input.nam is not in the schema">'],
+  ["@Method({ input: Name }) (_: { name: number }) {}", '<"input.name has the wrong type">'],
+  ["@Method({ input: Name.partial() }) (_: Name) {}", '<"input.name may be undefined">'],
+  ["@Method({ input: User }) (_: { id: string }) {}", '<"input.roles is missing in the parameter">'],
+  ["@Method({ input: z.string() }) (_: string | number) {}", '<"input has the wrong type">'],
+  ["@Method({ input: Name }) (_: AsyncIterable<{ name: 1 }>) {}", '<"input item.name has the wrong type">'],
+  ["@Method({ input: z.string().transform(Number) }) (_: number) {}", "the type Input<typeof schema>"],
+  ['@Method({ input: z.string() }) (_ = "x") {}', "the parameter is optional, and the input schema is not"],
+  ["@Method({ input: Name }) (_: Name, __: number) {}", "takes its input, then a Context"],
+  ["@Method() (_: Name) {}", "the method takes an input, but has no input schema"],
+  ["@Method() (_: unknown) {}", "the method takes an input, but has no input schema"],
+  ['@Method({ output: Name }) () { return { nam: "" }; }', '<"result.name is missing">'],
+  ["@Method({ output: Name }) () {}", '<"result is missing">'],
+  ["@Method({ output: Name }) async () { return [name].find(Boolean); }", '<"result may be undefined">'],
+  ['@Method({ output: Name }) () { return { name: "" as string | null }; }', '<"result.name may be null">'],
+  [
+    '@Method({ output: User }) async () { return { id: "", roles: [{ name: 1 }] }; }',
+    '<"result.roles[].name has the wrong type">',
+  ],
+  ["@Method({ output: z.array(Name) }) (): readonly Name[] { return []; }", "result is readonly"],
+  [
+    '@Method({ output: z.object({ state: z.enum(["a", "b"]) }) }) () { return { state: "a" }; }',
+    "result.state is any string, and not one of the schema's: declare the return type",
+  ],
+  [
+    '@Method({ output: z.union([Name.extend({ is: z.literal("a") }), User.extend({ is: z.literal("b") })]) }) ' +
+    '() { return { is: "a" as const, name: 1 }; }',
+    '<"result.name has the wrong type">',
+  ],
+  [
+    "@Method({ output: z.record(z.string(), Name) }) () { return { a: { name: 1 } }; }",
+    '<"result.*.name has the wrong type">',
+  ],
+  [
+    "@Method({ output: z.object({ at: z.date() }) }) () { return { at: 1 }; }",
+    '<"result.at has the wrong type">',
+  ],
+  ["@Method({ output: Name }) async *() { yield { name: 1 }; }", '<"result item.name has the wrong type">'],
+  ["@Method() () { return name; }", "the method returns an output, but has no output schema"],
+  [
+    "@Method({ output: Name }) () { return row; }",
+    '<"result.paid never arrives: add it to the output schema, or declare the return type">',
+  ],
+  ["@Method({ output: z.array(Name) }) () { return [row]; }", '<"result[].paid never arrives'],
+  [
+    '@Method({ output: User }) async () { return { id: "", roles: [row] }; }',
+    '<"result.roles[].paid never arrives',
+  ],
+  [
+    "@Method({ output: z.object({ by: Name.nullable() }) }) () { return { by: row as typeof row | null }; }",
+    '<"result.by.paid never arrives',
+  ],
+  [
+    "@Method({ output: z.record(z.string(), Name) }) () { return { a: row }; }",
+    '<"result.*.paid never arrives',
+  ],
+  [
+    '@Method({ output: z.union([Name, User]) }) () { return { name: "", neither: 1 }; }',
+    "result.neither never",
+  ],
+  ['@Method({ output: Name }) () { return JSON.parse(""); }', "the method returns `any`"],
+  ['@Method({ output: Name }) async () { return JSON.parse(""); }', "the method returns `any`"],
+  ["@Method({ output: Name }) async (): Promise<AsyncIterable<Name>> { throw 1; }", "a promise of a stream"],
+  [
+    '@Method({ output: Name, kind: "server" }) () { return name; }',
+    "kind is 'server', but the method is of the kind 'unary'",
+  ],
+  ['@Subscribe("a", { input: Name }) (_: { name: number }) {}', '<"event.name has the wrong type">'],
+  ['@Subscribe("a", { input: Name }) (_: { id: string }) {}', '<"event.id is not in the schema">'],
+  ['@Subscribe("a") (_: Name) {}', "event is unknown: give the topic a schema"],
+  ['@Subscribe("a", { input: Name }) (_: Name) { return 1; }', "an event has no response"],
+  ["@Workflow({ input: Name }) (_: { name: number }, __: Flow) {}", '<"input.name has the wrong type">'],
+  [
+    "@Workflow({ output: Name }) async (_: void, __: Flow) { return { name: 1 }; }",
+    '<"result.name has the wrong type">',
+  ],
+  ["@Workflow() (_: void, __: number) {}", "give the second parameter the type Flow"],
+  ['@Method({ input: Name, http: "GET /users/:id" }) (_: Name) {}', "http: the input has no field 'id'"],
+  ['@Method({ http: "/users" }) () {}', "http: write a method and a path, as GET /users/:id"],
+];
+
 function misuse(root: string): string {
-  return `import { z } from ${JSON.stringify(join(root, "node_modules/zod/index.js"))};
-import { Method } from ${JSON.stringify(join(root, "decorators/method.ts"))};
-const Name = z.object({ name: z.string() });
+  const from = (path: string) => JSON.stringify(join(root, path));
+  const members = MISUSES.map(([code], at) => code.replace(/(?<=[})"(]\) (?:async \*?)?)\(/, `m${at}(`));
+  return `import { z } from ${from("node_modules/zod/index.js")};
+import { Method } from ${from("decorators/method.ts")};
+import { Subscribe } from ${from("decorators/subscribe.ts")};
+import { type Flow, Workflow } from ${from("os/mod.ts")};
+const Name = z.object({ name: z.string() }), User = z.object({ id: z.string(), roles: z.array(Name) });
+type Name = { name: string };
+const name = { name: "" }, row = { name: "", paid: true };
 class Misuse {
-  @Method({ input: Name })
-  parameter(_: { nam: string }) {}
-  @Method({ output: Name })
-  output() { return { nam: "" }; }
-  @Method()
-  noInput(_: { name: string }) {}
-  @Method()
-  noOutput() { return { name: "" }; }
-  @Method({ output: Name })
-  more() { return { name: "", more: 1 }; }
-  @Method({ output: z.union([Name, z.object({ id: z.string() })]) })
-  neither() { return { id: "", neither: 1 }; }
-  @Method({ output: Name })
-  any() { return JSON.parse(""); }
-  @Method({ output: Name })
-  async promisedAny() { return JSON.parse(""); }
-  @Method()
-  unknown(_: unknown) {}
-  @Method({ input: z.string() })
-  optional(_ = "x") {}
-  @Method({ output: Name })
-  async stream(): Promise<AsyncIterable<{ name: string }>> { throw 1; }
-  @Method({ input: z.string() })
-  changed(_: string | number) {}
-  @Method({ input: Name, http: "GET /users/:id" })
-  route(_: { name: string }) {}
-  @Method({ http: "/users" })
-  verb() {}
+${members.join("\n")}
 }
 export { Misuse };
 `;

@@ -337,3 +337,35 @@ run(Kinds, WithArguments);
 run(Abstract);
 // @ts-expect-error: no service
 run("greeter");
+
+type Tree = { name: string; children: Tree[] };
+const Tree: z.ZodType<Tree, Tree> = z.object({ name: z.string(), children: z.lazy(() => z.array(Tree)) });
+class Bytes extends Uint8Array {
+  more = 1;
+}
+const row = { name: "", paid: true };
+
+/** Nested values that are sent whole, or whose fields all arrive. */
+export class NestedOutputs {
+  @Method({ output: z.object({ ok: z.boolean(), tree: Tree }) })
+  recursive() {
+    return { ok: true as const, tree: { name: "" as const, children: [] as Tree[] } };
+  }
+
+  @Method({
+    output: z.object({ bytes: z.instanceof(Uint8Array), any: z.unknown(), loose: z.looseObject({}) }),
+  })
+  whole() {
+    return { bytes: new Bytes(), any: row, loose: row };
+  }
+
+  @Method({ output: z.object({ id: z.string(), custom: z.custom<object>(), list: z.array(z.unknown()) }) })
+  unchecked() {
+    return { id: "" as string & { brand: "id" }, custom: row, list: [row] };
+  }
+
+  @Method({ output: z.array(z.object({ name: z.string() })) })
+  declared(): { name: string }[] {
+    return [row];
+  }
+}

@@ -25,6 +25,10 @@ type Values = [
   { name?: string },
   { name: string; more: number },
   Name | { name: string; more: number },
+  { name: string; more: number }[],
+  { inner: Name },
+  { inner: { name: string; more: number } },
+  { inner: { name: string; more?: number } },
   Record<string, string>,
   Input<WithDefault>,
   Generator<Name>,
@@ -37,8 +41,8 @@ type Each<List extends unknown[]> = { [N in keyof List]: [List[N]] }[number];
 type SchemaOf<Value> = Value extends [infer T] ? [Schema<T>] : never;
 type Schemas = [undefined] | [WithDefault] | SchemaOf<Each<Values>>;
 
-type Disagrees<V, I, O, K extends "unary" | "server" | undefined> = unknown extends Fit<V, I, O, K, "value">
-  ? unknown extends ExplainedFit<V, I, O, K, "value"> ? never : [V, I, O, K]
+type Disagrees<V, I, O, K extends "unary" | "server" | undefined> = [Fit<V, I, O, K>] extends [void]
+  ? [ExplainedFit<V, I, O, K>] extends [void] ? never : [V, I, O, K]
   : never;
 
 type OfOutput<R, S> = S extends [infer O]
