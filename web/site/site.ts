@@ -9,7 +9,7 @@ import { responseToHead } from "../rest/empty_response.ts";
 import { PagePermissions } from "../../runtime/service/app_cors.ts";
 import { pathsOf } from "../../runtime/service/hono_app.ts";
 import type { SiteEntryPointOptions } from "../../runtime/service/web.ts";
-import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/base/http/cors.ts";
+import { Cors, type CorsOptions, isHost, type Page, pageHeaders } from "../../runtime/base/http/cors.ts";
 import { answerOf } from "../../runtime/base/http/web_messages.ts";
 import { MuonError } from "../../runtime/base/model/errors.ts";
 import { pathOf, refuseHost, type ResponseOrPromise, routeMethod } from "../rest/entry_checks.ts";
@@ -244,24 +244,28 @@ export class Site {
     // Read the headers now, because Deno discards the headers of a request once a route has upgraded it.
     const origin = request.headers.get("origin");
     const requestHeaders = pageHeaders(request);
-    if (origin === null || this.#settings.cors.pageOf(request.method, requestHeaders) !== "allowed") {
-      return this.#throughMiddleware(request, requestContext);
-    }
+    const page = this.#settings.cors.pageOf(request.method, requestHeaders, origin);
+    if (origin === null || page !== "allowed") return this.#throughMiddleware(request, requestContext, page);
     // Let an allowed page's preflight skip the middleware, because a preflight has no credentials and would not pass a
     // guard.
     if (request.method === "OPTIONS" && requestHeaders.get("access-control-request-method") !== null) {
       return siteResponseOf(dispatcher.answer(request, requestContext));
     }
     const corsHeaders = this.#settings.cors.headers(origin, requestHeaders)!;
-    return this.#throughMiddleware(request, requestContext)
+    return this.#throughMiddleware(request, requestContext, page)
       .then((result) => ({ ...result, response: withCors(result.response, corsHeaders) }));
   }
 
-  #throughMiddleware(request: BareRequest, requestContext: SiteRequestContext): Promise<SiteResponse> {
+  #throughMiddleware(
+    request: BareRequest,
+    requestContext: SiteRequestContext,
+    page: Page,
+  ): Promise<SiteResponse> {
     const { runQueued } = this.#options;
     const { router, errorAnswer } = this.#settings;
     const routeAt = router.routeFinder();
-    const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, requestContext, routeAt);
+    const respond = (): Promise<SiteResponse> =>
+      this.#middleware!.respond(request, requestContext, { routeAt, page });
     if (runQueued === undefined && this.#problems.length === 0) return respond();
     const refuse = (error: MuonError): Promise<SiteResponse> => {
       const bareResponse = refuseRestRequest(request, error);

@@ -9,6 +9,7 @@ import type { ExecutionContext } from "hono";
 import { TYPED_CALL_HEADER } from "../../../runtime/base/model/call.ts";
 import { isGetOrHead } from "../../rest/body.ts";
 import { middlewareFor, setRequestState } from "../../../runtime/service/hono_app.ts";
+import type { Page } from "../../../runtime/base/http/cors.ts";
 import type { Logger } from "../../../runtime/base/log/log.ts";
 import type { NativeConnection } from "../../../runtime/base/http/native_server.ts";
 import { pathOf } from "../../rest/entry_checks.ts";
@@ -98,12 +99,11 @@ export class MiddlewareRunner {
    * Responds to a request whose host has already been checked.
    *
    * @param original The `Request` of another server, or the request that a port of muon has read.
-   * @param routeAt Finds the route of this request.
    */
   async respond(
     original: BareRequest,
     requestContext: SiteRequestContext,
-    routeAt: RouteFinder,
+    { routeAt, page }: { readonly routeAt: RouteFinder; readonly page: Page },
   ): Promise<SiteResponse> {
     const { app, router, log } = this.#options;
     // Treat a request with `TYPED_CALL_HEADER` as a typed call, because a middleware may still change its HTTP method or
@@ -139,7 +139,7 @@ export class MiddlewareRunner {
     request = view?.middlewareRequest ?? request;
     const isPlainHttp = request.url.startsWith("http:");
     const callProgress: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
-    const checks = new RequestChecks(this.#options, request, requestContext);
+    const checks = new RequestChecks(this.#options, { request, requestContext, page });
     const handler = new LastHandler(this.#options, {
       checks,
       request,

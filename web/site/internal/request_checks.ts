@@ -14,7 +14,7 @@ import { isGetOrHead } from "../../rest/body.ts";
 import { type AdmittedRequest, checkOrigin, pathOf, withOpenRouteHint } from "../../rest/entry_checks.ts";
 import { REST_ERROR_ID } from "../../rest/errors.ts";
 import { refuseRestRequest } from "../../rest/rest_server.ts";
-import { type Cors, pageHeaders } from "../../../runtime/base/http/cors.ts";
+import type { Cors, Page } from "../../../runtime/base/http/cors.ts";
 import type { BareAnswer } from "../../../runtime/base/http/host.ts";
 import { responseOf } from "../../../runtime/base/http/response.ts";
 import { middlewareCorsOf, type PagePermissions } from "../../../runtime/service/app_cors.ts";
@@ -57,6 +57,8 @@ export class RequestChecks {
   readonly #site: RequestCheckSettings;
   readonly #request: Request;
   readonly #requestContext: DispatchContext;
+  /** The kind of the request's page, before the middleware is asked. */
+  readonly #page: Page;
   /** The method that serves the request, unless a middleware responds in its place, as a cache does. */
   #method: ExposedMethod | undefined;
   #hasOwnRoute = false;
@@ -65,7 +67,13 @@ export class RequestChecks {
   #exemptRequest: AdmittedRequest | undefined;
   #sizeError: MuonError | undefined;
 
-  constructor(site: RequestCheckSettings, request: Request, requestContext: DispatchContext) {
+  constructor(
+    site: RequestCheckSettings,
+    { request, requestContext, page }: Pick<AdmittedRequest, "requestContext" | "page"> & {
+      readonly request: Request;
+    },
+  ) {
+    this.#page = page;
     this.#site = site;
     this.#request = request;
     this.#requestContext = requestContext;
@@ -75,7 +83,7 @@ export class RequestChecks {
   beforeApp(context: Context, { handlers, ownRoute }: Matches, method: ExposedMethod | undefined): Verdict {
     const request = this.#request;
     const { dispatcher, isForHandler } = this.#site;
-    const { cors, admission, router } = dispatcher.settings;
+    const { admission, router } = dispatcher.settings;
     this.#hasOwnRoute = ownRoute !== undefined;
     if (!this.#hasOwnRoute && request.method !== "OPTIONS") this.#method = method;
     if (this.#method === undefined) {
@@ -87,7 +95,7 @@ export class RequestChecks {
       this.isOnlyForApp = this.declaration.crossSite === true && router.match(request) === undefined;
       return undefined;
     }
-    const page = cors.pageOf(request.method, pageHeaders(request));
+    const page = this.#page;
     const isFromOtherSite = page === "foreign" || page === "embedding";
     if (!isFromOtherSite && !admission.checksCallers && this.#sizeError === undefined) return undefined;
     const mayBeFile = isGetOrHead(request) && !this.#hasOwnRoute && this.#method?.route === undefined &&
