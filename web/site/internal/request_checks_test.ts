@@ -16,6 +16,8 @@ class Shop {
   items() {}
   @Method({ http: "POST /items/:id" })
   put() {}
+  @Method({ http: "POST /paid", crossSite: true })
+  paid() {}
   @Method()
   inner() {}
 }
@@ -488,4 +490,27 @@ test("a request that is led to another method needs that method's permission, an
     "shop.items",
     "shop.items",
   ]);
+});
+
+test("neither a file's nor a preflight's exemption covers the request for a method", async () => {
+  const options = { hasKeys: true, expose: "shop", handlers: [PAGES] };
+  await using site = await siteWith((app, _, responder) => app.use(responder), options);
+  assert.equal(await site.status("GET /items", NAVIGATION), 401);
+  assert.equal(await site.status("OPTIONS /shop/inner"), 401);
+  assert.deepEqual([site.runs, site.authorized], [[], ["shop", "muon.api"]]);
+});
+
+test("the page for unknown paths gets a preflight only with crossSite, and never a method's request", async () => {
+  const preflight = { ...FOREIGN, ...PREFLIGHT };
+  await using site = await siteWith((app, route) => app.notFound(route));
+  assert.equal(await site.status("OPTIONS /x", preflight), 403);
+  await using open = await siteWith((app, route) => app.use(openRoute({ crossSite: true })).notFound(route));
+  assert.deepEqual(
+    [await open.status("OPTIONS /paid", preflight), await open.status("POST /paid", FOREIGN)],
+    [204, 204],
+  );
+  assert.deepEqual([site.runs, open.runs], [[], []]);
+  assert.equal(await open.status("OPTIONS /x", preflight), 200);
+  const refusal = await open.send("POST /items/1", FOREIGN);
+  assert.doesNotMatch(`${refusal.status} ${await refusal.text()}`, /^2|openRoute/);
 });
