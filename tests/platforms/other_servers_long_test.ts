@@ -4,18 +4,27 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { EventEmitter, once } from "node:events";
+import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { availableParallelism } from "node:os";
+import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../web/client/mod.ts";
+import { ROOT } from "../../tools/runtimes.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { rawRequest } from "../support/raw_http.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 import { filesOf, projectWith, writeFiles } from "./toolchain.ts";
 
 const guide = await filesOf("other_servers.md");
+
+const EXPRESS = guide["src/express.ts"].replace('["/orders', '["/hook", "/me", "/prices", "/orders');
+/** The guide's program with a parser in front of muon. */
+const withParser = (parser: string): string =>
+  EXPRESS.replace("express();", `express();\napp.use(${parser});`);
+const page = await readFile(join(ROOT, "docs", "guides", "other_servers.md"), "utf8");
 
 /** Further methods of the guide's class. */
 const METHODS = `
@@ -75,12 +84,14 @@ after(() => project[Symbol.asyncDispose]());
 await writeFiles(project, {
   ...guide,
   "src/shop.ts": SHOP,
-  "src/express_web.ts": withWeb(guide["src/express.ts"]).replace(
+  "src/express.ts": EXPRESS,
+  "src/express_parser.ts": withParser(/`(express\.json\(\{ verify.*)`/.exec(page)[1]),
+  "src/express_web.ts": withWeb(EXPRESS).replace(
     "express();",
     'express();\napp.use("/me", (_, response, next) => (response.cookie("c", "3").vary("x-own"), next()));',
   ),
   "src/fastify_web.ts": withWeb(guide["src/fastify.ts"]),
-  "forgetful.ts": guide["src/express.ts"].replace(/^ *verify: .*/m, "").replace(
+  "forgetful.ts": withParser("express.json()").replace(
     "./shop",
     "./src/shop",
   ),
@@ -110,7 +121,7 @@ test("the files have no errors of types", async () => {
   );
 });
 
-for (const name of ["express", "express_web", "fastify", "fastify_web"]) {
+for (const name of ["express", "express_parser", "express_web", "fastify", "fastify_web"]) {
   test(`${name}: bodies, cookies, streams and the stop`, async () => {
     await using server = await serve(`src/${name}.ts`);
     const { program, url } = server;
