@@ -420,6 +420,7 @@ test("a misspelt key of a file is refused, unless the file also has the right ke
   ) {
     assert.equal((await read(file)).dryRun, false);
   }
+  await assert.rejects(read({ mail: { smtp: null, dryRun: { a: 1 } } }), /does not fit its schema/);
   const loose = config("mail", z.looseObject({ dryRun: z.boolean().optional() }));
   assert.deepEqual(await read({ mail: { dryrun: 1 } }, loose), { dryrun: 1 });
   await (await world.mesh()).use(configStore).update("mail", { dryrun: true }, ADA);

@@ -65,6 +65,7 @@ function handler(
       outgoing: {} as Outgoing,
       log: lineLogger((line) => lines.push(line), { time: false }),
       entropy: createVirtualSystem().entropy,
+      platform: {},
       stopping: new AbortController().signal,
     },
     stats,

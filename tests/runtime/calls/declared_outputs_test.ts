@@ -75,3 +75,10 @@ test("a schema that takes any key keeps all", async () => {
     for (const value of await sentWith(schema, { isAsynchronous: true })) assert.deepEqual(value, ROW);
   }
 });
+
+test("an output that does not fit is the fault of the server", async () => {
+  await assert.rejects(sentWith(type({ id: "number" })), {
+    status: "internal",
+    detail: /output of Users.Get/,
+  });
+});
