@@ -104,13 +104,16 @@ test("the shop moves from SQLite to a Worker and back, with its sessions, waitin
   assert.match(await muon("get catalog"), /reserve/);
   assert.deepEqual(await customer(url)("/books"), []);
 
-  await using killed = project.start(`${MUON} store restore there.jsonl --worker ${url}`, {
+  await using killed = project.start(`${MUON} store restore there.jsonl --logins keep --worker ${url}`, {
     env: { MUON_ADMIN_SECRET: SECRET },
   });
   await killed.ready(/\d+ of \d+ entries/);
   await killed.stop("SIGKILL");
   await until(async () => (await fetch(`${url}/books`)).status === 503);
-  assert.match(await muon("store restore there.jsonl"), /1000\d\d entries from there.jsonl to cloudflare:/);
+  assert.match(
+    await muon("store restore there.jsonl --logins keep"),
+    /1000\d\d entries from there.jsonl to cloudflare:/,
+  );
   await pay(customer(url, ada), adasOrder);
 
   await sh(`deno run -A seed.ts ${url}`);
@@ -126,7 +129,7 @@ test("the shop moves from SQLite to a Worker and back, with its sessions, waitin
   assert.ok(backup.includes('{"unique":[{"table":"readers","field":"email"}]}'));
   assert.ok(/"muon.auth\/sessions\/.*"expires":\d+/.test(backup));
 
-  await sh(`${MUON} store restore back.jsonl sqlite:./back.db`);
+  await sh(`${MUON} store restore back.jsonl sqlite:./back.db --logins keep`);
   await using second = project.start("bun process.ts --kv sqlite:./back.db");
   const back = `http://${(await second.ready(SITE))[1]}`;
   await pay(customer(back, bob), bobsOrder);
