@@ -67,8 +67,8 @@ for (;;) {
 const withWeb = (source: string): string =>
   `import { Hono } from "hono";\nimport { defineWeb, typedCalls } from "@muon/muon/web";\n` +
   source.replace(
-    "createService()",
-    "createService({ web: defineWeb({ app: new Hono().use((_, next) => next()), handlers: [typedCalls] }) })",
+    "createService({ web })",
+    "createService({ web: defineWeb({ hosts: [], app: new Hono().use((_, next) => next()), handlers: [typedCalls] }) })",
   );
 
 const project = await projectWith([
