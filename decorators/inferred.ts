@@ -21,12 +21,25 @@ export type { InterceptDecorator } from "./intercept.ts";
 export type {
   AnyClass,
   AnyMethod,
+  BidiHandler,
+  ClientStreamHandler,
+  ExplainedFit,
+  Fit,
+  FitWith,
+  Got,
   MethodDecoratorOf,
+  Misfit,
+  Opaque,
+  Sent,
+  ServerStreamHandler,
   ServiceDecorator,
   ServiceOf,
+  Shape,
   SubscribeDecoratorOf,
   Subscriber,
+  UnaryHandler,
 } from "./types.ts";
+export type { Difference, DroppedFields } from "./internal/differences.ts";
 export type {
   Broker,
   BrokerAbilities,

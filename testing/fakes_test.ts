@@ -134,7 +134,7 @@ test("fakeContext creates declared errors", () => {
 test("a fake context has an account, also in a layer and after detach", () => {
   const ctx = fakeContext({ account: { id: "ada" } });
   assert.deepEqual(accountOf(ctx), { id: "ada", scopes: [], claims: {} });
-  assert.equal(ctx.use(bind("user", (context) => accountOf(context.detach()).id)), "ada");
+  assert.equal(ctx.use(bind("user", (context) => accountOf(context.detach())?.id)), "ada");
   const admin = { id: "bob", scopes: ["admin"], claims: { tenant: "acme" } };
   assert.deepEqual(accountOf(fakeContext({ account: admin })), admin);
   assert.equal(accountOf(fakeContext()), undefined);
@@ -154,8 +154,8 @@ test("a fake config has the values of the test, and the defaults of its schema",
 
   @Service("mailer", { uses: [mail] })
   class Mailer {
-    @Method()
-    async settings(_, ctx) {
+    @Method({ output: z.unknown() })
+    async settings(_: void, ctx: Context) {
       return [await ctx.use(mail).get(), ...await Array.fromAsync(ctx.use(mail).watch())];
     }
   }
@@ -166,8 +166,9 @@ test("a fake config has the values of the test, and the defaults of its schema",
   })
     .handle(Mailer);
   await service.start();
-  assert.deepEqual(await service.client("mailer").settings(), [expected, expected]);
+  assert.deepEqual(await service.client<Mailer>("mailer").settings(), [expected, expected]);
 
   assert.throws(() => fakeConfig(mail, { smtp: {} }), /values of the config mail.*key/);
+  // @ts-expect-error: it is no config
   assert.throws(() => fakeConfig({ name: "other", open() {} }, {}), /needs a config/);
 });

@@ -221,7 +221,8 @@ test("the compiler or an error names each mistake", async () => {
   assert.throws(() => mesh.use(library), /"library".*get it with ctx\.use/);
   const circle: Resource<unknown> = bind("circle", (ctx) => ctx.use(circle));
   assert.throws(() => fakeContext().use(circle), /cannot use each other: circle → circle$/);
-  const [a, b] = [bind("a", (ctx) => ctx.use(b)), bind("b", (ctx) => ctx.use(a))];
+  const a: Resource<unknown> = bind("a", (ctx) => ctx.use(b));
+  const b = bind("b", (ctx) => ctx.use(a));
   const outer = bind("outer", (ctx) => ctx.use(a));
   for (const _ of [1, 2]) assert.throws(() => fakeContext().use(outer), /cannot use each other: a → b → a$/);
   // @ts-expect-error: The name is missing.
