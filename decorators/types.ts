@@ -87,7 +87,11 @@ type Faithful<V, I, O> = [Sent<V>] extends [Wire<I>] ? FaithfulOutput<Got<V>, Pa
 
 type FaithfulOutput<G, P> = [G] extends [P] ? [DroppedFields<G, P, "result">] extends [never] ? void
   : Misfit<
-    `${DroppedFields<G, P, "result">} never arrives: add it to the output schema, or declare the return type`
+    `${DroppedFields<
+      G,
+      P,
+      "result"
+    >} never arrives: add it to the output schema, or declare a return type without it`
   >
   : [P] extends [G] ? void
   : Misfit<
@@ -178,6 +182,8 @@ export type FitWith<V, I, O, K extends Kind | undefined, E, N extends "ctx" | "f
     >
     : [DeclaredBy<V>, DataOf<Declarations<E>>] extends [DataOf<Declarations<E>>, DeclaredBy<V>]
       ? Fit<V extends (input: infer P, ctx: never) => infer R ? (input: P, ctx: Context) => R : V, I, O, K>
+    : [keyof Declarations<E>] extends [never]
+      ? Misfit<`the decorator lacks the option errors: add it, or give ${N} a type without Throws`>
     : Misfit<`the option errors and Throws<…> of ${N} differ: use the same object for both`>;
 
 /** As `NoInfer`, but error messages do not show it. Without it, the compiler searches each branch of `T` for the method's type. */

@@ -92,7 +92,7 @@ describe("types", () => {
   }
 });
 
-const FIRST_LINE = 9;
+const FIRST_LINE = 11;
 
 /** Members of a class, each with what its error says. */
 const MISUSES = [
@@ -105,6 +105,10 @@ const MISUSES = [
   ["@Method({ input: z.string().transform(Number) }) (_: number) {}", "the type Input<typeof schema>"],
   ['@Method({ input: z.string() }) (_ = "x") {}', "the parameter is optional, and the input schema is not"],
   ["@Method({ input: Name }) (_: Name, __: number) {}", "takes its input, then a Context"],
+  [
+    "@Method() (_: void, __: Context & Throws<{ No: { status: 'not_found' } }>) {}",
+    "lacks the option errors",
+  ],
   ["@Method() (_: Name) {}", "the method takes an input, but has no input schema"],
   ["@Method() (_: unknown) {}", "the method takes an input, but has no input schema"],
   ['@Method({ output: Name }) () { return { nam: "" }; }', '<"result.name is missing">'],
@@ -137,7 +141,7 @@ const MISUSES = [
   ["@Method() () { return name; }", "the method returns an output, but has no output schema"],
   [
     "@Method({ output: Name }) () { return row; }",
-    '<"result.paid never arrives: add it to the output schema, or declare the return type">',
+    '<"result.paid never arrives: add it to the output schema, or declare a return type without it">',
   ],
   ["@Method({ output: z.array(Name) }) () { return [row]; }", '<"result[].paid never arrives'],
   [
@@ -182,6 +186,8 @@ function misuse(root: string): string {
   const members = MISUSES.map(([code], at) => code.replace(/(?<=[})"(]\) (?:async \*?)?)\(/, `m${at}(`));
   return `import { z } from ${from("node_modules/zod/index.js")};
 import { Method } from ${from("decorators/method.ts")};
+import type { Context } from ${from("runtime/base/model/context.ts")};
+import type { Throws } from ${from("runtime/base/model/declared_errors.ts")};
 import { Subscribe } from ${from("decorators/subscribe.ts")};
 import { type Flow, Workflow } from ${from("os/mod.ts")};
 const Name = z.object({ name: z.string() }), User = z.object({ id: z.string(), roles: z.array(Name) });

@@ -146,7 +146,7 @@ const examples: Partial<z.input<typeof Settings>> = {
   // MAIL_URL: "smtp://localhost",
 };
 const isTestOrCheck = process.argv.some((argument) =>
-  /[._]test\\.ts$|^--describe/.test(argument)
+  /[._](test|spec)\\.ts$|^--describe/.test(argument)
 );
 
 const result = Settings.safeParse({
@@ -154,7 +154,10 @@ const result = Settings.safeParse({
   ...process.env,
 });
 if (!result.success) {
-  throw new Error(\`Set these variables:\\n\${z.prettifyError(result.error)}\`);
+  const lines = result.error.issues.map(({ path, message }) =>
+    \`\\n  - \${path.join(".")}: \${message}\`
+  );
+  throw new Error(\`Set these variables:\${lines.join("")}\`);
 }
 
 export const settings = result.data;

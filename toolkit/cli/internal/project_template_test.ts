@@ -103,10 +103,13 @@ test("a start names all missing variables, and a test or a description needs non
   const settings = settingsSourceOf("SHOP_KEY: z.string()").replaceAll("// MAIL_URL", "MAIL_URL")
     .replace('MAIL_URL: "', 'SHOP_KEY: "a", $&');
   await writeFile(join(cwd, "settings.ts"), settings);
-  await writeFile(
-    join(cwd, "a_test.ts"),
-    'import { test } from "node:test"; import "./settings.ts"; test("a", () => {});',
-  );
+  const tests = ["./a_test.ts", "./a.spec.ts"];
+  for (const name of tests) {
+    await writeFile(
+      join(cwd, name),
+      'import { test } from "node:test"; import "./settings.ts"; test("a", () => {});',
+    );
+  }
   for (const runtime of RUNTIMES) {
     const run = (...args) =>
       spawnSync(binaryOf(runtime), args, { cwd, encoding: "utf8", env: { HOME: process.env.HOME } });
@@ -117,10 +120,12 @@ test("a start names all missing variables, and a test or a description needs non
     }[runtime];
     assert.match(
       run(...start, "settings.ts").stderr,
-      /Set these variables:[^]*at SHOP_KEY[^]*at MAIL_URL/,
+      /Set these variables:\n +- SHOP_KEY: .+\n +- MAIL_URL: /,
       runtime,
     );
-    for (const args of [[...start, "settings.ts", "--describe"], [...runTests, "./a_test.ts"]]) {
+    for (
+      const args of [[...start, "settings.ts", "--describe"], ...tests.map((name) => [...runTests, name])]
+    ) {
       const { status, stdout, stderr } = run(...args);
       assert.equal(status, 0, `${runtime} ${args}: ${stdout}${stderr}`);
     }
