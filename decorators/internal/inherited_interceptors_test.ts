@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Intercept, Method, Service, Subscribe } from "../../mod.ts";
+import { createService, Intercept, Method, Service, Subscribe } from "../../mod.ts";
 import { contract } from "../contract.ts";
 import { Every, once, Workflow } from "../../os/mod.ts";
 import { definitionOf } from "../scan.ts";
@@ -168,4 +168,17 @@ test("an invalid list of a subclass is reported, and not merged", () => {
     }
     assert.throws(() => definitionOf(Shop), /member "refund".*interceptors/);
   }
+});
+
+test("a subclass that repeats once learns that it has inherited it", () => {
+  class Base {
+    @Method({ interceptors: [stored] })
+    pay() {}
+  }
+  @Service("shop")
+  class Shop extends Base {
+    @Method({ interceptors: [once({ by: () => "all" })] })
+    override pay() {}
+  }
+  assert.throws(() => createService().handle(Shop), /a subclass inherits that of its base class/);
 });

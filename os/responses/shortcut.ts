@@ -52,7 +52,11 @@ export function createShortcutInterceptor(
     const { definition, endpoint, implementation } = site;
     const { interceptors = [], kind = "unary" } = endpoint;
     if (interceptors.indexOf(throwIfMisplaced) < interceptors.length - 1) {
-      throw unsuitableMethodError(site, `${name}() ${ruleText}`);
+      const hasSecond = "installShortcut" in Object(interceptors.at(-1));
+      const advice = hasSecond
+        ? ". A method can have one once() or cached(), and a subclass inherits that of its base class"
+        : "";
+      throw unsuitableMethodError(site, `${name}() ${ruleText}${advice}`);
     }
     if (kind !== "unary" || uploadOf(endpoint.metadata) !== undefined) {
       throw unsuitableMethodError(site, `${name}() does not work with streams`);

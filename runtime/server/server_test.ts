@@ -197,7 +197,10 @@ describe("the handler table", () => {
 
   test("a service is rejected if a member is missing or its name is already served", () => {
     const { server, definition } = serving({ hello: {} }, { hello: () => 1 });
-    assert.throws(() => server.handle(definition, { hello() {} }), /Cannot serve "greeter" twice/);
+    assert.throws(
+      () => server.handle(definition, { hello() {} }),
+      /Cannot serve "greeter": two of its classes have "\w+"/,
+    );
     assert.throws(
       () => server.handle({ ...definition, name: "other" }, {}),
       /Cannot serve "other": its definition names the member "hello".*none of that name/,

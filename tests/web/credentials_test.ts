@@ -40,7 +40,7 @@ class Shop {
     throw new MuonError("failed_precondition", DATABASE);
   }
 
-  @Method({ output: z.any(), readOnly: true })
+  @Method({ output: z.any(), readOnly: true, interceptors: [allowPublic] })
   settings() {
     return { host: "db", password: "s3cret" };
   }

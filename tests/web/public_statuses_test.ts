@@ -125,10 +125,10 @@ for (const transport of ["ws", "http"]) {
 }
 
 for (const known of [true, false]) {
-  test(`a download that fails midway is one line of the gateway's log (known error: ${known})`, async () => {
+  test(`a download that fails midway is in the gateway's log, unless its node has logged the error (known error: ${known})`, async () => {
     await using muon = api();
     assert.equal((await rawRequest(await addressOf(muon), `GET /cut?known=${known}`)).complete, false);
-    assert.equal(muon.lines.length, 1, muon.lines.join("\n"));
+    assert.equal(muon.lines.length, known ? 1 : 0, muon.lines.join("\n"));
   });
 }
 

@@ -51,8 +51,9 @@ for (
         [200, "ada", "trace", ofAda, 6],
         [200, "bob", "trace", TRACE, 6],
         [401, undefined, "trace", undefined, 6],
-        [404, undefined, undefined, undefined, 200],
-      ],
+        // An application may respond at any path, so its caller is checked first.
+        [name === "app" ? 401 : 404, undefined, undefined, undefined, 200],
+      ].sort(),
     );
     assert.doesNotMatch(JSON.stringify(seen), /hunter/);
   });

@@ -255,8 +255,9 @@ function logAndHideError(
   // Do not log what the caller may have caused itself: a deadline, a cancellation, or an input that was refused here.
   const isEndedEarly = error.status === "deadline_exceeded" || error.status === "canceled";
   if (publicError !== error && !isEndedEarly && publicError.id !== "muon.rest") {
-    // A node of muon logs each error that it responds with. Only its methods have the metadata `schema`.
-    const isLoggedByNode = error.answered && method.metadata.schema !== undefined;
+    // A node of muon logs the errors of its handlers, which have the service's id. Only its methods have the metadata
+    // `schema`.
+    const isLoggedByNode = error.answered && error.id === service && method.metadata.schema !== undefined;
     if (!isLoggedByNode) log.warn("a call from outside failed", { service, method: member, error });
     withOrigin(publicError, { isLogged: true });
   }

@@ -1,5 +1,5 @@
 // test: once
-// test: very heavy
+// test: heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -19,9 +19,42 @@ import { LIMITS } from "../model/policy.ts";
  */
 export function validateOutput(schema: AnySchema, value: unknown, what: string): unknown {
   const { vendor } = schema["~standard"];
-  // These two leave the keys out themselves.
-  const shape = vendor === "zod" || vendor === "valibot" ? undefined : declaredShapeOf(schema);
-  return validate(schema, shape === undefined ? value : declaredPartOf(value, shape), what, "internal");
+  const shape = SELF_CLEANING_VENDORS.has(vendor) ? undefined : declaredShapeOf(schema);
+  const result = validate(
+    schema,
+    shape === undefined ? value : declaredPartOf(value, shape),
+    what,
+    "internal",
+  );
+  return vendor === "yup"
+    ? Promise.resolve(result).then((parsed) => partOfYup(Object(schema), parsed))
+    : result;
+}
+
+/** The libraries whose results have no undeclared keys. */
+const SELF_CLEANING_VENDORS: ReadonlySet<string> = new Set(["zod", "valibot", "protobuf", "muon"]);
+
+/** The public members of a schema of yup, which has no JSON Schema. */
+interface YupSchema {
+  /** Applies `when` and `lazy`. */
+  resolve(options: { readonly value: unknown; readonly parent: unknown }): YupSchema;
+  readonly fields?: Readonly<Record<string, YupSchema>>;
+  readonly innerType?: YupSchema;
+  readonly spec?: { readonly types?: readonly YupSchema[] };
+}
+
+/** Returns a result of yup without its undeclared keys. Unlike yup's `stripUnknown`, it keeps all of `object()`. */
+function partOfYup(schema: YupSchema | undefined, value: unknown, parent?: unknown): unknown {
+  if (schema === undefined || typeof value !== "object" || value === null) return value;
+  const { fields = {}, innerType, spec } = schema.resolve({ value, parent });
+  if (Array.isArray(value)) {
+    return value.map((item, at) => partOfYup(innerType ?? spec?.types?.[at], item, value));
+  }
+  if (Object.keys(fields).length === 0) return value;
+  return Object.fromEntries(
+    Object.entries(fields).filter(([key]) => key in value)
+      .map(([key, field]) => [key, partOfYup(field, Reflect.get(value, key), value)]),
+  );
 }
 
 /**

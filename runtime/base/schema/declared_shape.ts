@@ -37,7 +37,6 @@ function describe(schema: AnySchema): Schema | undefined {
     const { def, innerType, values } = schema._zod;
     description = describeDefinition({ innerType, ...def, values });
   } else if (standard.vendor === "valibot") description = describeDefinition(Object(schema));
-  else if (standard.vendor === "yup") description = describeDefinition(definitionOfYup(Object(schema)));
   else if (standard.jsonSchema === undefined) return undefined;
   else {
     // With this option, arktype describes a `Date` as any value, instead of failing for the whole schema.
@@ -46,13 +45,6 @@ function describe(schema: AnySchema): Schema | undefined {
   }
   descriptionCache.set(schema, description);
   return description;
-}
-
-/** Returns a schema of yup as a definition of zod. A condition, a transform or an empty object may read any key. */
-function definitionOfYup({ type, fields, innerType, spec, conditions, transforms }: Definition): Definition {
-  if (Object(conditions).length > 0 || Object(transforms).length > 0) return {};
-  if (type === "object" && Object.keys(Object(fields)).length === 0) return {};
-  return { type, shape: fields, element: innerType, items: Object(spec).types };
 }
 
 /** Describes one schema. Its parts are described only when they are read, because a schema may contain itself. */

@@ -65,6 +65,9 @@ export function checkGuards(services: readonly ServiceDefinition[], process: Gua
       new TypeError(
         `Anyone could call ${openMethods}, although other methods have guards: add allow(…) to the ` +
           "interceptors of the method or its class, or allowPublic if everybody may call. " +
+          (web === undefined
+            ? ""
+            : "To hide a method from the site, exclude it in expose, as in !shop.inner. ") +
           "A guard of your own counts if it comes from describeGuard",
       ),
     );

@@ -471,6 +471,6 @@ describe("a .proto file as a contract", () => {
       @Workflow({ name: "fill" })
       async stock() {}
     }
-    assert.throws(() => createService().handle(Carts).handle(Shops), /both have the workflow "stock"/);
+    assert.throws(() => createService().handle(Carts).handle(Shops), /two of its classes have "fill"/);
   });
 });

@@ -50,11 +50,21 @@ const SCHEMAS = {
   "arktype with a morph": type({ id: "string", at: "Date", roles: type({ name: "string" }).array() })
     .pipe((user) => ({ ...user })),
   yup: yup.object(yupFields),
+  "yup with lazy": yup.lazy(() => yup.object({ ...yupFields, id: yup.lazy(() => yup.string()) })),
+  "yup with when": yup.object({
+    ...yupFields,
+    roles: yup.array().when("id", { is: "1", then: () => yupFields.roles }),
+  }),
+  "yup with a tuple and a transform": yup.object({
+    ...yupFields,
+    roles: yup.tuple([yupFields.roles.innerType]),
+  })
+    .transform((row) => row),
 };
 
 for (const [name, schema] of Object.entries(SCHEMAS)) {
   test(`an output, an item, a run's result and an error's data lose undeclared keys: ${name}`, async () => {
-    for (const value of await sentWith(schema, { isAsynchronous: name === "yup" })) {
+    for (const value of await sentWith(schema, { isAsynchronous: name.startsWith("yup") })) {
       assert.deepEqual(value, DECLARED);
     }
     assert.equal(ROW.hash, "secret");
@@ -68,8 +78,7 @@ test("a schema that takes any key keeps all", async () => {
       type("Record<string, unknown>"),
       type("object"),
       yup.object(),
-      yup.object({ id: yup.string() }).when("$never", (_, same) => same.shape({ hash: yup.string() })),
-      yup.object({ id: yup.string() }).transform((row) => row),
+      yup.mixed(),
     ]
   ) {
     for (const value of await sentWith(schema, { isAsynchronous: true })) assert.deepEqual(value, ROW);

@@ -499,7 +499,10 @@ test("errors for misuse say what to do instead", async () => {
   assert.throws(() => createService({ ...memory, name: "not a name" }), /Service name must be/);
   assert.throws(() => createService(memory).registry, /not started: await start\(\) first/);
   assert.throws(() => createService(memory).deadLetters, /not started: await start\(\) first/);
-  assert.throws(() => createService(memory).handle(Greeter).handle(Greeter), /twice/);
+  assert.throws(
+    () => createService(memory).handle(Greeter).handle(Greeter),
+    /two of its classes have .* Rename one/,
+  );
   await assert.rejects(
     async () => await createService({ ...memory, registry: "etcdd" }).handle(Greeter).start(),
     {

@@ -35,7 +35,7 @@ test("muon call and muon doctor name the rules that have no effect", async () =>
   await using open = createService(code).handle(withRoute("open"));
   await Promise.all([guarded.start(), open.start()]);
   for (
-    const [id, service, endpoint] of [["fine", "guarded", "refund"], ["typo", "guarded", "refunds"], [
+    const [id, service, endpoint] of [["fine", "guarded", "refund"], ["typo", "guarded", "refundAll"], [
       "unasked",
       "open",
       "list",
@@ -44,14 +44,14 @@ test("muon call and muon doctor name the rules that have no effect", async () =>
     await guarded.use(auth).setRule({ id, service, endpoint, scope: "", access: "denied", priority: 0 });
   }
   assert.deepEqual((await runMuon("doctor", { code })).match(/the rule ".*/g), [
-    'the rule "typo" matches nothing: guarded has no endpoint refunds; did you mean Guarded.Refund?',
+    'the rule "typo" matches nothing: guarded has no endpoint refundAll; did you mean Guarded.Refund?',
     'the rule "unasked" denies calls of open, which has no allow() that would ask it',
   ]);
   await using os = serveOs(createService(code), ["auth"]);
   await os.start();
   assert.match(
     await runMuon("call muon.auth Rule.Update id=typo priority=1", { code }),
-    /warning {2}The rule may have no effect: guarded has no endpoint refunds/,
+    /warning {2}The rule may have no effect: guarded has no endpoint refundAll/,
   );
 });
 
@@ -66,7 +66,7 @@ test("muon doctor creates no default store, but reads the rules of one that exis
   assert.match(await runMuon("doctor --timeout 30s", { code }), /1 of 1 nodes answer/);
   const files = await readdir(stateDirectory, { recursive: true });
   assert.deepEqual(files.filter((file) => file.includes("kv.db")), []);
-  const rule = { id: "typo", service: "open", endpoint: "lists", scope: "", access: "denied", priority: 0 };
+  const rule = { id: "typo", service: "open", endpoint: "listAll", scope: "", access: "denied", priority: 0 };
   await service.use(auth).setRule(rule);
   assert.match(await runMuon("doctor --timeout 30s", { code }), /the rule "typo" matches nothing/);
 });
